@@ -160,7 +160,6 @@ spec:
               containerName: servidor
               resource: limits.memory
         image: localhost:5001/servidor:latest
-        imagePullPolicy: Always
         lifecycle:
           preStop:
             exec:
@@ -363,7 +362,6 @@ spec:
         name: raft-user
         optional: true
     image: localhost:5001/cliente:latest
-    imagePullPolicy: Always
     livenessProbe:
       failureThreshold: 3
       httpGet:
@@ -401,6 +399,8 @@ spec:
   enableServiceLinks: false
   restartPolicy: OnFailure
   securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
     runAsGroup: 65532
     runAsNonRoot: true
     runAsUser: 65532

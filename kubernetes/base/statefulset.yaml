@@ -34,13 +34,13 @@ spec:
       serviceAccountName: raft
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       # Never two nodes on one machine while another machine has none. Machines that cannot run a pod (a
       # control plane, a drained worker) do not count. So a cluster on one machine works, too. Kubernetes
       # looks at this only when a pod starts: after drains, `kubectl rollout restart statefulset/raft`
@@ -62,7 +62,6 @@ spec:
       containers:
         - name: servidor
           image: localhost:5001/servidor:latest
-          imagePullPolicy: Always
           command:
             - srvraft
             - $(MINOMBREPOD)
@@ -150,9 +149,10 @@ spec:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - name: data
               mountPath: /data

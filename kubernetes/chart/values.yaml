@@ -1,5 +1,23 @@
-# One release for each namespace, because the names of the objects are fixed: raft-0 is a member's identity.
-# values.schema.json refuses what is not here.
+# The defaults are for a trial: see values-production.yaml. values.schema.json refuses what is not here.
+
+# The name of the StatefulSet, with which all other names begin. It is `raft` unless you set one of these, so a second
+# cluster in a namespace needs one. It cannot change later: a pod's name is a member's identity.
+fullnameOverride: ""
+nameOverride: "" # gives RELEASE-NAME
+
+clusterDomain: cluster.local
+
+# The common ones go on all objects and pods, but not on the nodes' volumes. The label `app` is the chart's.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
+
+# All pods meet the Pod Security Standard `restricted`, as user and group 65532. A field here replaces the chart's.
+# `enabled: false` leaves the whole context to the platform, as OpenShift needs for the pod's.
+podSecurityContext: {}
+containerSecurityContext: {}
+securityContext: {} # the same as containerSecurityContext, under the name that Valkey's chart has
 
 # Three nodes survive the loss of one, five of two. With `null` there are three at first, an upgrade keeps what
 # `kubectl scale` has set, and a reinstall starts a pod for each volume that is left. `helm template` and Argo CD
@@ -9,7 +27,7 @@ replicas: null
 image:
   server: localhost:5001/servidor:latest
   client: localhost:5001/cliente:latest
-  pullPolicy: Always
+  pullPolicy: IfNotPresent # a pod restarts without the registry. Give each new image a new tag.
   pullSecrets: [] # such as [{name: registry}]
 
 # A node takes no more data than fit into its limit of memory. A CPU limit would throttle it, and the others
@@ -23,7 +41,9 @@ resources:
 
 # Kubernetes cannot change these in a StatefulSet. docs/kubernetes.md says how a volume grows.
 storage:
-  size: 1Gi
+  # Three times the data, and 0.4 GiB. Empty: what the running StatefulSet has, or 4Gi for a new one. `helm template`
+  # and Argo CD cannot see the cluster: there, write the size here. Up to 0.4.0, the default was 1Gi.
+  size: ""
   className: "" # empty: the cluster's default
   ephemeral: false # true: no volumes, and a pod's data lives as long as the pod
 
@@ -33,10 +53,16 @@ protectQueues: []
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.
 env: []
 
-# A Secret with the password of the user `default`. The nodes require it, and the chart's other pods log in with it.
+# The password of the user `default`. The nodes require it, and the chart's other pods log in with it. Each of the
+# first three values turns it on.
 auth:
+  # A random password in the Secret `raft-auth`, which the chart makes once, and keeps. `helm template` and Argo CD
+  # cannot see the one from before, so they render none: there, make the Secret yourself.
+  enabled: false
+  password: ""
   existingSecret: ""
   existingSecretPasswordKey: redis-password
+  sentinel: false # true: the sentinel port requires the password, too
 
 # The Secret `raft-tls` has ca.crt, tls.crt and tls.key. Make it, or let cert-manager do so.
 tls:
@@ -45,19 +71,25 @@ tls:
   optional: false # true: also accept plain connections. A running cluster needs this for its first roll-out with TLS.
 
 # Nodes prove to each other that they know the Secret `raft-cluster`. With `generate`, the chart makes it once, and
-# keeps it. `helm template` and Argo CD cannot see the one from before: there, make it yourself.
+# keeps it. `helm template` and Argo CD render none: there, make it yourself, with the key `secret`.
 clusterSecret:
   enabled: false
   generate: true
+  optional: false # true: also accept nodes without it. A running cluster needs this for its first roll-out with a secret.
 
 # Only nodes, and pods with the label raftkv-access=true, reach the nodes.
 networkPolicy: true
+access:
+  namespaces: [] # other namespaces whose pods may have that label, such as [shop]
+  from: [] # more peers of the NetworkPolicy, such as [{podSelector: {matchLabels: {app: web}}}]
 
 # Where the pods run. `affinity` and `priorityClassName` are for the nodes only.
 nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+# The nodes spread evenly over the machines. With fewer machines than this, a node waits instead of sharing one.
+minMachines: 1
 
 # Two pods that label the leader's pod, for the Service `raft-leader`. They are also the place for commands:
 # kubectl exec deployment/raft-leader -- cltraft status
@@ -75,7 +107,20 @@ prometheus:
   namespace: monitoring # where Prometheus runs: the NetworkPolicy lets it in
   labels: {} # by which Prometheus chooses, such as {release: kube-prometheus-stack}
 
-# Backups on the claim `raft-backups`.
+# Continuous backup, to the claim `raft-archive` or to S3. The claim outlives the release.
+archive:
+  enabled: false
+  keepFor: 168h
+  size: 20Gi
+  className: ""
+  directory: main # in the claim. An archive belongs to one cluster, so a new cluster needs another directory.
+  s3:
+    url: "" # s3://BUCKET/PREFIX, instead of the claim
+    existingSecret: "" # with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and perhaps AWS_SESSION_TOKEN
+    region: ""
+    endpoint: "" # for a store other than Amazon's, such as https://s3.example
+
+# Nightly backups on the claim `raft-backups`.
 backup:
   enabled: false
   schedule: "0 3 * * *"
@@ -89,5 +134,5 @@ backup:
 # read by a job before the nodes start. `helm template`, Argo CD and ephemeral storage cannot use that job: there, all
 # nodes mount the claim, so it has to be ReadOnlyMany or ReadWriteMany (or see kubernetes/restore/new-cluster.yaml).
 startFrom:
-  claim: raft-backups
+  claim: "" # empty: raft-backups
   file: "" # such as raftkv-20270131T030000Z.backup

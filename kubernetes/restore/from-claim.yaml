@@ -26,7 +26,6 @@ spec:
       containers:
         - name: restore
           image: localhost:5001/cliente:latest
-          imagePullPolicy: Always
           command: [cltraft, restore, --replace, /backups/FILE]
           envFrom:
             - configMapRef: {name: raft-client-tls, optional: true} # with TLS
@@ -35,7 +34,9 @@ spec:
             # The whole name, which certificates have.
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: MISUBDOMINIODNS, value: raft-service.$(NAMESPACE).svc.cluster.local}
-          resources: # it needs as much memory as the data
+            - name: RAFTKV_PASSWORD # with the chart's auth.enabled
+              valueFrom: {secretKeyRef: {name: raft-auth, key: redis-password, optional: true}}
+          resources: # a restore holds one key at a time, which may fill the store
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 1Gi}
           securityContext:

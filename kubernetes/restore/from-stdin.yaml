@@ -27,7 +27,6 @@ spec:
       containers:
         - name: restore
           image: localhost:5001/cliente:latest
-          imagePullPolicy: Always
           command: [cltraft, restore, --replace, "-"]
           stdin: true
           stdinOnce: true
@@ -38,7 +37,9 @@ spec:
             # The whole name, which certificates have.
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: MISUBDOMINIODNS, value: raft-service.$(NAMESPACE).svc.cluster.local}
-          resources: # it needs as much memory as the data
+            - name: RAFTKV_PASSWORD # with the chart's auth.enabled
+              valueFrom: {secretKeyRef: {name: raft-auth, key: redis-password, optional: true}}
+          resources: # without a temporary directory, a restore keeps its input in memory
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 1Gi}
           securityContext:

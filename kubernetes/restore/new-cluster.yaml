@@ -42,7 +42,6 @@ spec:
       containers:
         - name: restore
           image: localhost:5001/cliente:latest
-          imagePullPolicy: Always
           command: [cltraft, restore, --data-dir, /data/raft-0, --name, raft-0, /backups/FILE]
           env:
             # The address by which the others find raft-0.

@@ -1,8 +1,155 @@
+{{/*
+An upgrade with --reuse-values has only the values of the earlier chart. So a value that was added after 0.4.0 may be
+missing, and the template that reads it repeats its default.
+*/}}
+
+{{/*
+The name of the StatefulSet, and the beginning of all other names. The default does not depend on the release's name:
+the pods' names are the members' identities, and releases of 0.4.0 have volumes for raft-N.
+*/}}
+{{- define "raftkv.name" -}}
+{{- $name := .Values.fullnameOverride | default "raft" }}
+{{- if and .Values.nameOverride (not .Values.fullnameOverride) }}
+{{- $name = ternary .Release.Name (print .Release.Name "-" .Values.nameOverride) (contains .Values.nameOverride .Release.Name) }}
+{{- end }}
+{{- /* A CronJob's name has at most 52 characters, and a Service's begins with a letter. */}}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name) }}
+{{- fail (printf "the name %s must be a DNS label of at most 45 characters that begins with a letter: set fullnameOverride" $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
+{{/* The label `app` of the nodes, and the name and label of the demo client. Selectors cannot change. */}}
+{{- define "raftkv.app" -}}
+{{- $name := include "raftkv.name" . }}
+{{- ternary "rep" (print $name "-node") (eq $name "raft") }}
+{{- end }}
+
+{{- define "raftkv.demo" -}}
+{{- $name := include "raftkv.name" . }}
+{{- ternary "client" (print $name "-demo") (eq $name "raft") }}
+{{- end }}
+
+{{- define "raftkv.demoApp" -}}
+{{- $demo := include "raftkv.demo" . }}
+{{- ternary "cliente" $demo (eq $demo "client") }}
+{{- end }}
+
+{{- define "raftkv.domain" -}}
+{{- .Values.clusterDomain | default "cluster.local" }}
+{{- end }}
+
+{{/* The metadata of an object. APP may be empty. (list . NAME APP [ANNOTATIONS [LABELS]]) */}}
+{{- define "raftkv.metadata" -}}
+{{- $values := (index . 0).Values }}
+{{- $given := concat . (list dict dict) }}
+{{- $labels := merge dict (index $given 4 | default dict) ($values.commonLabels | default dict) }}
+{{- with index . 2 }}{{ $_ := set $labels "app" . }}{{ end -}}
+name: {{ index . 1 }}
+{{- with $labels }}
+labels: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with merge dict (index $given 3) ($values.commonAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* Continues a pod's `labels`, and adds its annotations. (list . ANNOTATIONS) */}}
+{{- define "raftkv.podMetadata" -}}
+{{- $values := (index . 0).Values }}
+{{- $lines := list }}
+{{- with omit (merge dict ($values.podLabels | default dict) ($values.commonLabels | default dict)) "raftkv-access" }}
+{{- $lines = append $lines (toYaml . | indent 2) }}
+{{- end }}
+{{- with merge dict ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) (index . 1) }}
+{{- $lines = append $lines (dict "annotations" . | toYaml) }}
+{{- end }}
+{{- join "\n" $lines }}
+{{- end }}
+
+{{/* Annotations of an object that has to outlive the release, as the nodes' volumes do. */}}
+{{- define "raftkv.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+{{- end }}
+
+{{/*
+A Secret with one key, whose value is random unless it is given. A random one is rendered only if Helm sees the
+cluster, where even an empty list is an object. `helm template` and Argo CD would replace it at every rendering.
+(list . NAME KEY VALUE)
+*/}}
+{{- define "raftkv.secret" -}}
+{{- $root := index . 0 }}
+{{- $name := index . 1 }}
+{{- $key := index . 2 }}
+{{- $value := index . 3 | default "" | b64enc }}
+{{- if and (not $value) (include "raftkv.isOurs" (list $root "Secret" $name)) (lookup "v1" "Secret" $root.Release.Namespace "") }}
+{{- $value = lookup "v1" "Secret" $root.Release.Namespace $name | dig "data" $key (randAlphaNum 64 | b64enc) }}
+{{- end }}
+{{- if $value }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "raftkv.metadata" (list $root $name (include "raftkv.app" $root) (include "raftkv.keep" . | fromYaml)) | nindent 2 }}
+data:
+  {{ $key }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
+{{/* The size of a node's volume. A StatefulSet's cannot change, so the default is only for a new one. */}}
+{{- define "raftkv.volumeSize" -}}
+{{- $size := "4Gi" }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "raftkv.name" .) }}
+{{- range dig "spec" "volumeClaimTemplates" list $set }}{{ $size = .spec.resources.requests.storage }}{{ end }}
+{{- .Values.storage.size | default $size }}
+{{- end }}
+
+{{/* A quantity of Kubernetes, such as 1.5Gi or 500M, in whole MiB. */}}
+{{- define "raftkv.mebibytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) }}
+{{- $bytes := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 }}
+{{- divf (mulf (trimSuffix $unit (toString .)) (get $bytes $unit | default 1)) 1048576 | int }}
+{{- end }}
+
+{{- define "raftkv.archiveTarget" -}}
+{{- (.Values.archive.s3).url | default (print "/archives/" (.Values.archive.directory | default "main")) }}
+{{- end }}
+
+{{- define "raftkv.startClaim" -}}
+{{- .Values.startFrom.claim | default (print (include "raftkv.name" .) "-backups") }}
+{{- end }}
+
+{{/* Refuses what would harm a running cluster. These checks need to see that cluster. */}}
+{{- define "raftkv.checks" -}}
+{{- $name := include "raftkv.name" . }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" .Release.Name $set }}
+{{- if ne $owner .Release.Name }}
+{{- fail (printf "the release %s has a cluster named %s in this namespace: set fullnameOverride to another name" $owner $name) }}
+{{- end }}
+{{- /* A parent chart may have several clusters, and may add one. */}}
+{{- if and .Release.IsUpgrade (not $set) (not (contains "/charts/" .Template.BasePath)) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name }}
+{{- fail (printf "the name %s would replace the cluster %s by an empty one: set fullnameOverride=%s" $name .metadata.name .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $secret := .Values.clusterSecret }}
+{{- $isOptional := or $secret.optional (contains "RAFTKV_CLUSTER_SECRET_OPTIONAL" (toJson .Values.env)) }}
+{{- if and $secret.enabled (not $isOptional) (gt (dig "status" "readyReplicas" 0 $set | int) 1) }}
+{{- if not (contains "RAFTKV_CLUSTER_SECRET_FILE" (toJson $set.spec)) }}
+{{- fail "the running nodes have no cluster secret: upgrade with clusterSecret.optional=true first, and with false after that roll-out" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* How many pods it takes to use every volume that an earlier installation has left. */}}
 {{- define "raftkv.volumes" -}}
 {{- $count := 0 }}
 {{- range $number := until (ternary 0 7 .Values.storage.ephemeral) }}
-{{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-raft-%d" $number) }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "raftkv.name" $) $number) }}
 {{- if and $claim (not $claim.metadata.deletionTimestamp) }}{{ $count = add1 $number }}{{ end }}
 {{- end }}
 {{- $count }}
@@ -16,7 +163,7 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{- if .Values.replicas }}
 {{- .Values.replicas | int }}
 {{- else }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "raft" }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "raftkv.name" .) }}
 {{- .spec.replicas | int }}
 {{- else }}
 {{- include "raftkv.volumes" . | int | max 3 }}
@@ -27,7 +174,7 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{/* Not empty if the claim of `startFrom` is known to allow only one machine at a time. */}}
 {{- define "raftkv.startClaimIsExclusive" -}}
 {{- if .Values.startFrom.file }}
-{{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace .Values.startFrom.claim }}
+{{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "raftkv.startClaim" .) }}
 {{- if not (or (has "ReadOnlyMany" .spec.accessModes) (has "ReadWriteMany" .spec.accessModes)) }}yes{{ end }}
 {{- end }}
 {{- end }}
@@ -57,7 +204,7 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{/* Empty if somebody else has made this object: Helm would refuse to install. (list . KIND NAME) */}}
 {{- define "raftkv.isOurs" -}}
 {{- $there := lookup "v1" (index . 1) (index . 0).Release.Namespace (index . 2) }}
-{{- if or (not $there) (eq "Helm" (dig "metadata" "labels" "app.kubernetes.io/managed-by" "" $there)) }}yes{{ end }}
+{{- if or (not $there) (eq (index . 0).Release.Name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $there)) }}yes{{ end }}
 {{- end }}
 
 {{/* For every pod. */}}
@@ -97,49 +244,78 @@ tolerations: {{- toYaml . | nindent 2 }}
 envFrom:
   # RAFTKV_TLS_CA, if the nodes speak TLS.
   - configMapRef:
-      name: raft-client-tls
+      name: {{ include "raftkv.name" . }}-client-tls
       optional: true
+  {{- if not (include "raftkv.passwordSecret" .) }}
   # RAFTKV_USER and RAFTKV_PASSWORD, if you have made users.
   - secretRef:
-      name: raft-user
+      name: {{ include "raftkv.name" . }}-user
       optional: true
+  {{- end }}
 {{- end }}
 
-{{/* A variable with the password of `auth`. An upgrade with --reuse-values may lack that. (list . NAME) */}}
+{{/* The Secret with the password of the user `default`. Empty if there is no password. */}}
+{{- define "raftkv.passwordSecret" -}}
+{{- $auth := .Values.auth | default dict }}
+{{- if $auth.existingSecret }}{{ $auth.existingSecret }}
+{{- else if or $auth.enabled $auth.password }}{{ include "raftkv.name" . }}-auth
+{{- end }}
+{{- end }}
+
+{{- define "raftkv.passwordKey" -}}
+{{- (.Values.auth).existingSecretPasswordKey | default "redis-password" }}
+{{- end }}
+
+{{/* A variable with that password. (list . NAME) */}}
 {{- define "raftkv.password" -}}
-{{- $auth := (index . 0).Values.auth | default dict }}
-{{- if $auth.existingSecret -}}
+{{- if include "raftkv.passwordSecret" (index . 0) -}}
 - name: {{ index . 1 }}
   valueFrom:
     secretKeyRef:
-      name: {{ $auth.existingSecret }}
-      key: {{ $auth.existingSecretPasswordKey | default "redis-password" }}
+      name: {{ include "raftkv.passwordSecret" (index . 0) }}
+      key: {{ include "raftkv.passwordKey" (index . 0) }}
 {{- end }}
+{{- end }}
+
+{{/* The variables of cltraft that the default values do not need. */}}
+{{- define "raftkv.clientVariables" -}}
+{{- $name := include "raftkv.name" . }}
+{{- $prefix := ternary "" (printf "- name: RAFTKV_PREFIX\n  value: %q" $name) (eq $name "raft") }}
+{{- list $prefix (include "raftkv.password" (list . "RAFTKV_PASSWORD")) | compact | join "\n" }}
 {{- end }}
 
 {{- define "raftkv.clientTls" -}}
 - name: tls
   secret:
-    secretName: raft-tls
+    secretName: {{ include "raftkv.name" . }}-tls
     optional: true
     items:
       - key: ca.crt
         path: ca.crt
 {{- end }}
 
+{{/* A security context. `enabled: false` leaves it to the platform, as in Bitnami's charts. */}}
+{{- define "raftkv.securityContext" -}}
+{{- $context := dict }}
+{{- range $key, $value := omit . "enabled" }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $context $key $value }}{{ end }}
+{{- end }}
+{{- ternary $context dict (dig "enabled" true .) | toYaml }}
+{{- end }}
+
 {{- define "raftkv.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-seccompProfile:
-  type: RuntimeDefault
+{{- $context := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- $context = merge $context (dict "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch") }}
+{{- range $key, $value := .Values.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end }}
+{{- include "raftkv.securityContext" $context }}
 {{- end }}
 
 {{- define "raftkv.containerSecurity" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities:
-  drop: [ALL]
+{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+{{- range list .Values.containerSecurityContext .Values.securityContext }}
+{{- range $key, $value := . }}{{ $_ := set $context $key $value }}{{ end }}
+{{- end }}
+{{- include "raftkv.securityContext" $context }}
 {{- end }}
 
 {{- define "raftkv.egress" -}}

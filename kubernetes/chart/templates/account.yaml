@@ -1,36 +1,32 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
 # The nodes' account. Its only right: a pod that is about to end may ask how many nodes there should be. So it knows
 # whether it has to leave the cluster for good.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: raft
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . $name $app) | nindent 2 }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: raft
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . $name $app) | nindent 2 }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets/scale]
-    resourceNames: [raft]
+    resourceNames: [{{ $name }}]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: raft
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . $name $app) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: raft
+  name: {{ $name }}
 subjects:
   - kind: ServiceAccount
-    name: raft
+    name: {{ $name }}
     namespace: {{ .Release.Namespace }}

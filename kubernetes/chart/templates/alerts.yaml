@@ -1,5 +1,7 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
 {{- if .Values.prometheus.alerts }}
 {{- $alerts := .Files.Get "alerts/alerts.yaml" | fromYaml }}
-{{- $_ := set $alerts.metadata "labels" (merge $alerts.metadata.labels .Values.prometheus.labels) }}
-{{- toYaml $alerts }}
+{{- $metadata := include "raftkv.metadata" (list . $name $app dict .Values.prometheus.labels) | fromYaml }}
+{{- toYaml (set $alerts "metadata" $metadata) }}
 {{- end }}

@@ -1,13 +1,10 @@
-{{- if and .Values.backup.enabled (include "raftkv.isOurs" (list . "PersistentVolumeClaim" "raft-backups")) -}}
+{{- $name := include "raftkv.name" . -}}
+{{- if and .Values.backup.enabled (include "raftkv.isOurs" (list . "PersistentVolumeClaim" (print $name "-backups"))) -}}
 # The place of the backups. No kustomization has it, so `kubectl delete -k` does not remove them.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: raft-backups
-  labels:
-    app: raft-backup
-  annotations:
-    helm.sh/resource-policy: keep
+  {{- include "raftkv.metadata" (list . (print $name "-backups") (print $name "-backup") (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.className }}

@@ -1,11 +1,11 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $domain := include "raftkv.domain" . -}}
 {{- if .Values.backup.enabled -}}
 # Writes a backup, verifies it, and removes the oldest. docs/kubernetes.md says how to restore one.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: raft-backup
-  labels:
-    app: raft-backup
+  {{- include "raftkv.metadata" (list . (print $name "-backup") (print $name "-backup")) | nindent 2 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -18,8 +18,11 @@ spec:
       template:
         metadata:
           labels:
-            app: raft-backup
+            app: {{ $name }}-backup
             raftkv-access: "true"
+          {{- with include "raftkv.podMetadata" (list . dict) }}
+          {{- . | nindent 10 }}
+          {{- end }}
         spec:
           {{- with include "raftkv.placement" . }}
           {{- . | nindent 10 }}
@@ -29,11 +32,12 @@ spec:
           automountServiceAccountToken: false
           securityContext:
             {{- include "raftkv.podSecurity" . | nindent 12 }}
-            fsGroup: 65532
           {{ if .Values.backup.upload }}initContainers{{ else }}containers{{ end }}:
             - name: backup
               image: {{ .Values.image.client }}
-              imagePullPolicy: {{ .Values.image.pullPolicy }}
+              {{- with .Values.image.pullPolicy }}
+              imagePullPolicy: {{ . }}
+              {{- end }}
               command: [cltraft, backup, --keep, {{ .Values.backup.keep | quote }}, /backups]
               {{- include "raftkv.clientEnv" . | nindent 14 }}
               env:
@@ -42,11 +46,11 @@ spec:
                     fieldRef:
                       fieldPath: metadata.namespace
                 - name: MISUBDOMINIODNS # the whole name, which certificates have
-                  value: raft-service.$(NAMESPACE).svc.cluster.local
-                {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+                  value: {{ $name }}-service.$(NAMESPACE).svc.{{ $domain }}
+                {{- with include "raftkv.clientVariables" . }}
                 {{- . | nindent 16 }}
                 {{- end }}
-              # It needs as much memory as the data.
+              # A backup holds one key in memory at a time, and one key may fill the store.
               resources:
                 requests:
                   cpu: 50m
@@ -68,6 +72,6 @@ spec:
           volumes:
             - name: backups
               persistentVolumeClaim:
-                claimName: raft-backups
+                claimName: {{ $name }}-backups
             {{- include "raftkv.clientTls" . | nindent 12 }}
 {{- end }}

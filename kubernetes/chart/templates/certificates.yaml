@@ -1,43 +1,45 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $domain := include "raftkv.domain" . -}}
 {{- if .Values.tls.certManager -}}
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
-  name: raft-self-signed
+  {{- include "raftkv.metadata" (list . (print $name "-self-signed") "") | nindent 2 }}
 spec:
   selfSigned: {}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: raft-ca
+  {{- include "raftkv.metadata" (list . (print $name "-ca") "") | nindent 2 }}
 spec:
   isCA: true
   commonName: raftkv CA
-  secretName: raft-ca
+  secretName: {{ $name }}-ca
   duration: 87600h # ten years
   privateKey:
     algorithm: ECDSA
     size: 256
   issuerRef:
     kind: Issuer
-    name: raft-self-signed
+    name: {{ $name }}-self-signed
 ---
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
-  name: raft-ca
+  {{- include "raftkv.metadata" (list . (print $name "-ca") "") | nindent 2 }}
 spec:
   ca:
-    secretName: raft-ca
+    secretName: {{ $name }}-ca
 ---
 # One certificate for all pods. It has the name of each node, which the nodes demand of each other, and
 # the names that clients dial. More than seven nodes need more names here.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: raft
+  {{- include "raftkv.metadata" (list . $name "") | nindent 2 }}
 spec:
-  secretName: raft-tls
+  secretName: {{ $name }}-tls
   duration: 2160h # 90 days
   renewBefore: 720h # 30 days
   privateKey:
@@ -46,30 +48,30 @@ spec:
     rotationPolicy: Always
   usages: [digital signature, server auth, client auth]
   dnsNames:
-    - "*.raft-service.{{ .Release.Namespace }}.svc.cluster.local" # an overlay replaces the namespace in number 0
-    - raft-0
-    - raft-1
-    - raft-2
-    - raft-3
-    - raft-4
-    - raft-5
-    - raft-6
+    - "*.{{ $name }}-service.{{ .Release.Namespace }}.svc.{{ $domain }}" # an overlay replaces the namespace in number 0
+    - {{ $name }}-0
+    - {{ $name }}-1
+    - {{ $name }}-2
+    - {{ $name }}-3
+    - {{ $name }}-4
+    - {{ $name }}-5
+    - {{ $name }}-6
     - localhost
-    - raft-clients
-    - raft-leader
-    - raft-0.raft-service
-    - raft-1.raft-service
-    - raft-2.raft-service
-    - raft-3.raft-service
-    - raft-4.raft-service
-    - raft-5.raft-service
-    - raft-6.raft-service
-    {{- range $service := list "raft-clients" "raft-leader" }}
-    {{- range $domain := list "" ".svc" ".svc.cluster.local" }}
-    - {{ $service }}.{{ $.Release.Namespace }}{{ $domain }}
+    - {{ $name }}-clients
+    - {{ $name }}-leader
+    - {{ $name }}-0.{{ $name }}-service
+    - {{ $name }}-1.{{ $name }}-service
+    - {{ $name }}-2.{{ $name }}-service
+    - {{ $name }}-3.{{ $name }}-service
+    - {{ $name }}-4.{{ $name }}-service
+    - {{ $name }}-5.{{ $name }}-service
+    - {{ $name }}-6.{{ $name }}-service
+    {{- range $service := list "clients" "leader" }}
+    {{- range $suffix := list "" ".svc" (print ".svc." $domain) }}
+    - {{ $name }}-{{ $service }}.{{ $.Release.Namespace }}{{ $suffix }}
     {{- end }}
     {{- end }}
   issuerRef:
     kind: Issuer
-    name: raft-ca
+    name: {{ $name }}-ca
 {{- end }}

@@ -1,12 +1,19 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $domain := include "raftkv.domain" . -}}
+{{- $demo := include "raftkv.demo" . -}}
+{{- $demoApp := include "raftkv.demoApp" . -}}
 {{- if .Values.client -}}
 # The demo client: writes, reads back and verifies until it is stopped. Its log shows each step:
 # kubectl logs -f client
 apiVersion: v1
 kind: Pod
 metadata:
-  name: client
+  name: {{ $demo }}
   labels:
-    app: cliente
+    app: {{ $demoApp }}
+  {{- with include "raftkv.podMetadata" (list . dict) }}
+  {{- . | nindent 2 }}
+  {{- end }}
 spec:
   {{- with include "raftkv.placement" . }}
   {{- . | nindent 2 }}
@@ -20,16 +27,18 @@ spec:
   containers:
     - name: cliente
       image: {{ .Values.image.client }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- with .Values.image.pullPolicy }}
+      imagePullPolicy: {{ . }}
+      {{- end }}
       command:
         - cltraft
       {{- include "raftkv.clientEnv" . | nindent 6 }}
       env:
         - name: MISUBDOMINIODNS
-          value: raft-service.{{ .Release.Namespace }}.svc.cluster.local
+          value: {{ $name }}-service.{{ .Release.Namespace }}.svc.{{ $domain }}
         - name: RAFTKV_REPLICAS
           value: {{ include "raftkv.founders" . | quote }}
-        {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+        {{- with include "raftkv.clientVariables" . }}
         {{- . | nindent 8 }}
         {{- end }}
         - name: LANG
@@ -72,14 +81,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: client
-  labels:
-    app: cliente
+  {{- include "raftkv.metadata" (list . $demo $demoApp) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app: cliente
+    app: {{ $demoApp }}
   ports:
     - port: 7000
       name: cliente-port

@@ -1,15 +1,15 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
 # One address for all clients. It leads to any ready node, and every node serves any request. (cltraft
 # does not need it: it knows the nodes by name, and goes to the leader.)
 apiVersion: v1
 kind: Service
 metadata:
-  name: raft-clients
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . (print $name "-clients") $app) | nindent 2 }}
 spec:
   type: ClusterIP
   selector:
-    app: rep
+    app: {{ $app }}
   ports:
     - port: 6000
       name: servidor-port

@@ -1,33 +1,36 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
+{{- $domain := include "raftkv.domain" . -}}
 {{- if .Values.leader -}}
 # The Service raft-leader always leads to the leader, because these pods give the leader's pod a label. They are
 # also the place for commands: kubectl exec deployment/raft-leader -- cltraft status
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 spec:
   # Kubernetes replaces the pod of a lost machine only after six minutes.
   replicas: 2
   selector:
     matchLabels:
-      app: raft-leader
+      app: {{ $name }}-leader
   template:
     metadata:
       labels:
-        app: raft-leader
+        app: {{ $name }}-leader
         raftkv-access: "true"
+      {{- with include "raftkv.podMetadata" (list . (dict "cluster-autoscaler.kubernetes.io/safe-to-evict" "true")) }}
+      {{- . | nindent 6 }}
+      {{- end }}
     spec:
       {{- with include "raftkv.placement" . }}
       {{- . | nindent 6 }}
       {{- end }}
       enableServiceLinks: false
-      serviceAccountName: raft-leader
+      serviceAccountName: {{ $name }}-leader
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
-        fsGroup: 65532 # which may read the token
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -36,11 +39,13 @@ spec:
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels:
-              app: raft-leader
+              app: {{ $name }}-leader
       containers:
         - name: leader
           image: {{ .Values.image.client }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           command: [cltraft, label-leader]
           {{- include "raftkv.clientEnv" . | nindent 10 }}
           env:
@@ -49,10 +54,10 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: MISUBDOMINIODNS # the whole name, which certificates have
-              value: raft-service.$(NAMESPACE).svc.cluster.local
+              value: {{ $name }}-service.$(NAMESPACE).svc.{{ $domain }}
             - name: RAFTKV_REPLICAS
               value: {{ include "raftkv.founders" . | quote }}
-            {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+            {{- with include "raftkv.clientVariables" . }}
             {{- . | nindent 12 }}
             {{- end }}
             # As the nodes have it. That port tells who leads without TLS and without a user.
@@ -69,7 +74,7 @@ spec:
               command: [cltraft, --timeout, 3s, digest]
             periodSeconds: 10
             timeoutSeconds: 5
-          # The limit is for backups that you take here by hand: they need as much memory as the data.
+          # The limit is for backups and imports that you run here. They hold one key at a time, which may fill the store.
           resources:
             requests:
               cpu: 10m
@@ -85,19 +90,22 @@ spec:
             - name: tls
               mountPath: /tls
               readOnly: true
+            # For the copy that a restore or an import reads.
+            - name: tmp
+              mountPath: /tmp
       volumes:
+        - name: tmp
+          emptyDir: {}
         {{- include "raftkv.token" . | nindent 8 }}
         {{- include "raftkv.clientTls" . | nindent 8 }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 spec:
   selector:
-    app: rep
+    app: {{ $app }}
     raftkv/role: leader
   ports:
     - port: 6000
@@ -116,64 +124,61 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 automountServiceAccountToken: false
 ---
 # Kubernetes cannot limit `patch` to labels, but to these pods. More than seven nodes need more names here.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
   - apiGroups: [""]
     resources: [pods]
-    resourceNames: [raft-0, raft-1, raft-2, raft-3, raft-4, raft-5, raft-6]
+    resourceNames: [{{ $name }}-0, {{ $name }}-1, {{ $name }}-2, {{ $name }}-3, {{ $name }}-4, {{ $name }}-5, {{ $name }}-6]
     verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: raft-leader
+  name: {{ $name }}-leader
 subjects:
   - kind: ServiceAccount
-    name: raft-leader
+    name: {{ $name }}-leader
     namespace: {{ .Release.Namespace }}
 {{- if .Values.networkPolicy }}
 ---
-# Nobody needs to reach a pod with such rights, and it needs nothing but the nodes and the API.
+# Nobody needs to reach a pod with such rights, and it needs only the nodes, the API, and a Redis to import.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: raft-leader
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader") (print $name "-leader")) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
-      app: raft-leader
+      app: {{ $name }}-leader
   policyTypes: [Ingress, Egress]
   egress:
     - to:
         - podSelector:
             matchLabels:
-              app: rep
+              app: {{ $app }}
       ports:
         - port: 6000
           protocol: TCP
         - port: 6100
+          protocol: TCP
+    - to:
+        - namespaceSelector: {}
+      ports:
+        - port: 6379
           protocol: TCP
     {{- include "raftkv.egress" . | nindent 4 }}
 ---
@@ -181,19 +186,17 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: raft-leader-http
-  labels:
-    app: raft-leader
+  {{- include "raftkv.metadata" (list . (print $name "-leader-http") (print $name "-leader")) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
-      app: rep
+      app: {{ $app }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app: raft-leader
+              app: {{ $name }}-leader
       ports:
         - port: 6100
           protocol: TCP

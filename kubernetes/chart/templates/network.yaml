@@ -1,28 +1,40 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
+{{- $demoApp := include "raftkv.demoApp" . -}}
 {{- if .Values.networkPolicy -}}
 # Anyone who reaches port 6000 or 6379 can read, write and claim to be a node. So only nodes, the client,
 # and pods with the label raftkv-access=true may. (The kubelet's probes and port-forward always work.)
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: raft
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . $name $app) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
-      app: rep
+      app: {{ $app }}
   policyTypes: [Ingress, Egress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app: rep
+              app: {{ $app }}
         - podSelector:
             matchLabels:
-              app: cliente
+              app: {{ $demoApp }}
         - podSelector:
             matchLabels:
               raftkv-access: "true"
+        {{- range (.Values.access).namespaces }}
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: {{ quote . }}
+          podSelector:
+            matchLabels:
+              raftkv-access: "true"
+        {{- end }}
+        {{- with (.Values.access).from }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       ports:
         - port: 6000
           protocol: TCP
@@ -34,7 +46,7 @@ spec:
     - to:
         - podSelector:
             matchLabels:
-              app: rep
+              app: {{ $app }}
       ports:
         - port: 6000
           protocol: TCP

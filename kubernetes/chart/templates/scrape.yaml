@@ -1,25 +1,22 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
 {{- if .Values.prometheus.podMonitor -}}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: raft
-  labels:
-    app: rep
-    {{- with .Values.prometheus.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- include "raftkv.metadata" (list . $name $app dict .Values.prometheus.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
-      app: rep
+      app: {{ $app }}
   podMetricsEndpoints:
     - port: http
       path: /metrics
       interval: 15s
       {{- if .Values.prometheus.login }}
       basicAuth:
-        username: {name: raft-monitor, key: username}
-        password: {name: raft-monitor, key: password}
+        username: {name: {{ $name }}-monitor, key: username}
+        password: {name: {{ $name }}-monitor, key: password}
       {{- end }}
 {{- if .Values.networkPolicy }}
 ---
@@ -28,13 +25,11 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: raft-scrape
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . (print $name "-scrape") $app) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
-      app: rep
+      app: {{ $app }}
   policyTypes: [Ingress]
   ingress:
     - from:

@@ -1,28 +1,27 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
+{{- $domain := include "raftkv.domain" . -}}
 {{- if eq (include "raftkv.startBy" .) "job" }}
 {{- $volumes := include "raftkv.volumes" . | int }}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace "raft" }}
-{{- $pod := lookup "v1" "Pod" .Release.Namespace "raft-0" }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $pod := lookup "v1" "Pod" .Release.Namespace (print $name "-0") }}
 {{- /*
 The job cannot ask other nodes whether a cluster exists, so it only runs if there are none, and no volumes of theirs.
 That of raft-0 may be left from a job that failed. If it has data, the job does nothing.
 */}}
 {{- if and (le $volumes 1) (not $set) }}
-{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "data-raft-0" }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" $name "-0") }}
 {{- if or (dig "metadata" "deletionTimestamp" "" $pod) (dig "metadata" "deletionTimestamp" "" $claim) }}
-{{- fail "startFrom: the pod raft-0 or its volume claim is still being deleted; try again when it is gone" }}
+{{- fail (printf "startFrom: the pod %s-0 or its volume claim is still being deleted; try again when it is gone" $name) }}
 {{- end }}
 {{- if not $pod }}
+{{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" }}
 {{- if not $claim }}
 # The StatefulSet takes a claim with this name. Helm replaces a hook's object, so this is a hook only if it is missing.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: data-raft-0
-  labels:
-    app: rep
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade
-    helm.sh/hook-weight: "-1"
+  {{- include "raftkv.metadata" (list . (print "data-" $name "-0") $app (merge (dict "helm.sh/hook-weight" "-1") $hook)) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.storage.className }}
@@ -30,21 +29,24 @@ spec:
   {{- end }}
   resources:
     requests:
-      storage: {{ .Values.storage.size }}
+      storage: {{ include "raftkv.volumeSize" . }}
 ---
 {{- end }}
 # Writes the backup to the volume of raft-0. The other nodes get the data from there, and never mount the backup's claim.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: raft-start
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+  {{- $policies := dict "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" }}
+  {{- include "raftkv.metadata" (list . (print $name "-start") "" (merge $policies $hook)) | nindent 2 }}
 spec:
   backoffLimit: 0 # it fails once, and visibly
   template:
+    metadata:
+      labels:
+        app: {{ $name }}-start
+      {{- with include "raftkv.podMetadata" (list . dict) }}
+      {{- . | nindent 6 }}
+      {{- end }}
     spec:
       {{- with include "raftkv.placement" . }}
       {{- . | nindent 6 }}
@@ -59,24 +61,27 @@ spec:
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
-        fsGroup: 65532
       containers:
         - name: restore
           image: {{ .Values.image.client }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           command:
             - cltraft
             - restore
             - --data-dir
-            - /data/raft-0
+            - /data/{{ $name }}-0
             - --name
-            - raft-0
+            - {{ $name }}-0
             - /backups/{{ .Values.startFrom.file }}
           env:
             - name: MISUBDOMINIODNS
-              value: raft-service.{{ .Release.Namespace }}.svc.cluster.local
+              value: {{ $name }}-service.{{ .Release.Namespace }}.svc.{{ $domain }}
             - name: RAFTKV_REPLICAS # it would wait for the other nodes
               value: "1"
+            - name: RAFTKV_PREFIX
+              value: {{ $name }}
             {{- with include "raftkv.clusterName" . }}
             {{- . | nindent 12 }}
             {{- end }}
@@ -94,10 +99,10 @@ spec:
       volumes:
         - name: data
           persistentVolumeClaim:
-            claimName: data-raft-0
+            claimName: data-{{ $name }}-0
         - name: backups
           persistentVolumeClaim:
-            claimName: {{ .Values.startFrom.claim }}
+            claimName: {{ include "raftkv.startClaim" . }}
             readOnly: true
 {{- end }}
 {{- end }}

@@ -1,12 +1,14 @@
+{{- $name := include "raftkv.name" . -}}
+{{- $app := include "raftkv.app" . -}}
+{{- $domain := include "raftkv.domain" . -}}
+{{- include "raftkv.checks" . -}}
 # The nodes. Each pod has a stable name, which is its identity in the cluster, and a volume that stays.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: raft
-  labels:
-    app: rep
+  {{- include "raftkv.metadata" (list . $name $app) | nindent 2 }}
 spec:
-  serviceName: raft-service
+  serviceName: {{ $name }}-service
   replicas: {{ include "raftkv.replicas" . }}
   # Starts all pods at once, because no node is ready alone. This cannot be changed later.
   podManagementPolicy: Parallel
@@ -22,11 +24,14 @@ spec:
   {{- end }}
   selector:
     matchLabels:
-      app: rep
+      app: {{ $app }}
   template:
     metadata:
       labels:
-        app: rep
+        app: {{ $app }}
+      {{- with include "raftkv.podMetadata" (list . dict) }}
+      {{- . | nindent 6 }}
+      {{- end }}
     spec:
       {{- with include "raftkv.placement" . }}
       {{- . | nindent 6 }}
@@ -39,12 +44,10 @@ spec:
       terminationGracePeriodSeconds: 30
       # Service links would add variables such as RAFT_SERVICE_PORT=tcp://...
       enableServiceLinks: false
-      serviceAccountName: raft
+      serviceAccountName: {{ $name }}
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
       # Never two nodes on one machine while another machine has none. Machines that cannot run a pod (a
       # control plane, a drained worker) do not count. So a cluster on one machine works, too. Kubernetes
       # looks at this only when a pod starts: after drains, `kubectl rollout restart statefulset/raft`
@@ -54,15 +57,18 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
+          {{- if gt (int .Values.minMachines) 1 }}
+          minDomains: {{ .Values.minMachines }}
+          {{- end }}
           labelSelector:
             matchLabels:
-              app: rep
+              app: {{ $app }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app: rep
+              app: {{ $app }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -71,7 +77,9 @@ spec:
         # Only that of raft-0 writes something, and only if all others say that there is no cluster.
         - name: start
           image: {{ .Values.image.client }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           command:
             - cltraft
             - restore
@@ -82,7 +90,7 @@ spec:
             - /backups/{{ .Values.startFrom.file }}
           env:
             - name: MISUBDOMINIODNS
-              value: raft-service.{{ .Release.Namespace }}.svc.cluster.local
+              value: {{ $name }}-service.{{ .Release.Namespace }}.svc.{{ $domain }}
             - name: MINOMBREPOD
               valueFrom:
                 fieldRef:
@@ -92,6 +100,9 @@ spec:
             {{- if .Values.tls.enabled }}
             - name: RAFTKV_TLS_CA
               value: /tls/ca.crt
+            {{- end }}
+            {{- with include "raftkv.clientVariables" . }}
+            {{- . | nindent 12 }}
             {{- end }}
             {{- with include "raftkv.clusterName" . }}
             {{- . | nindent 12 }}
@@ -116,13 +127,15 @@ spec:
       containers:
         - name: servidor
           image: {{ .Values.image.server }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           command:
             - srvraft
             - $(MINOMBREPOD)
           env:
             - name: MISUBDOMINIODNS
-              value: raft-service.{{ .Release.Namespace }}.svc.cluster.local
+              value: {{ $name }}-service.{{ .Release.Namespace }}.svc.{{ $domain }}
             - name: MINOMBREPOD
               valueFrom:
                 fieldRef:
@@ -168,9 +181,16 @@ spec:
             {{- if .Values.clusterSecret.enabled }}
             - name: RAFTKV_CLUSTER_SECRET_FILE
               value: /cluster-secret/secret
+            {{- if .Values.clusterSecret.optional }}
+            - name: RAFTKV_CLUSTER_SECRET_OPTIONAL
+              value: "on"
+            {{- end }}
             {{- end }}
             {{- with include "raftkv.password" (list . "RAFTKV_REQUIREPASS") }}
             {{- . | nindent 12 }}
+            {{- end }}
+            {{- if (.Values.auth).sentinel }}
+            {{- include "raftkv.password" (list . "RAFTKV_SENTINEL_REQUIREPASS") | required "auth.sentinel needs a password: set auth.enabled" | nindent 12 }}
             {{- end }}
             {{- with .Values.protectQueues }}
             - name: RAFTKV_PROTECT_QUEUES
@@ -251,19 +271,19 @@ spec:
         {{- if .Values.tls.enabled }}
         - name: tls
           secret:
-            secretName: raft-tls
+            secretName: {{ $name }}-tls
             defaultMode: 288 # 0440, for the group of the nodes
         {{- end }}
         {{- if .Values.clusterSecret.enabled }}
         - name: cluster-secret
           secret:
-            secretName: raft-cluster
+            secretName: {{ $name }}-cluster
             defaultMode: 288
         {{- end }}
         {{- if eq (include "raftkv.startBy" .) "pods" }}
         - name: backups
           persistentVolumeClaim:
-            claimName: {{ .Values.startFrom.claim }}
+            claimName: {{ include "raftkv.startClaim" . }}
             readOnly: true
         {{- end }}
         {{- if .Values.storage.ephemeral }}
@@ -281,5 +301,5 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ include "raftkv.volumeSize" . }}
   {{- end }}

@@ -24,16 +24,16 @@ spec:
           enableServiceLinks: false
           automountServiceAccountToken: false
           securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
             runAsNonRoot: true
             runAsUser: 65532
-            runAsGroup: 65532
             seccompProfile:
               type: RuntimeDefault
-            fsGroup: 65532
           containers:
             - name: backup
               image: localhost:5001/cliente:latest
-              imagePullPolicy: Always
               command: [cltraft, backup, --keep, "7", /backups]
               envFrom:
                 # RAFTKV_TLS_CA, if the nodes speak TLS.
@@ -51,7 +51,7 @@ spec:
                       fieldPath: metadata.namespace
                 - name: MISUBDOMINIODNS # the whole name, which certificates have
                   value: raft-service.$(NAMESPACE).svc.cluster.local
-              # It needs as much memory as the data.
+              # A backup holds one key in memory at a time, and one key may fill the store.
               resources:
                 requests:
                   cpu: 50m
@@ -60,9 +60,10 @@ spec:
                   memory: 1Gi
               securityContext:
                 allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
                 capabilities:
-                  drop: [ALL]
+                  drop:
+                  - ALL
+                readOnlyRootFilesystem: true
               volumeMounts:
                 - name: backups
                   mountPath: /backups

@@ -12,15 +12,16 @@ spec:
   enableServiceLinks: false
   automountServiceAccountToken: false
   securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
     runAsNonRoot: true
     runAsUser: 65532
-    runAsGroup: 65532
     seccompProfile:
       type: RuntimeDefault
   containers:
     - name: cliente
       image: localhost:5001/cliente:latest
-      imagePullPolicy: Always
       command:
         - cltraft
       envFrom:
@@ -66,9 +67,10 @@ spec:
           memory: 64Mi
       securityContext:
         allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
         capabilities:
-          drop: [ALL]
+          drop:
+          - ALL
+        readOnlyRootFilesystem: true
       volumeMounts:
         - name: tls
           mountPath: /tls

@@ -17,17 +17,20 @@ spec:
       labels:
         app: raft-leader
         raftkv-access: "true"
+      annotations:
+        cluster-autoscaler.kubernetes.io/safe-to-evict: "true"
     spec:
       enableServiceLinks: false
       serviceAccountName: raft-leader
       automountServiceAccountToken: false
       securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
-        fsGroup: 65532 # which may read the token
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -40,7 +43,6 @@ spec:
       containers:
         - name: leader
           image: localhost:5001/cliente:latest
-          imagePullPolicy: Always
           command: [cltraft, label-leader]
           envFrom:
             # RAFTKV_TLS_CA, if the nodes speak TLS.
@@ -69,7 +71,7 @@ spec:
               command: [cltraft, --timeout, 3s, digest]
             periodSeconds: 10
             timeoutSeconds: 5
-          # The limit is for backups that you take here by hand: they need as much memory as the data.
+          # The limit is for backups and imports that you run here. They hold one key at a time, which may fill the store.
           resources:
             requests:
               cpu: 10m
@@ -78,9 +80,10 @@ spec:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - name: token
               mountPath: /var/run/secrets/kubernetes.io/serviceaccount
@@ -88,7 +91,12 @@ spec:
             - name: tls
               mountPath: /tls
               readOnly: true
+            # For the copy that a restore or an import reads.
+            - name: tmp
+              mountPath: /tmp
       volumes:
+        - name: tmp
+          emptyDir: {}
         - name: token
           projected:
             sources:
@@ -175,7 +183,7 @@ subjects:
     name: raft-leader
     namespace: default
 ---
-# Nobody needs to reach a pod with such rights, and it needs nothing but the nodes and the API.
+# Nobody needs to reach a pod with such rights, and it needs only the nodes, the API, and a Redis to import.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -196,6 +204,11 @@ spec:
         - port: 6000
           protocol: TCP
         - port: 6100
+          protocol: TCP
+    - to:
+        - namespaceSelector: {}
+      ports:
+        - port: 6379
           protocol: TCP
     # DNS to any address, because many clusters have a cache on each machine.
     - ports:

@@ -252,6 +252,19 @@ tests:
             exp_annotations:
               summary: A node uses 97% of its memory limit
               description: Compare raftkv_store_bytes and raftkv_store_reclaimable_bytes, and look for slow readers.
+  - name: the archiver stops after ten minutes, and then the leader restarts
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_archive_complete_timestamp_seconds{job="j",instance="a:6100"}', values: 0+60x10 600x3 stale}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: RaftkvArchiveBehind}
+      - eval_time: 20m
+        alertname: RaftkvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: The continuous backup lacks the writes of the last 10m 0s
+              description: The log of `cltraft archive` says why.
   - name: jobs are parked
     interval: 1m
     input_series:

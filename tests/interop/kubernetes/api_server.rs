@@ -156,6 +156,7 @@ fn kubernetes_keeps_its_objects_in_raftkv_and_accepts_our_manifests() {
     server.assert_only_on_loopback();
     apply_manifests(&server);
     install_and_upgrade_chart(&server);
+    take_production_values(&server);
     kill_each_node_as_leader(&server, &mut store);
     assert_eq!(server.field("statefulset/raft", ".spec.replicas"), "3");
     assert!(server.run("helm -n store status raft").contains("STATUS: deployed"));
@@ -213,6 +214,35 @@ fn install_and_upgrade_chart(server: &ApiServer) {
     server.run(&format!("{upgrade} startFrom.file=monday.backup"));
     assert!(!server.field("statefulset/raft", ".spec.template.spec").contains("raft-backups"));
     assert_eq!(server.run("kubectl -n store get jobs -o name"), "");
+}
+
+/// What the chart decides by looking at the cluster. `releases.py` has the rest.
+fn take_production_values(server: &ApiServer) {
+    let chart = "-n store jobs kubernetes/chart";
+    let production = "--values kubernetes/chart/values-production.yaml";
+    let upgrade = format!("helm upgrade {chart} {production} --set fullnameOverride=jobs");
+    let assert_refused = |line: &str, advice: &str| {
+        let (status, _, errors) = run(&mut server.command(line));
+        assert!(status == Some(1) && errors.contains(advice), "{line}: {errors}");
+    };
+    assert_refused(&format!("helm install {chart}"), "set fullnameOverride to another name");
+    server.run(&format!("helm install {chart} --set fullnameOverride=jobs,storage.size=1Gi"));
+    assert_refused(&format!("helm upgrade {chart} {production}"), "set fullnameOverride=jobs");
+
+    // Running nodes would refuse the first one that demands a secret.
+    let status = r#"--subresource status -p {"status":{"replicas":3,"readyReplicas":3}}"#;
+    server.run(&format!("kubectl -n store patch statefulset jobs {status}"));
+    assert_refused(&upgrade, "clusterSecret.optional=true");
+    let notes = server.run(&format!("{upgrade},clusterSecret.optional=true"));
+    assert!(notes.contains("@jobs-clients.store.svc.cluster.local:6379"), "{notes}");
+    assert!(notes.contains("the volumes have 1Gi"), "{notes}");
+    let password = server.field("secret/jobs-auth", ".data.redis-password");
+    assert!(!password.is_empty());
+
+    server.run(&upgrade);
+    server.run("helm -n store uninstall jobs");
+    assert_eq!(server.field("secret/jobs-auth", ".data.redis-password"), password);
+    assert_eq!(server.field("pvc/jobs-archive", ".metadata.deletionTimestamp"), "");
 }
 
 /// The API server watches at one node of its choice, so every node has to die once.

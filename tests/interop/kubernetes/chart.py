@@ -1,6 +1,6 @@
 """The Helm chart in kubernetes/chart, as `helm` renders it, for tests/interop/kubernetes/manifests.py.
 
-The chart is the source: with its default values, its templates are the plain manifests, comments and all.
+The chart is the source: with the values of `SEED`, its templates are the plain manifests, comments and all.
 api_server.rs installs and upgrades it.
 """
 
@@ -25,7 +25,10 @@ COMPONENTS = {
     "prometheus/scrape": "scrape",
     "tls/client": "tls",
 }
-EVERYTHING = {
+# `kubectl apply` cannot change the size of a StatefulSet's volumes. Without a pull policy, Kubernetes always pulls
+# the tag `latest`, which run.sh pushes, and pulls any other tag once.
+SEED = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": ""}}
+EVERYTHING = SEED | {
     "client": True,
     "leader": True,
     "tls": {"enabled": True, "certManager": True, "optional": True},
@@ -33,10 +36,11 @@ EVERYTHING = {
     "prometheus": {"podMonitor": True, "login": True, "alerts": True, "dashboard": True},
     "backup": {"enabled": True},
 }
-PLAIN = {"leader": False}  # kubernetes/base has no more than the nodes
+PLAIN = SEED | {"leader": False}  # kubernetes/base has no more than the nodes
 
 UPLOAD = {"name": "upload", "image": "rclone/rclone", "args": ["copy", "/backups", "s3:bucket/raftkv"]}
 UPLOAD["volumeMounts"] = [{"name": "backups", "mountPath": "/backups", "readOnly": True}]
+S3 = {"url": "s3://bucket/raftkv", "existingSecret": "s3", "region": "north", "endpoint": "https://s3.example"}
 # Values that no plain manifest has. Their objects have to be valid, too.
 OTHERS = {
     "one replica": {"replicas": 1, "client": True},
@@ -57,9 +61,12 @@ OTHERS = {
         "backup": {"enabled": True, "className": "slow", "upload": UPLOAD},
         "startFrom": {"file": "raftkv-20270131T030000Z.backup"},
     },
+    "production values": yaml.safe_load((CHART / "values-production.yaml").read_text()),
+    "an archive in S3": {"tls": {"enabled": True}, "auth": {"password": "given"}, "archive": {"enabled": True, "s3": S3}},
     "nothing optional": PLAIN | {"networkPolicy": False},
 }
 WRONG = [{"replica": 3}, {"replicas": 0}, {"replicas": "3"}, {"storage": {"size": 1}}, {"tls": True}]
+WRONG += [{"podLabels": {"app": "shop"}}, {"archive": {"s3": {"url": "bucket"}}}, {"archive": {"directory": ".."}}]
 
 
 def documents(text):
@@ -103,7 +110,7 @@ def texts(values):
 def plain():
     """The files that are templates with certain values, and their text."""
     without_login = {"prometheus": {"podMonitor": True}}  # the component prometheus-login adds it
-    base, components = texts({}), texts(EVERYTHING | without_login)
+    base, components = texts(SEED), texts(EVERYTHING | without_login)
     files = {f"base/{name}.yaml": base[name] for name in BASE}
     files |= {f"components/{file}.yaml": components[name] for file, name in COMPONENTS.items()}
     files["components/leader/leader.yaml"] = base["leader"]  # the component tls patches it

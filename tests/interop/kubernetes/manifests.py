@@ -19,6 +19,7 @@ from pathlib import Path
 
 import chart
 import kubernetes_validate
+import releases
 import yaml
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -394,7 +395,7 @@ def check_programs(where, objects):
     for name, pod in pods(objects).items():
         for container in containers(pod):
             for variable in environment(container):
-                if variable.startswith("RAFTKV_"):
+                if variable.startswith("RAFTKV_") and variable != "RAFTKV_PASSWORD":  # that is cltraft's
                     flag = variable.removeprefix("RAFTKV_").lower().replace("_", "-")
                     check(f"{where}: {name}: {variable} is a flag of srvraft", f'"{flag}"' in flags)
             hook = container.get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command", [])
@@ -539,7 +540,7 @@ def check_upload():
     patch = "".join(line[4:] + "\n" for line in comment.splitlines() if line.startswith("#   "))
     overlay = "resources: [../kubernetes/base]\ncomponents: [../kubernetes/components/backup]\npatches:\n"
     theirs = overlaid(overlay + patch)["CronJob/raft-backup"]
-    values = {"backup": {"enabled": True, "upload": chart.UPLOAD}}
+    values = chart.SEED | {"backup": {"enabled": True, "upload": chart.UPLOAD}}
     ours = {key(thing): thing for thing in chart.things(values)}["CronJob/raft-backup"]
     check("chart and component copy a backup elsewhere alike", comparable(ours) == comparable(theirs))
 
@@ -658,6 +659,7 @@ def main():
         check_overlay(overlay)
     check_recovery(objects_of(RECOVERY.read_text()), objects_of(texts[""]))
     check_documents()
+    check("the tests of releases.py pass", releases.passes())
     if failures:
         sys.exit(f"{len(failures)} of the manifests' rules do not hold")
     print(

@@ -4,6 +4,7 @@
     manual.py helm|kustomize [SECTION...]   the other sections, or "Install" and these
 
 In a block of commands, a comment `# Helm` or `# kustomize` holds until the next one, or until an empty line.
+Blocks that name a language do not run.
 """
 
 import contextlib
@@ -26,6 +27,7 @@ DEMO = "Try it out"
 # These need Docker and a registry outside the cluster. tests/e2e/cli/run_sh.sh checks what they call.
 NOT_RUN = ("./run.sh kind", "./run.sh k8s")
 SAMPLE_BACKUP = "raftkv-20270131T030000Z.backup"
+SAMPLE_TIME = "2027-01-31T15:05:00Z"
 
 COMPONENT = "  - ../kubernetes/components/"
 # What the comments tell the user of kustomize to change in the overlay.
@@ -66,7 +68,7 @@ class Manual:
         self.directory = DIRECTORY / self.namespace
         shutil.copytree(ROOT / "kubernetes", self.directory / "kubernetes")
         shutil.copy(DIRECTORY / "admin.conf", self.directory / "kubeconfig")
-        [overlay] = re.findall(r"```yaml\n(.*?)```", DOCUMENT, re.DOTALL)
+        [overlay] = re.findall(r"```yaml\n(apiVersion: kustomize.*?)```", DOCUMENT, re.DOTALL)
         self.overlay = self.directory / "store/kustomization.yaml"
         self.overlay.parent.mkdir()
         self.overlay.write_text(overlay.replace("namespace: store", f"namespace: {self.namespace}"))
@@ -186,9 +188,17 @@ class Manual:
         self.run(f"kubectl get secret raft-user --output json > user.json; kubectl delete -f user.json; {replace_pod}")
         self.run(f"kubectl delete pod {self.leader()}")
         self.await_leader_service()
-        [pod] = self.get("pods --selector app=raft-leader")
-        assert not pod["status"]["containerStatuses"][0]["ready"], "the pod is ready without a password"
+        for pod in self.get("pods --selector app=raft-leader"):
+            assert not pod["status"]["containerStatuses"][0]["ready"], "a pod is ready without a password"
         self.run(f"kubectl create -f user.json; {replace_pod}")
+
+    def mistake_is_undone(self) -> Iterator[None]:
+        """The section's last check finds the keys again."""
+        self.run("kubectl rollout status deployment/raft-archive")
+        self.placeholders[SAMPLE_TIME] = self.run("date --utc +%FT%TZ").strip()
+        # The archive is at most five seconds behind.
+        self.run("sleep 2; cltraft del key-1; cltraft put mistake 1; sleep 10")
+        yield
 
     def backup_is_named(self) -> Iterator[None]:
         yield
@@ -200,6 +210,9 @@ class Manual:
 
     def restored(self) -> Iterator[None]:
         yield
+        self.await_healthy()
+        self.run("cltraft del key-3")
+        self.follow_comment("from-stdin")
         self.await_healthy()
         self.run("cltraft del key-2")
         self.follow_comment("from-claim")
@@ -274,9 +287,10 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     ("Install", "cltraft status"): Manual.installed,
     ("Connect", "kubectl run redis"): Manual.redis_answers,
     ("Create users", "cltraft user auth enable"): Manual.label_needs_no_password,
+    ("Go back in time", "kubectl exec"): Manual.mistake_is_undone,
     ("Back up and restore", "kubectl logs"): Manual.backup_is_named,
     ("Back up and restore", "cltraft backup"): Manual.backup_is_whole,
-    ("Back up and restore", "kubectl delete job"): Manual.restored,
+    ("Back up and restore", "cltraft restore"): Manual.restored,
     ("Upgrade", "kubectl set image"): Manual.wrong_image_stops_one_pod,
     ("Drain a machine", "kubectl drain"): Manual.drained,
     ("Scale", "kubectl scale statefulset raft --replicas 5"): Manual.scaled_up,

@@ -1,0 +1,225 @@
+"""What the chart promises to its users, as far as `helm template` shows it. manifests.py runs these tests.
+
+api_server.rs has the cases in which the chart looks at a cluster.
+"""
+
+import json
+import re
+import shutil
+import tempfile
+import unittest
+from pathlib import Path
+
+import chart
+import yaml
+
+PRODUCTION = chart.OTHERS["production values"]
+# With these values, the chart renders every object and every container.
+ALL = chart.EVERYTHING | {"auth": {"password": "given"}, "archive": {"enabled": True}, "startFrom": {"file": "x"}}
+# The defaults of 0.4.0. After `helm upgrade --reuse-values`, they take the place of values.yaml.
+DEFAULTS_OF_0_4 = """
+replicas: null
+image: {server: "localhost:5001/servidor:latest", client: "localhost:5001/cliente:latest", pullPolicy: Always,
+        pullSecrets: []}
+resources: {requests: {cpu: 50m, memory: 576Mi}, limits: {memory: 1Gi}}
+storage: {size: 1Gi, className: "", ephemeral: false}
+protectQueues: []
+env: []
+tls: {enabled: false, certManager: false, optional: false}
+clusterSecret: {enabled: false, generate: true}
+networkPolicy: true
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+leader: true
+client: false
+prometheus: {podMonitor: false, login: false, alerts: false, dashboard: false, namespace: monitoring, labels: {}}
+backup: {enabled: false, schedule: "0 3 * * *", keep: 7, size: 10Gi, className: "", upload: {}}
+startFrom: {claim: raft-backups, file: ""}
+"""
+
+
+def render(values, directory=chart.CHART):
+    """The objects of a release whose name is not `raft`, by kind and name."""
+    done = chart.helm(values, "template", "shop", directory, "--namespace", "store")
+    if done.returncode != 0:
+        raise RuntimeError(done.stderr)
+    things = [thing for thing in chart.documents(done.stdout) if thing]
+    objects = {f"{thing['kind']}/{thing['metadata']['name']}": thing for thing in things}
+    assert len(objects) == len(things), "two objects have one name"
+    return objects
+
+
+def pods(objects):
+    found = {}
+    for name, thing in objects.items():
+        spec = thing.get("spec", {})
+        pod = thing if thing["kind"] == "Pod" else spec.get("jobTemplate", {}).get("spec", spec).get("template")
+        if pod:
+            found[name] = pod
+    return found
+
+
+def containers(pod):
+    return pod["spec"].get("initContainers", []) + pod["spec"]["containers"]
+
+
+def variables(container):
+    return {variable["name"]: variable.get("value", variable.get("valueFrom")) for variable in container["env"]}
+
+
+def main_container(objects, name):
+    return pods(objects)[name]["spec"]["containers"][0]
+
+
+class Production(unittest.TestCase):
+    def test_every_pod_has_the_password_and_restarts_without_the_registry(self):
+        objects = render(PRODUCTION)
+        password = {"secretKeyRef": {"name": "raft-auth", "key": "redis-password"}}
+        nodes = variables(main_container(objects, "StatefulSet/raft"))
+        self.assertEqual(nodes["RAFTKV_REQUIREPASS"], password)
+        self.assertIn("RAFTKV_CLUSTER_SECRET_FILE", nodes)
+        for name in ("Deployment/raft-leader", "Deployment/raft-archive"):
+            self.assertEqual(variables(main_container(objects, name))["RAFTKV_PASSWORD"], password)
+            self.assertNotIn("raft-user", json.dumps(objects[name]), "that user has another password")
+        for pod in pods(objects).values():
+            self.assertEqual(containers(pod)[0]["imagePullPolicy"], "IfNotPresent")
+        self.assertEqual(pods(objects)["StatefulSet/raft"]["spec"]["topologySpreadConstraints"][0]["minDomains"], 3)
+
+    def test_a_rendering_without_a_cluster_changes_no_secret(self):
+        objects = render(PRODUCTION)
+        self.assertEqual(objects, render(PRODUCTION))
+        self.assertEqual([name for name in objects if name.startswith("Secret/")], [])
+
+    def test_the_default_volume_holds_a_full_store(self):
+        [claim] = render({})["StatefulSet/raft"]["spec"]["volumeClaimTemplates"]
+        mebibytes = int(claim["spec"]["resources"]["requests"]["storage"].removesuffix("Gi")) * 1024
+        self.assertGreater(mebibytes, 3 * 816 + 410)  # docs/sizing.md
+
+    def test_a_running_cluster_can_get_a_secret(self):
+        objects = render({"clusterSecret": {"enabled": True, "optional": True}})
+        self.assertEqual(variables(main_container(objects, "StatefulSet/raft"))["RAFTKV_CLUSTER_SECRET_OPTIONAL"], "on")
+
+
+class Archive(unittest.TestCase):
+    def test_the_claim_outlives_the_release_and_has_a_directory_for_each_cluster(self):
+        objects = render({"archive": {"enabled": True, "directory": "2"}})
+        annotations = objects["PersistentVolumeClaim/raft-archive"]["metadata"]["annotations"]
+        self.assertEqual(annotations["helm.sh/resource-policy"], "keep")
+        container = main_container(objects, "Deployment/raft-archive")
+        self.assertEqual(container["command"], ["cltraft", "archive", "/archives/2", "--keep-for", "168h"])
+        self.assertIn({"name": "archives", "mountPath": "/archives/2", "subPath": "2"}, container["volumeMounts"])
+
+    def test_s3_needs_a_secret_and_no_claim(self):
+        objects = render({"archive": {"enabled": True, "s3": chart.S3}})
+        self.assertNotIn("PersistentVolumeClaim/raft-archive", objects)
+        container = main_container(objects, "Deployment/raft-archive")
+        self.assertIn(chart.S3["url"], container["command"])
+        self.assertIn({"secretRef": {"name": "s3"}}, container["envFrom"])
+        self.assertEqual(variables(container)["AWS_ENDPOINT_URL"], chart.S3["endpoint"])
+        with self.assertRaisesRegex(RuntimeError, "needs archive.s3.existingSecret"):
+            render({"archive": {"enabled": True, "s3": {"url": "s3://bucket"}}})
+
+    def test_the_pod_has_memory_for_a_restore(self):
+        for nodes, archive in [("1.5Gi", "3200Mi"), ("2G", "3942Mi"), (2**30, "2176Mi")]:
+            objects = render({"archive": {"enabled": True}, "resources": {"limits": {"memory": nodes}}})
+            container = main_container(objects, "Deployment/raft-archive")
+            self.assertEqual(container["resources"]["limits"]["memory"], archive)
+
+
+class SharedValues(unittest.TestCase):
+    def test_another_name_and_domain_reach_every_object(self):
+        objects = render(ALL | {"fullnameOverride": "zeta", "clusterDomain": "corp.example"})
+        for name, pod in pods(objects).items():
+            for container in containers(pod):
+                if container["command"][0] == "cltraft":
+                    container["env"].remove({"name": "RAFTKV_PREFIX", "value": "zeta"})
+                    self.assertNotIn("RAFTKV_PREFIX", variables(container), name)
+        # These two are only renamed. Their texts are for people.
+        default = render(ALL)
+        for name in ("PrometheusRule/{}", "ConfigMap/{}-dashboard"):
+            self.assertTrue(objects.pop(name.format("zeta")) and default.pop(name.format("raft")))
+        text = json.dumps(objects)
+        self.assertEqual(re.findall(r'\braft\b[\w-]*|"rep"|"cliente?"|cluster\.local', text), ['"cliente"'])
+        for new, old in [('"app": "zeta-demo"', '"app": "cliente"'), ("zeta-demo", "client"), ("zeta-node", "rep")]:
+            text = text.replace(new, old)
+        self.assertEqual(json.loads(text.replace("zeta", "raft").replace("corp.example", "cluster.local")), default)
+
+    def test_names(self):
+        for values, name in [({"nameOverride": "jobs"}, "shop-jobs"), ({"nameOverride": "shop"}, "shop")]:
+            self.assertIn(f"StatefulSet/{name}", render(values))
+        for name in ("a" * 46, "1st", "a.b"):
+            with self.assertRaisesRegex(RuntimeError, "must be a DNS label"):
+                render({"fullnameOverride": name})
+
+    def test_labels_and_annotations_change_nothing_immutable(self):
+        common = {"commonLabels": {"team": "a"}, "commonAnnotations": {"owner": "b"}}
+        objects = render(ALL | common | {"podLabels": {"tier": "c"}, "podAnnotations": {"mesh": "d"}})
+        for name, thing in [*objects.items(), *pods(objects).items()]:
+            self.assertEqual(thing["metadata"]["labels"]["team"], "a", name)
+            self.assertEqual(thing["metadata"]["annotations"]["owner"], "b", name)
+        for name, pod in pods(objects).items():
+            self.assertEqual(pod["metadata"]["labels"]["tier"], "c", name)
+            self.assertEqual(pod["metadata"]["annotations"]["mesh"], "d", name)
+        for name, thing in render(ALL).items():
+            for field in ("selector", "volumeClaimTemplates"):
+                self.assertEqual(objects[name].get("spec", {}).get(field), thing.get("spec", {}).get(field), name)
+
+    def test_security_contexts(self):
+        values = {"podSecurityContext": {"enabled": True, "runAsUser": 1001}, "securityContext": {"runAsGroup": 0}}
+        values["containerSecurityContext"] = {"readOnlyRootFilesystem": False}
+        expected = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+        expected |= {"readOnlyRootFilesystem": False, "runAsGroup": 0}
+        for pod in pods(render(ALL | values)).values():
+            context = pod["spec"]["securityContext"]
+            self.assertEqual((context["runAsUser"], context["fsGroup"], context.get("enabled")), (1001, 65532, None))
+            for container in containers(pod):
+                self.assertEqual(container["securityContext"], expected)
+        for pod in pods(render(ALL | {"podSecurityContext": {"enabled": False}})).values():
+            self.assertEqual(pod["spec"]["securityContext"], {})
+
+    def test_applications_in_other_namespaces(self):
+        block = {"ipBlock": {"cidr": "192.0.2.0/24"}}
+        [rule] = render({"access": {"namespaces": ["web"], "from": [block]}})["NetworkPolicy/raft"]["spec"]["ingress"]
+        labelled = {"podSelector": {"matchLabels": {"raftkv-access": "true"}}}
+        web = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "web"}}}
+        self.assertEqual(rule["from"][-2:], [labelled | web, block])
+
+    def test_twice_as_a_subchart(self):
+        dependencies = [
+            {"name": "raftkv", "version": "*", "alias": alias, "condition": f"{alias}.enabled"}
+            for alias in ("jobs", "locks")
+        ]
+        parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
+        values = {alias: ALL | {"enabled": True, "nameOverride": alias} for alias in ("jobs", "locks")}
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copytree(chart.CHART, Path(directory, "charts/raftkv"))
+            Path(directory, "Chart.yaml").write_text(yaml.safe_dump(parent))
+            objects = render(values | {"global": {"team": "a"}}, directory)
+        apps = [pod["metadata"]["labels"]["app"] for pod in pods(objects).values()]
+        self.assertEqual(len(set(apps)), 10, apps)
+
+
+class Upgrade(unittest.TestCase):
+    def test_the_values_of_0_4_are_enough_and_keep_names_and_volumes(self):
+        same = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": "Always"}}
+        with tempfile.TemporaryDirectory() as directory:
+            copy = shutil.copytree(chart.CHART, Path(directory, "chart"))
+            (copy / "values.yaml").write_text(DEFAULTS_OF_0_4)
+            for values in (PRODUCTION, ALL | same, {}):
+                objects = render(values, copy)
+                self.assertEqual(objects, render(values | same))
+        nodes = objects["StatefulSet/raft"]["spec"]
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        self.assertEqual(nodes["volumeClaimTemplates"], [{"metadata": {"name": "data"}, "spec": claim}])
+        self.assertEqual((nodes["serviceName"], nodes["selector"]), ("raft-service", {"matchLabels": {"app": "rep"}}))
+        self.assertEqual(objects["Deployment/raft-leader"]["spec"]["selector"], {"matchLabels": {"app": "raft-leader"}})
+
+
+def passes():
+    return unittest.main(__name__, argv=["releases"], exit=False).result.wasSuccessful()
+
+
+if __name__ == "__main__":
+    unittest.main()
