@@ -1,4 +1,4 @@
-//! Finds the commit for `--version`.
+//! Finds the commit for `--version`, and keeps static programs small.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +10,21 @@ fn main() {
     if let Some(commit) = commit() {
         println!("cargo::rustc-env={COMMIT}={commit}");
     }
+    let is_static = variable("CARGO_CFG_TARGET_FEATURE").split(',').any(|it| it == "crt-static");
+    if is_static && variable("PROFILE") == "release" && variable("DEBUG") == "false" {
+        discard_unwind_tables();
+    }
+}
+
+/// The tables of the Rust code take 500 KB. Nothing reads them: a panic aborts, and the backtrace of a
+/// stripped program has no names. With LTO, `-C force-unwind-tables=no` has no effect. The C library
+/// keeps its own tables, which only GNU ld can tell from the others.
+fn discard_unwind_tables() {
+    let path = Path::new(&variable("OUT_DIR")).join("unwind.ld");
+    let script = "SECTIONS { /DISCARD/ : { *.rcgu.o(.eh_frame) } } INSERT AFTER .text;";
+    fs::write(&path, script).expect("cargo has created this directory");
+    println!("cargo::rustc-link-arg-bins=-fuse-ld=bfd");
+    println!("cargo::rustc-link-arg-bins=-T{}", path.display());
 }
 
 /// Gives the commit if there is no repository, as in a container.
