@@ -12,6 +12,7 @@ need_debian_source redis 7.0.15 4b1dc4ee6d622a09fff9c6777191209750fb5e5a725ef78e
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0
+need_conda seaweedfs seaweedfs=4.18
 for subject in etcd kubernetes redis redis/balanced redis/queues redis/suites; do
     mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
     need_pypi "python-${subject##*/}" "${requirements[@]}"
@@ -21,7 +22,7 @@ export PATH=$TOOLS/kubernetes/bin:$PATH
 export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server REDIS_SERVER=$TOOLS/redis/bin/redis-server
 export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
 export QUEUES_PYTHON=$TOOLS/python-queues/bin/python SUITES_PYTHON=$TOOLS/python-suites/bin/python
-export BALANCED_PYTHON=$TOOLS/python-balanced/bin/python
+export BALANCED_PYTHON=$TOOLS/python-balanced/bin/python SEAWEEDFS=$TOOLS/seaweedfs/bin/weed
 export PYTHONDONTWRITEBYTECODE=1
 
 step "cargo build"

@@ -66,3 +66,33 @@ impl Client {
         }
     }
 }
+
+/// The leader's answer to a request for its log.
+#[cfg(feature = "server")]
+pub(crate) struct LogPiece {
+    /// The leader's last applied entry.
+    pub applied: Index,
+    /// wire-protocol.md has their format.
+    pub bytes: std::rc::Rc<[u8]>,
+}
+
+#[cfg(feature = "server")]
+impl Client {
+    /// Committed entries from `first` on; with 0, none. `None`: the log no longer has them. The leader
+    /// publishes `complete_ms` as a metric.
+    pub(crate) fn log_piece(
+        &mut self,
+        first: Index,
+        complete_ms: u64,
+    ) -> Result<Option<LogPiece>, ClientError> {
+        let step =
+            BackupRequest::Piece { index: first, term: crate::node::LOG_TERM, offset: complete_ms };
+        match self.read(Request::Backup(step))? {
+            Answer::Backup { part: BackupPart::Begun, .. } => Ok(None),
+            Answer::Backup { part: BackupPart::Piece(bytes), index: applied, .. } => {
+                Ok(Some(LogPiece { applied, bytes }))
+            }
+            other => Err(self.nonsense(&other, false)),
+        }
+    }
+}

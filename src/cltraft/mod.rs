@@ -5,6 +5,7 @@
 //! may be read ([`demo_client::ledger`]), and what is wrong with a cluster ([`status`]). This file
 //! connects them with the standard streams, the environment and signals.
 
+mod archive;
 mod backup;
 mod bench;
 mod certs;
@@ -129,6 +130,11 @@ pub fn main() -> ExitCode {
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };
             exit_of(backup::rewind(&plan, &mut to), false).into()
         }
+        Action::Archive(plan) => {
+            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+            let signals = Signals::install().map(Arc::new).map_err(no_signals);
+            exit_of(signals.and_then(|signals| archive::run(&plan, config, &signals)), false).into()
+        }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::Queues(command) => {
@@ -242,9 +248,7 @@ fn one_request(
             backup::backup_and_keep(&mut client, folder, *keep, args.output, &mut out)
         }
         CliCommand::Restore { file, to: RestoreTo::Folder(plan) } => {
-            let servers = &args.servers;
-            let to = (args.output, &mut out as &mut dyn Write);
-            backup::restore_first_folder(&mut client, file, plan, servers, to)
+            backup::restore_first_folder(&mut client, file, plan, args, &mut out)
         }
         CliCommand::Restore { file, to: RestoreTo::Cluster(old) } => {
             backup::restore(&mut client, config, file, *old, args, &mut out)

@@ -53,6 +53,7 @@ pub struct Raw {
     pub request_timeout: Duration,
     pub script_timeout: Duration,
     pub stop_delay: Duration,
+    pub undo_time: Duration,
     pub(crate) protect_queues: Vec<Protected>,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
@@ -436,6 +437,13 @@ pub const FLAGS: &[Flag] = &[
         set: set!(eviction_policy, EvictionPolicy::parse),
     },
     Flag {
+        name: "undo-time",
+        value: "TIME",
+        default: "1h",
+        help: "how long old log and snapshots stay on disk for cltraft rewind; 0: not at all",
+        set: set!(undo_time, parse_time_or_0),
+    },
+    Flag {
         name: "history-bytes",
         value: "SIZE",
         default: "32MiB",
@@ -474,7 +482,7 @@ pub const FLAGS: &[Flag] = &[
         name: "memory-limit",
         value: "SIZE",
         default: "",
-        help: "all memory of the node, from 128MiB; by default that of its container or machine",
+        help: "all memory of the node, from 96MiB; by default that of its container or machine",
         set: set!(memory_limit, |text| parse_size(text).map(Some)),
     },
     Flag {

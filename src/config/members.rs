@@ -187,6 +187,6 @@ pub fn split_name(name: &str) -> Result<(&str, u64), String> {
                 _ => Err(format!("the number of '{name}' is above {}", raft::NUMBER_MAX)),
             }
         }
-        _ => Err(format!("'{name}' does not end in a number, as raft-0 does")),
+        _ => Err(format!("'{name}' does not end in a hyphen and a number, as raft-0 does")),
     }
 }

@@ -27,7 +27,7 @@ impl TlsConfig {
         let Some(because) = given.or(wanted) else { return Ok(None) };
         if let Some((missing, _)) = files.iter().find(|(_, file)| file.is_none()) {
             return Err(UsageError(format!(
-                "{because} needs {missing}, too. 'cltraft certs DIR' makes certificates for a trial"
+                "{because} needs {missing}, too. 'cltraft certs DIR' makes certificates that last a year"
             )));
         }
         let file = |file: &Option<PathBuf>| file.clone().expect("none is missing");

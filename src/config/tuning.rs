@@ -15,6 +15,7 @@ pub struct Tuning {
     pub(crate) evictable: Evictable,
     pub(crate) eviction_policy: EvictionPolicy,
     pub(crate) stop_delay: Duration,
+    pub(crate) undo_time: Duration,
     pub(crate) protected_queues: Vec<Protected>,
     /// From `--requirepass`, or from `password_file`.
     pub(crate) passwords: Vec<Password>,
@@ -79,6 +80,7 @@ impl Tuning {
                 evictable: raw.evictable,
                 eviction_policy: raw.eviction_policy,
                 stop_delay: raw.stop_delay,
+                undo_time: raw.undo_time,
                 protected_queues: raw.protect_queues,
                 is_cluster_mode: raw.is_cluster_mode,
                 has_direct_messages: raw.has_direct_messages,

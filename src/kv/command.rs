@@ -479,7 +479,8 @@ impl<'a> Command<'a> {
             return Load::level(bytes);
         }
         let Some(Traits { level: of_opcode, family, .. }) = traits(bytes) else {
-            let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(LEVEL_8);
+            let least = if Envelope::is_dated(bytes) { super::LEVEL_9 } else { LEVEL_8 };
+            let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(least);
             let envelope = Envelope::of(bytes).filter(|it| !Envelope::is_one(it.command));
             return envelope.map_or(NEWEST_LEVEL, of_envelope);
         };
@@ -544,6 +545,10 @@ impl<'a> Command<'a> {
         if bytes.len() >= at.end {
             bytes.make_mut()[at].copy_from_slice(&now_ms.to_be_bytes());
         }
+    }
+
+    pub(crate) fn stamp_in(bytes: &[u8]) -> Option<u64> {
+        Reader::new(bytes.get(stamp_at(bytes)?)?).u64("stamp").ok()
     }
 
     pub(super) fn stamp_in_place(bytes: &mut [u8], stamp: u64) {

@@ -2,6 +2,9 @@
 //!
 //! So that node learns the outcome from its own log if the leader's answer never comes
 //! (`node/requests/outcomes.rs`). The state machine looks only at the command inside.
+//!
+//! From feature level 9 on, an envelope may also carry the leader's time, for a command that has no
+//! stamp. Only a restore to a point in time reads that.
 
 use super::{Command, Outcome};
 use crate::raft::{Bytes, NodeId, Payload};
@@ -9,6 +12,8 @@ use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// The first byte. It is no opcode, so no client can send an envelope.
 const ENVELOPE: u8 = 29;
+/// The first byte of an envelope that begins with a time.
+const DATED_ENVELOPE: u8 = 47;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Envelope<'a> {
@@ -25,11 +30,36 @@ pub(crate) struct Envelope<'a> {
 impl<'a> Envelope<'a> {
     #[inline]
     pub fn is_one(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&ENVELOPE)
+        matches!(bytes.first(), Some(&(ENVELOPE | DATED_ENVELOPE)))
+    }
+
+    pub(super) fn is_dated(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&DATED_ENVELOPE)
+    }
+
+    /// The envelope of a write of the leader's own client, which no node has to recognise.
+    pub fn anonymous(command: &'a [u8]) -> Self {
+        Envelope { node: 0, id: 0, reply: &[], command }
+    }
+
+    /// When the leader proposed an entry, in milliseconds of Unix time, if the entry says so.
+    #[cfg(feature = "server")]
+    pub fn time_of(payload: &Payload) -> Option<u64> {
+        match payload {
+            Payload::Command(bytes) if Envelope::is_dated(bytes) => {
+                Reader::new(&bytes[1..]).u64("time of a command").ok()
+            }
+            _ => Command::stamp_in(Envelope::command_in(payload))
+                .map(|stamp| super::Stamp::decode(stamp, super::LEVEL_8).now_ms)
+                .filter(|time_ms| *time_ms > 0),
+        }
     }
 
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes.get(1..).unwrap_or_default());
+        if Envelope::is_dated(bytes) {
+            reader.u64("time of a command")?;
+        }
         let (node, id) = (reader.u64("origin of a command")?, reader.u64("id of a command")?);
         let reply = reader.blob("reply to a script")?;
         Ok(Envelope { node, id, reply, command: reader.rest() })
@@ -77,8 +107,15 @@ impl<'a> Envelope<'a> {
 
     /// Also writes the stamp into the command. The command may be large, so it is copied only once.
     pub fn seal(&self, stamp: u64) -> Bytes {
+        self.seal_dated(stamp, None)
+    }
+
+    pub fn seal_dated(&self, stamp: u64, time_ms: Option<u64>) -> Bytes {
         let mut head = Vec::with_capacity(32 + self.reply.len());
-        put_u8(&mut head, ENVELOPE);
+        put_u8(&mut head, if time_ms.is_some() { DATED_ENVELOPE } else { ENVELOPE });
+        if let Some(time_ms) = time_ms {
+            put_u64(&mut head, time_ms);
+        }
         put_u64(&mut head, self.node);
         put_u64(&mut head, self.id);
         put_blob(&mut head, self.reply);

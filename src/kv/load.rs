@@ -52,6 +52,7 @@ const OPEN: u8 = 5;
 const RECORDS: u8 = 6;
 const CLOSE: u8 = 7;
 const FOLLOW: u8 = 8;
+const MISSING_RECORDS: u8 = 9;
 
 /// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
 const HAS_OTHER_WRITES: u8 = 1;
@@ -89,14 +90,23 @@ pub(crate) enum LoadStep<'a> {
     Records {
         /// The first one is 1.
         sequence: u64,
-        /// Existing keys are replaced. Otherwise they stay, and outside a load they fail the step.
-        overwrites: bool,
+        on_existing: OnExisting,
         records: Vec<Record<'a>>,
     },
     /// Ends the sequence, as `Finish` does. If there is none, it only shows that the cluster knows
     /// records.
     Close,
     Follow(FollowStep<'a>),
+}
+
+/// What a record does if its key exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnExisting {
+    /// The key stays. Outside a load, the whole step fails.
+    Yield,
+    Overwrite,
+    /// The key stays, and the step goes on. It needs feature level 9.
+    Skip,
 }
 
 /// What a load does if the store has keys that no load has written.
@@ -242,10 +252,13 @@ impl<'a> Load<'a> {
                 put_u64(&mut out, *above);
             }
             LoadStep::Open => put_u8(&mut out, OPEN),
-            LoadStep::Records { sequence, overwrites, records } => {
-                put_u8(&mut out, RECORDS);
+            LoadStep::Records { sequence, on_existing, records } => {
+                let skips = *on_existing == OnExisting::Skip;
+                put_u8(&mut out, if skips { MISSING_RECORDS } else { RECORDS });
                 put_u64(&mut out, *sequence);
-                put_bool(&mut out, *overwrites);
+                if !skips {
+                    put_bool(&mut out, *on_existing == OnExisting::Overwrite);
+                }
                 records.iter().for_each(|record| record.encode(&mut out));
             }
             LoadStep::Close => put_u8(&mut out, CLOSE),
@@ -275,9 +288,13 @@ impl<'a> Load<'a> {
             FINISH => LoadStep::Finish { above: read_revision(&mut reader)? },
             RAISE => LoadStep::Raise { above: read_revision(&mut reader)? },
             OPEN => LoadStep::Open,
-            RECORDS => LoadStep::Records {
+            kind @ (RECORDS | MISSING_RECORDS) => LoadStep::Records {
                 sequence: reader.u64("sequence number of a step")?,
-                overwrites: reader.bool("whether a step overwrites keys")?,
+                on_existing: match kind {
+                    MISSING_RECORDS => OnExisting::Skip,
+                    _ if reader.bool("whether a step overwrites keys")? => OnExisting::Overwrite,
+                    _ => OnExisting::Yield,
+                },
                 records: read_items(&mut reader, LOADED_RECORDS_MAX, Record::read)?,
             },
             CLOSE => LoadStep::Close,
@@ -464,12 +481,13 @@ impl Loads {
             LoadStep::Open if self.is_incomplete() && self.incomplete != load.id => return false,
             LoadStep::Open if !is_open => store.reset_intake(load.id),
             LoadStep::Close if is_open => store.reset_intake(0),
-            LoadStep::Records { sequence, overwrites, records } => {
+            LoadStep::Records { sequence, on_existing, records } => {
                 let at = index + self.revision_offset;
-                return (*overwrites
+                let overwrites = *on_existing == OnExisting::Overwrite;
+                return (*on_existing != OnExisting::Yield
                     || self.incomplete == load.id
                     || store.may_merge(*sequence, records))
-                    && store.take_in((load.id, *sequence), (records, *overwrites), at);
+                    && store.take_in((load.id, *sequence), (records, overwrites), at);
             }
             _ => {}
         }

@@ -116,7 +116,7 @@ pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use load::following;
 pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
-    LoadedLease, Record,
+    LoadedLease, OnExisting, Record,
 };
 pub use machine::Machine;
 pub(crate) use machine::Progress;

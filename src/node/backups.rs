@@ -13,7 +13,7 @@
 //! and again.
 
 use super::requests::{failure, overloaded};
-use super::{Node, Origin};
+use super::{LOG_TERM, Node, Origin};
 use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode};
 use crate::raft::{Index, Position, number};
 use std::rc::Rc;
@@ -90,7 +90,13 @@ impl Node {
 
     /// Answers *find* and *piece*, which every node can do from its own disk.
     pub(super) fn go_on_with_backup(&mut self, origin: Origin, request: BackupRequest) {
-        self.backups.used_until_ticks = self.now_ticks + self.config.forward_timeout_ticks;
+        if let BackupRequest::Piece { index, term: LOG_TERM, offset } = request {
+            if self.answer_archiver(origin, index, offset) {
+                return;
+            }
+        } else {
+            self.backups.used_until_ticks = self.now_ticks + self.config.forward_timeout_ticks;
+        }
         match request {
             BackupRequest::Begin => {
                 unreachable!("that is a read, and answered when it is confirmed")
@@ -172,7 +178,7 @@ impl Node {
 
 /// Identifies the client that asked for a piece.
 #[derive(Debug)]
-pub struct BackupTicket(Origin);
+pub struct BackupTicket(pub(super) Origin);
 
 /// Trying again does not help, here or at another node: the client has to begin anew.
 fn gone(what: &str) -> Failure {

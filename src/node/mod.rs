@@ -19,6 +19,7 @@
 //! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
 
 mod aging;
+mod archiving;
 mod audit;
 mod backups;
 mod cache;
@@ -44,6 +45,7 @@ mod start;
 mod turn;
 mod users;
 
+pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub(crate) use cache::{CacheReport, CacheSettings, Configured};
 pub use divergence::Divergence;
@@ -252,6 +254,7 @@ pub struct Node {
     audit: Audit,
     snapshot_is_due: bool,
     backups: Backups,
+    archiving: archiving::Archiving,
     capacity: Capacity,
     limits: AnnouncedLimits,
     /// Why this node must discard its log and state.
@@ -350,6 +353,7 @@ impl Node {
             audit: Audit::default(),
             snapshot_is_due: false,
             backups: Backups::default(),
+            archiving: archiving::Archiving::default(),
             capacity: Capacity::default(),
             divergence: None,
             log_growth,

@@ -26,6 +26,12 @@ impl Bytes {
         Bytes { block: Rc::clone(block), start: place(part.start), end: place(part.end) }
     }
 
+    /// The last `length` bytes, in the same block.
+    pub(crate) fn suffix(&self, length: usize) -> Self {
+        let Range { start, end } = self.range();
+        Bytes::part_of(&self.block, start.max(end.saturating_sub(length))..end)
+    }
+
     /// Gives the bytes a block of their own, if they are only a part of one.
     pub fn detach(&mut self) {
         if self.len() < self.block.len() {

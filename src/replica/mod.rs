@@ -69,6 +69,8 @@ pub struct Replica<D: Disk> {
     /// There is no room for the next snapshot.
     lacks_room: bool,
     room: Option<Room>,
+    /// `None`: no files are kept for an undo, and those of an earlier process stay.
+    undo_time: Option<std::time::Duration>,
     /// The node refuses writes that make the state larger.
     is_low: bool,
     /// The log file says already that a snapshot found no room.
@@ -206,6 +208,7 @@ impl<D: Disk> Replica<D> {
             low_turns: 0,
             lacks_room: false,
             room: None,
+            undo_time: None,
             is_low: false,
             told_no_space: false,
             snapshot_after_ticks: 0,

@@ -3,7 +3,7 @@
 
 use super::Replica;
 use crate::kv::{Loader, Machine};
-use crate::node::{BackupBytes, BackupRead, PeerMessage, REREAD_BYTES};
+use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, LOG_TERM, PeerMessage, REREAD_BYTES};
 use crate::raft::{LogRead, Message, NodeId, SnapshotRead};
 use crate::wal::{Disk, SnapshotFile, Wal, WalError};
 
@@ -79,12 +79,26 @@ impl<D: Disk> Replica<D> {
         Ok(Some((to, PeerMessage::Raft(message))))
     }
 
-    /// Reads the pieces of snapshots that clients have asked for.
+    /// Reads the pieces of snapshots and of the log that clients have asked for.
     pub(super) fn read_for_backups(&mut self) -> Result<(), WalError> {
         let limits = &self.node.config().limits;
         let bytes_max = BACKUP_PIECE_BYTES_MAX.min(limits.answer_bytes_max());
         for (ticket, read) in self.node.take_backup_reads() {
             let BackupRead { position, offset } = read;
+            if position.term == LOG_TERM {
+                let wanted = self.node.applied_from(position.index);
+                let entries = match self.wal.read_entries(wanted, LOG_PIECE_BYTES) {
+                    Err(error @ WalError::BadLog { .. }) => {
+                        log::error!(
+                            "{error}. The archive gets a snapshot instead. Check this disk"
+                        );
+                        Vec::new()
+                    }
+                    read => read?,
+                };
+                self.node.log_read_for_archiver(ticket, &entries);
+                continue;
+            }
             let mut files = self.wal.snapshots().iter();
             let is_there =
                 files.any(|file| file.position == position && offset < file.payload_bytes);

@@ -6,7 +6,7 @@
 //! two snapshots, and then refuses writes that make the state larger.
 
 use super::{Replica, Room};
-use crate::wal::{BLOCK_BYTES, Disk, SnapshotKind, WalError};
+use crate::wal::{BLOCK_BYTES, Disk, SnapshotKind, UndoLimits, WalError};
 
 /// Turns between two attempts to make the reserve on a full disk again.
 const FILL_RESERVE_TURNS: u64 = 64;
@@ -18,6 +18,8 @@ const CHECKSUMS_FRACTION: usize = 1024;
 /// The history in a snapshot takes at most one part in this many of the disk space that is to spare. The
 /// disk has up to three snapshots, and the log between them grows with the history.
 const SAVED_HISTORY_FRACTION: u64 = 4;
+/// Files that are only kept for an undo take at most one part in this many of that space, too.
+const UNDO_FRACTION: u64 = 4;
 /// Ticks between two attempts to write a snapshot to a full disk, be it this node's or a leader's. Also
 /// ticks until the node accepts a leader's snapshot again after one that could not be read.
 pub(super) const RETRY_TICKS: u64 = 256;
@@ -149,6 +151,12 @@ impl<D: Disk> Replica<D> {
 
     // The room on the disk.
 
+    /// Keeps the files that the log no longer needs for this long.
+    #[cfg(feature = "server")]
+    pub(crate) fn keep_for_undo(&mut self, time: std::time::Duration) {
+        self.undo_time = Some(time);
+    }
+
     /// Checks the room on the disk. While the reserve is used up, or there is no room for the next
     /// snapshot, the node refuses writes that make the state larger.
     pub(super) fn look_for_space(&mut self) -> Result<(), WalError> {
@@ -200,7 +208,12 @@ impl<D: Disk> Replica<D> {
         let wanted = whole.saturating_sub(written) + self.wal.segment_bytes();
         let more = if self.lacks_room { wanted / 8 } else { 0 };
         self.room = Some(Room { free, needed: wanted + more });
-        self.node.limit_saved_history(free.saturating_sub(wanted + more) / SAVED_HISTORY_FRACTION);
+        let spare = free.saturating_sub(wanted + more);
+        self.node.limit_saved_history(spare / SAVED_HISTORY_FRACTION);
+        if let Some(time) = self.undo_time {
+            let (now, seconds) = (self.node.wall_ms() / 1000, time.as_secs());
+            self.wal.limit_undo(UndoLimits { now, seconds, bytes: spare / UNDO_FRACTION })?;
+        }
         Ok(free >= wanted + more)
     }
 
@@ -235,6 +248,7 @@ impl<D: Disk> Replica<D> {
     }
 
     pub(super) fn give_up_older(&mut self) -> Result<(), WalError> {
+        self.wal.drop_undo()?;
         self.wal.drop_spares()?;
         self.wal.drop_older_snapshot()?;
         if let [newest] = self.wal.snapshots() {

@@ -161,6 +161,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().limit_below_level_8(config.modest_limits());
         replica.inputs().enable_scripts();
+        replica.inputs().date_entries();
         if config.lease_reads {
             replica.inputs().enable_lease_reads(config.election);
         }
@@ -192,6 +193,7 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
         self.stop_delay = tuning.stop_delay;
+        self.replica.keep_for_undo(tuning.undo_time);
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
         self.handlers.redis.has_direct_messages = tuning.has_direct_messages;

@@ -85,6 +85,23 @@ impl<D: Disk> Wal<D> {
         bytes_max: usize,
     ) -> Result<Vec<Entry>, WalError> {
         let wanted = *wanted.start()..=self.standing.last.index.min(*wanted.end());
+        LogFiles { disk: &self.disk, places: &self.places }.read(wanted, bytes_max)
+    }
+}
+
+/// Segments, and where their entries are.
+pub(super) struct LogFiles<'a, D> {
+    pub disk: &'a D,
+    pub places: &'a Places,
+}
+
+impl<D: Disk> LogFiles<'_, D> {
+    /// As [`Wal::read_entries`]. `wanted` must not end after the log.
+    pub fn read(
+        &self,
+        wanted: RangeInclusive<Index>,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, WalError> {
         let mut found =
             FoundEntries { entries: Vec::new(), next: *wanted.start(), wanted, room: bytes_max };
         while !found.is_full()

@@ -112,7 +112,8 @@
 //! header says up to which batch.
 //!
 //! Snapshots are in files of their own, `snapshot-<index>-<term>` (16 hexadecimal digits each); their
-//! format is described in `snapshot.rs`, that of `damaged` in `marker.rs`.
+//! format is described in `snapshot.rs`, that of `damaged` in `marker.rs`. Files `undo-*` are
+//! former segments and snapshots (`undo.rs`).
 
 mod active;
 mod batch;
@@ -134,6 +135,7 @@ mod sector;
 mod segment;
 mod shape;
 mod snapshots;
+mod undo;
 
 pub use disk::{Disk, FileDisk};
 pub use error::WalError;
@@ -149,6 +151,7 @@ pub use snapshots::{
     BLOCK_BYTES, SET_ASIDE, SNAPSHOT_SYNC_BYTES, SNAPSHOT_VERSION, SNAPSHOTS_KEPT, SnapshotFile,
     SnapshotKind,
 };
+pub(crate) use undo::UndoLimits;
 
 use crate::raft::{Entry, Evicted, HardState, Index, Position, Term};
 use active::{Active, NoSegment, Reserve, Spare};
@@ -243,6 +246,7 @@ pub struct Wal<D: Disk> {
     /// Files of removed segments, for new ones.
     spares: VecDeque<Spare>,
     preparing: Option<Preparing<D::File>>,
+    undo: undo::UndoFiles,
     reserve: Reserve,
     /// The text of the marker, if there is one.
     damaged: Option<String>,

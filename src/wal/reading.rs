@@ -1,18 +1,36 @@
 //! Reads the snapshots and the log of a data folder without a lock, and changes nothing. Its node may
 //! run.
 
+use super::entries::{LogFiles, Places};
 use super::replay::{Replay, Stop};
+use super::segment;
 use super::snapshots::file::{self, SnapshotHeader, SnapshotProblem};
+use super::undo::UndoFile;
 use super::{BLOCK_BYTES, Disk, SnapshotFile, WalError};
-use crate::raft::{Entry, Position};
-use std::collections::VecDeque;
+use crate::raft::{Entry, Index, Position};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// A folder, or one file that stands for every name.
+/// Bytes of entries that are read at once.
+const READ_BYTES: usize = 4 << 20;
+
 #[derive(Debug, Clone)]
-struct ReadOnlyDisk(PathBuf);
+struct ReadOnlyDisk {
+    /// A directory, or one file that stands for every name.
+    root: PathBuf,
+}
+
+impl ReadOnlyDisk {
+    /// The present names of the files that are kept for an undo, by their former names.
+    fn undo_names(&self) -> BTreeMap<String, String> {
+        let names = self.list().unwrap_or_default().into_iter();
+        let mut files: Vec<_> = names.filter_map(|name| UndoFile::parse(&name)).collect();
+        files.sort_unstable();
+        files.into_iter().map(|file| (file.former_name.clone(), file.name())).collect()
+    }
+}
 
 fn refused<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
@@ -24,7 +42,7 @@ impl Disk for ReadOnlyDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let name =
             |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
-        fs::read_dir(&self.0)?.map(name).collect()
+        fs::read_dir(&self.root)?.map(name).collect()
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -65,8 +83,16 @@ impl Disk for ReadOnlyDisk {
         refused()
     }
 
+    /// A running node may rename a file at any time, so each use looks for it anew.
     fn path(&self, name: &str) -> PathBuf {
-        if self.0.is_file() { self.0.clone() } else { self.0.join(name) }
+        let path = self.root.join(name);
+        if self.root.is_file() {
+            self.root.clone()
+        } else if path.exists() {
+            path
+        } else {
+            self.undo_names().get(name).map_or(path, |kept| self.root.join(kept))
+        }
     }
 }
 
@@ -79,7 +105,7 @@ pub(crate) struct StoredSnapshot {
 impl StoredSnapshot {
     /// A file of any name. `None`: it does not begin like a snapshot.
     pub fn open(path: &Path) -> Result<Option<Self>, WalError> {
-        let disk = ReadOnlyDisk(path.to_owned());
+        let disk = ReadOnlyDisk { root: path.to_owned() };
         let front = disk
             .read_at("", 0, BLOCK_BYTES)
             .map_err(|e| WalError::io("read", path.to_owned(), e))?;
@@ -117,33 +143,56 @@ fn error_of(problem: SnapshotProblem, disk: &ReadOnlyDisk, position: Position) -
     }
 }
 
-/// The oldest state of a folder from which its log leads to the present, and the entries after it.
+/// The states of a directory from which its log leads to the present, and that log.
 #[derive(Debug)]
 pub(crate) struct StoredHistory {
-    /// `None`: the log has all entries, from the first one on.
-    pub snapshot: Option<StoredSnapshot>,
-    pub base: Position,
-    pub entries: VecDeque<Entry>,
+    disk: ReadOnlyDisk,
+    places: Places,
+    /// Oldest first, and never empty. Index 0 is the empty state before the first entry.
+    pub states: Vec<Position>,
+    pub last_index: Index,
     /// Why the log ends early. A segment that is being written may look so, too.
     pub damage: Option<String>,
 }
 
 impl StoredHistory {
+    pub fn is_in(folder: &Path) -> bool {
+        let names = ReadOnlyDisk { root: folder.to_owned() }.list().unwrap_or_default();
+        names.iter().any(|name| segment::is_wal_name(name))
+    }
+
     pub fn read(folder: &Path) -> Result<Self, WalError> {
-        let disk = ReadOnlyDisk(folder.to_owned());
+        let disk = ReadOnlyDisk { root: folder.to_owned() };
         let foreign =
             |what: &str| WalError::Foreign { folder: folder.to_owned(), what: what.to_owned() };
-        let names = disk.list().map_err(|e| WalError::io("list", folder.to_owned(), e))?;
-        let run = Replay::read(&disk, &names, usize::MAX)?.runs.pop();
+        let mut names = disk.list().map_err(|e| WalError::io("list", folder.to_owned(), e))?;
+        // A recovery numbers the segments from 1 again, so later numbers are those of a former log.
+        let first = names.iter().filter_map(|name| segment::number_in(name)).min();
+        let is_earlier = |name: &String| segment::number_in(name).is_none_or(|it| Some(it) < first);
+        names.extend(disk.undo_names().into_keys().filter(is_earlier));
+        let run = Replay::read(&disk, &names, 0)?.runs.pop();
         let run = run.ok_or_else(|| foreign("holds no node's log"))?;
         let beginning = Position { index: 0, term: 0 };
-        let bases = names.iter().filter_map(|name| file::position_in(name)).chain([beginning]);
-        let base = bases.filter(|it| run.shape.term_at(it.index) == Some(it.term)).min();
-        let base = base.ok_or_else(|| foreign("has no snapshot that its log continues"))?;
-        let snapshot = (base != beginning).then(|| StoredSnapshot::at(disk, base)).transpose()?;
+        let states = names.iter().filter_map(|name| file::position_in(name)).chain([beginning]);
+        let mut states: Vec<_> =
+            states.filter(|it| run.shape.term_at(it.index) == Some(it.term)).collect();
+        states.sort_unstable();
+        states.dedup();
+        if states.is_empty() {
+            return Err(foreign("has no snapshot that its log continues"));
+        }
         let damage = run.hole.filter(|_| matches!(run.newest.stop, Stop::Damaged { .. }));
-        let mut entries = run.entries.entries;
-        entries.retain(|entry| entry.index > base.index);
-        Ok(StoredHistory { snapshot, base, entries, damage })
+        let last_index = run.shape.last().index;
+        Ok(StoredHistory { disk, places: run.places, states, last_index, damage })
+    }
+
+    pub fn snapshot(&self, position: Position) -> Result<StoredSnapshot, WalError> {
+        StoredSnapshot::at(self.disk.clone(), position)
+    }
+
+    /// Some entries from `first` on. None if the log ends before it.
+    pub fn entries(&self, first: Index) -> Result<Vec<Entry>, WalError> {
+        LogFiles { disk: &self.disk, places: &self.places }
+            .read(first..=self.last_index, READ_BYTES)
     }
 }

@@ -281,6 +281,7 @@ fn resume<D: Disk>(
         places,
         spares: VecDeque::new(),
         preparing: None,
+        undo: super::undo::UndoFiles::among(names),
         reserve,
         damaged: verdict.damaged.clone(),
         failed: None,

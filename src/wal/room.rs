@@ -117,7 +117,8 @@ impl<D: Disk> Wal<D> {
         self.reserve.is_none()
     }
 
-    /// Free room on the disk in bytes, including files that are being removed. `None` if it is unknown.
+    /// Free room on the disk in bytes, including files that are being removed or only kept for an
+    /// undo. `None` if it is unknown.
     ///
     /// # Errors
     ///
@@ -126,7 +127,9 @@ impl<D: Disk> Wal<D> {
         let free = self.disk.free_bytes();
         let free =
             free.map_err(|e| WalError::io("ask for the free space on", self.disk.path(""), e))?;
-        Ok(free.map(|bytes| bytes.saturating_add(self.disk.leaving_bytes())))
+        Ok(free.map(|bytes| {
+            bytes.saturating_add(self.disk.leaving_bytes()).saturating_add(self.undo.bytes)
+        }))
     }
 
     /// Makes the reserve again, if it is used up and the disk has room for it. This is cheap if there is
@@ -155,25 +158,9 @@ impl<D: Disk> Wal<D> {
     /// accepts it with any of them missing. Some of the files are kept for new segments, while the disk
     /// has room.
     fn remove_oldest(&mut self, count: usize) -> Result<(), WalError> {
-        let spares_max = if self.is_low() { 0 } else { SPARES_MAX };
-        for closed in self.closed.drain(..count) {
-            let name = segment::file_name(closed.number);
-            match closed.salt {
-                Some(salt) if self.spares.len() < spares_max => {
-                    let spare = active::spare_name(closed.number);
-                    let renamed = self.disk.rename(&name, &spare);
-                    renamed.map_err(|e| WalError::io("rename", self.disk.path(&name), e))?;
-                    self.spares.push_back(Spare {
-                        name: spare,
-                        capacity: closed.bytes,
-                        salt: Some(salt),
-                    });
-                }
-                _ => {
-                    let removed = self.disk.remove(&name);
-                    removed.map_err(|e| WalError::io("remove", self.disk.path(&name), e))?;
-                }
-            }
+        for closed in self.closed.drain(..count).collect::<Vec<_>>() {
+            let segment = closed.salt.map(|salt| (closed.number, salt));
+            self.retire(segment::file_name(closed.number), closed.bytes, segment)?;
         }
         let first = self.closed.front().map_or(self.active.header.number, |closed| closed.number);
         self.places.forget_before(first);

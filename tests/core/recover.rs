@@ -184,7 +184,7 @@ fn the_command_line_says_which_folder_and_whose_loss() {
     assert_eq!(parsed(&["recover", "--help"]), Ok(Invocation::Help));
     for (words, hint) in [
         (&["recover"][..], "NAME is missing"),
-        (&["recover", "raft"], "does not end in a number"),
+        (&["recover", "raft"], "does not end in a hyphen and a number"),
         (&["recover", "raft-1", "raft-2"], "one NAME is recovered at a time"),
         (&["recover", "raft-1", "--accept-loss", "raft-2"], "did you mean --accept-loss-of?"),
         (&["recover", "raft-1", "--peers", "raft-0=a:1"], "--peers does not belong to 'recover'"),

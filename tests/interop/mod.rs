@@ -5,3 +5,4 @@ mod documented_client;
 mod etcd;
 mod kubernetes;
 mod redis;
+mod s3;

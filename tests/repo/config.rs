@@ -29,7 +29,7 @@ fn config(line: &str, env: &[(&str, &str)]) -> Config {
 fn errors_say_what_is_wrong_and_what_to_do() {
     for (line, hint) in [
         ("--peers raft-0=h:1", "NAME is missing"),
-        ("raft", "does not end in a number"),
+        ("raft", "does not end in a hyphen and a number"),
         ("raft-0", "give --peers raft-0=HOST:PORT"),
         ("raft-0 raft-1", "a node has one NAME"),
         ("raft-0 --listen example.org:6000", "no name"),

@@ -155,6 +155,15 @@ spec:
           annotations:
             summary: The last good backup is older than 26 hours
             description: "`kubectl logs -l app=raft-backup` says why."
+        # Only the leader hears from the archiver, and a restarted node has not heard from it yet.
+        - alert: RaftkvArchiveBehind
+          expr: time() - max by (namespace, job) (max_over_time(raftkv_archive_complete_timestamp_seconds[1d])) > 120
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: The continuous backup lacks the writes of the last {{ $value | humanizeDuration }}
+            description: The log of `cltraft archive` says why.
         - alert: RaftkvCertificate
           expr: raftkv_certificate_expires_timestamp_seconds - time() < 14 * 24 * 3600
           for: 10m

@@ -23,9 +23,9 @@
 
 use super::super::commands::{CliError, unless_enough};
 use super::super::{Exit, complain};
-use super::{name_of, read};
+use super::{name_of, past_state, read};
 use crate::client::Client;
-use crate::cltraft::command_line::args::Output;
+use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, FirstFolder};
 use crate::config::{cluster_id, split_name};
 use crate::json::Object;
@@ -47,16 +47,16 @@ use std::time::{Duration, Instant};
 /// The pause between two questions to all founders.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
 
-/// `founders`: their addresses, the lowest number first.
+/// The servers of `options` are the founders, the lowest number first.
 pub fn restore_first_folder(
     client: &mut Client,
     file: &FileName,
     plan: &FirstFolder,
-    founders: &[String],
-    (output, out): (Output, &mut dyn Write),
+    options: &Options,
+    out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
-    let restored = begin_cluster(client, file, plan, founders)?;
-    let told = match (output, &restored) {
+    let restored = begin_cluster(client, file, plan, options)?;
+    let told = match (options.output, &restored) {
         (Output::Table, Ok(keys)) => {
             let (file, name) = (name_of(file), &plan.name);
             writeln!(out, "{file}: {name} begins a new cluster with its {keys} keys")
@@ -80,8 +80,9 @@ fn begin_cluster(
     client: &mut Client,
     file: &FileName,
     plan: &FirstFolder,
-    founders: &[String],
+    options: &Options,
 ) -> Result<Result<u64, String>, CliError> {
+    let founders = &options.servers;
     let FirstFolder { data_dir, name, cluster, .. } = plan;
     let (prefix, number) = split_name(name).map_err(CliError::Input)?;
     if number != 0 {
@@ -110,7 +111,10 @@ fn begin_cluster(
     if let Some(why) = find_cluster(client, prefix, founders, plan.patience)? {
         return Ok(Err(why));
     }
-    let (_, mut machine) = read::<crate::kv::Machine>(file)?;
+    let mut machine = match past_state(file, options.restoring.before)? {
+        Some((_, machine)) => machine,
+        None => read::<crate::kv::Machine>(file)?.1,
+    };
     let own = node_id(number, incarnation);
     let member = Member { name: name.clone(), address: founders[0].clone(), is_voter: true };
     let membership = Membership {

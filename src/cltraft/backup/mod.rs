@@ -3,10 +3,12 @@
 pub(super) mod capacity;
 mod checks;
 mod export;
-mod file;
+pub(super) mod file;
 mod first_folder;
 mod functions;
+pub(super) mod history;
 pub(super) mod load;
+mod partial;
 mod queues;
 pub(super) mod records;
 mod restore;
@@ -16,16 +18,17 @@ mod source;
 mod users;
 mod window;
 
-use super::commands::CliError;
+use super::commands::{CliError, nothing_done};
 use super::progress::ProgressLine;
 use super::{Exit, complain, streams};
 use crate::client::{BackupSource, Client};
 use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::backups::FileName;
+use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
-use crate::kv::{SavedKey, SnapshotSummary};
+use crate::kv::{Machine, SavedKey, SnapshotSummary};
 use crate::protocol::binary::backup::BackupHeader;
+use crate::raft::Position;
 use crate::util::stamp::unix_time;
 use file::{BackupWriter, Contents};
 use std::fmt::Display;
@@ -87,7 +90,7 @@ fn refuse_existing(path: &Path, force: bool) -> Result<(), CliError> {
 
 /// The file gets its name only when all of it is on disk. So a file with that name is complete. `write`
 /// also gets its temporary name, and `failure` ends the message of an error.
-fn write_whole<T>(
+pub(super) fn write_whole<T>(
     path: &Path,
     failure: &str,
     write: impl FnOnce(&File, &Path) -> Result<T, CliError>,
@@ -162,21 +165,30 @@ fn fetch(
 pub(super) fn take(
     client: &mut Client,
     out: impl Write,
+    visit: impl FnMut(SavedKey),
+) -> Result<(BackupHeader, SnapshotSummary), CliError> {
+    let source = client.begin_backup()?;
+    take_from(client, &source, out, visit)
+}
+
+pub(super) fn take_from(
+    client: &mut Client,
+    source: &BackupSource,
+    out: impl Write,
     mut visit: impl FnMut(SavedKey),
 ) -> Result<(BackupHeader, SnapshotSummary), CliError> {
-    let source: BackupSource = client.begin_backup()?;
     let taken_at = unix_time().as_secs();
-    let BackupSource { cluster_id, index, term, bytes, .. } = source;
+    let BackupSource { cluster_id, index, term, bytes, .. } = *source;
     let header = BackupHeader { cluster_id, index, term, taken_at, bytes };
     let mut writer = BackupWriter::begin(out, &header)?;
-    fetch(client, &source, |piece| {
-        let keys = writer.add(piece)?.map_err(|wrong| nonsense(&source, wrong.0))?;
+    fetch(client, source, |piece| {
+        let keys = writer.add(piece)?.map_err(|wrong| nonsense(source, wrong.0))?;
         keys.into_iter().for_each(&mut visit);
         Ok(())
     })?;
-    let summary = writer.end()?.map_err(|malformed| nonsense(&source, malformed.0))?;
+    let summary = writer.end()?.map_err(|malformed| nonsense(source, malformed.0))?;
     if summary.applied != index {
-        return Err(nonsense(&source, "it is of another index"));
+        return Err(nonsense(source, "it is of another index"));
     }
     if summary.is_incomplete {
         return Err(CliError::Input(
@@ -209,6 +221,21 @@ fn read<C: Contents>(file: &FileName) -> Result<(BackupHeader, C), CliError> {
     }
 }
 
+/// The state that `restore` takes from a data directory or an archive. `None`: `file` is neither.
+fn past_state(
+    file: &FileName,
+    before: Option<Before>,
+) -> Result<Option<(Position, Machine)>, CliError> {
+    match (history::place_of(file), before) {
+        (Some(place), _) => history::state_before(place, before).map(Some).map_err(nothing_done),
+        (None, None) => Ok(None),
+        (None, Some(_)) => {
+            let name = name_of(file);
+            Err(nothing_done(format!("--before needs a data directory or an archive, not {name}")))
+        }
+    }
+}
+
 pub(super) fn name_of(file: &FileName) -> String {
     match file {
         FileName::Standard => "standard input".to_owned(),
@@ -216,8 +243,11 @@ pub(super) fn name_of(file: &FileName) -> String {
     }
 }
 
-/// Whether a file is a whole backup.
+/// Whether a file is a whole backup, or a directory or a URL a whole archive.
 pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, CliError> {
+    if let Some(place) = history::place_of(file) {
+        return super::archive::check(place, &mut super::commands::To { output, out });
+    }
     let (header, summary) = read(file)?;
     tell(output, &name_of(file), &header, &summary, out)?;
     Ok(Exit::Done)

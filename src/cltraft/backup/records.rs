@@ -6,7 +6,9 @@ use super::load::{Loading, SendStep};
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::kv::collections::{Collection, Pair};
 use crate::kv::redis::Db;
-use crate::kv::{Data, Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record, SavedKey};
+use crate::kv::{
+    Data, Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, OnExisting, Record, SavedKey,
+};
 
 /// The size of one entry, in bytes, unless the limits of the cluster are lower. A longer record goes
 /// alone.
@@ -48,7 +50,7 @@ pub(super) fn longest_record(collection: &Collection, limits: &Limits) -> usize 
 pub(in crate::cltraft) struct RecordSink<'a> {
     send: SendStep<'a>,
     id: u64,
-    overwrites: bool,
+    on_existing: OnExisting,
     limits: Limits,
     sequence: u64,
     /// The next command, and the number of records in it.
@@ -57,15 +59,15 @@ pub(in crate::cltraft) struct RecordSink<'a> {
 }
 
 impl<'a> RecordSink<'a> {
-    /// The keys get new revisions. Existing ones stay, unless it `overwrites` them.
+    /// The keys get new revisions.
     pub fn open(
         Loading { id }: Loading,
         send: SendStep<'a>,
         limits: Limits,
-        overwrites: bool,
+        on_existing: OnExisting,
     ) -> Result<Self, String> {
         send(Load { id, step: LoadStep::Open }.to_bytes())?;
-        Ok(RecordSink { send, id, overwrites, limits, sequence: 0, batch: Vec::new(), records: 0 })
+        Ok(RecordSink { send, id, on_existing, limits, sequence: 0, batch: Vec::new(), records: 0 })
     }
 
     pub fn add_key(&mut self, saved: &SavedKey) -> Result<(), String> {
@@ -105,8 +107,8 @@ impl<'a> RecordSink<'a> {
         }
         if self.records == 0 {
             self.sequence += 1;
-            let (sequence, overwrites) = (self.sequence, self.overwrites);
-            let step = LoadStep::Records { sequence, overwrites, records: Vec::new() };
+            let (sequence, on_existing) = (self.sequence, self.on_existing);
+            let step = LoadStep::Records { sequence, on_existing, records: Vec::new() };
             self.batch = Load { id: self.id, step }.to_bytes();
         }
         record.encode(&mut self.batch);

@@ -13,8 +13,9 @@ use super::super::{Exit, complain};
 use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases};
 use super::functions::{check_functions, restore_functions};
-use super::load::{KeySink, Loading, SendStep, raise_revision, write};
+use super::load::{KeySink, Loading, SendStep, raise_revision};
 use super::name_of;
+use super::partial::merge_records;
 use super::queues::{check_queues, restore_queues};
 use super::records::{RecordSink, check_support, is_record};
 use super::source::VerifiedBackup;
@@ -28,7 +29,7 @@ use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
     AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, LEVEL_9, Lease, LeaseId, Leases, Limits,
-    LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
+    LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -57,8 +58,11 @@ pub fn restore(
     options: &Options,
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
+    if options.restoring.is_partial() {
+        return super::partial::restore(client, file, options, out);
+    }
     let (mut expiring, mut has_records) = (0, false);
-    let (mut backup, state) = VerifiedBackup::open(file, &mut |saved| {
+    let (mut backup, state) = VerifiedBackup::open(file, &options.restoring, &mut |saved| {
         expiring += usize::from(expires(&saved));
         has_records |= is_record(&saved);
         Ok(())
@@ -70,7 +74,7 @@ pub fn restore(
     }
     let capacity = Capacity::of(client)?;
     check_fit(client, &capacity, (&mut backup, leases), old)?;
-    let users = BackupUsers { users, replace_logins: options.with_users };
+    let users = BackupUsers { users, replace_logins: options.restoring.with_users };
     users.check(client)?;
     check_functions(client, functions, &capacity.limits)?;
     check_queues(client, &state.protected)?;
@@ -92,7 +96,7 @@ pub fn restore(
                 restore_lease(client, id, lease)?;
             }
             if let Some(limits) = record_limits {
-                merge_records(client, &mut backup, limits)?;
+                merge_records(client, &mut backup, limits, OnExisting::Overwrite, &is_record)?;
             }
             Origin::Entries(write_all(config, &mut backup, old)?)
         }
@@ -221,7 +225,7 @@ fn fill(
     }
     strings.flush()?;
     let mut records = match record_limits {
-        Some(limits) => Some(RecordSink::open(loading, send_records, limits, false)?),
+        Some(limits) => Some(RecordSink::open(loading, send_records, limits, OnExisting::Yield)?),
         None => None,
     };
     backup.for_each_key(&mut |saved| match (plain_string(&saved), &mut records) {
@@ -246,23 +250,6 @@ fn plain_string(saved: &SavedKey) -> Option<(&[u8], &KeyStat)> {
         (Data::String(value), Some(stat)) if !is_record(saved) => Some((value, stat)),
         _ => None,
     }
-}
-
-/// The cluster is not marked as incomplete meanwhile, and each key is replaced in one moment.
-fn merge_records(
-    client: &mut Client,
-    backup: &mut VerifiedBackup,
-    limits: Limits,
-) -> Result<(), CliError> {
-    let send = &mut |command| write(client, command);
-    let merged = RecordSink::open(Loading::new(), send, limits, true).and_then(|mut sink| {
-        let add = &mut |saved| if is_record(&saved) { sink.add_key(&saved) } else { Ok(()) };
-        let filled = backup.for_each_key(add).and_then(|()| sink.flush());
-        filled.and(sink.close())
-    });
-    merged.map_err(|why| {
-        CliError::Unknown(format!("{why}\nSome keys may be restored; run it again with --merge"))
-    })
 }
 
 /// Keys and leases that are there now. What clients write from now on stays.

@@ -1,14 +1,14 @@
 //! A backup that a restore reads several times, one key at a time: to verify it, to see whether its keys
 //! fit, and to send them. A pipe can be read only once, so its bytes go into a temporary file first.
-//! So do those of a node's own snapshot, which becomes a backup on the way.
+//! So do those of a node's own snapshot and of a past state, which become a backup on the way.
 
 use super::super::commands::CliError;
 use super::super::import::spool::{in_words, temporary_storage};
 use super::super::progress::ProgressLine;
 use super::file::{BackupReader, BadFile};
-use super::rewind::convert_snapshot;
-use super::{LACKS_KEYS, name_of, open};
-use crate::cltraft::command_line::backups::FileName;
+use super::rewind::{convert_snapshot, write_state};
+use super::{LACKS_KEYS, name_of, open, past_state};
+use crate::cltraft::command_line::backups::{FileName, RestoreOptions, Selection};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::{KeyStream, SavedKey, SavedState};
 use crate::protocol::binary::backup::BackupHeader;
@@ -26,36 +26,46 @@ pub(super) struct VerifiedBackup {
     file: Box<dyn Rereadable>,
     name: String,
     header: Option<BackupHeader>,
+    /// Visitors see only these keys.
+    selection: Selection,
 }
 
 pub(super) type Visit<'a> = &'a mut dyn FnMut(SavedKey) -> Result<(), String>;
 
 impl VerifiedBackup {
     /// Reads all of the file. Jobs that protected queues held are back in their queues.
-    pub fn open(file: &FileName, visit: Visit<'_>) -> Result<(Self, SavedState), CliError> {
+    pub fn open(
+        file: &FileName,
+        options: &RestoreOptions,
+        visit: Visit<'_>,
+    ) -> Result<(Self, SavedState), CliError> {
         let not_done = |why| CliError::Input(format!("{why}; nothing was done"));
         let name = name_of(file);
+        let converted = |convert: &mut dyn FnMut(&mut dyn Write) -> Result<(), CliError>| {
+            let mut copy = temporary_storage();
+            match convert(&mut copy) {
+                Err(CliError::Output(error)) => Err(not_done(in_words(error))),
+                other => other.map(|()| Box::new(copy) as Box<dyn Rereadable>),
+            }
+        };
         let regular = match file {
             FileName::Path(path) if path.is_file() => File::open(path).ok().map(|it| (it, path)),
             _ => None,
         };
-        let file: Box<dyn Rereadable> = match regular {
-            Some((file, path)) => {
+        let file = match (past_state(file, options.before)?, regular) {
+            (Some((position, mut machine)), _) => {
+                converted(&mut |out| write_state(out, position, &mut machine).map(drop))?
+            }
+            (None, Some((file, path))) => {
                 match StoredSnapshot::open(path).map_err(|it| not_done(it.to_string()))? {
-                    Some(snapshot) => {
-                        let mut copy = temporary_storage();
-                        convert_snapshot(&snapshot, &mut copy).map_err(|error| match error {
-                            CliError::Output(error) => not_done(in_words(error)),
-                            other => other,
-                        })?;
-                        Box::new(copy)
-                    }
+                    Some(snapshot) => converted(&mut |out| convert_snapshot(&snapshot, out))?,
                     None => Box::new(file),
                 }
             }
-            None => copy_of(&mut open(file)?.0, &name).map_err(not_done)?,
+            (None, None) => copy_of(&mut open(file)?.0, &name).map_err(not_done)?,
         };
-        let mut backup = VerifiedBackup { file, name, header: None };
+        let selection = options.selection.clone();
+        let mut backup = VerifiedBackup { file, name, header: None, selection };
         let state = backup.read(visit).map_err(not_done)?;
         match state.summary.is_incomplete {
             true => Err(not_done(format!("{} {LACKS_KEYS}", backup.name))),
@@ -89,7 +99,10 @@ impl VerifiedBackup {
         let mut keys = KeyStream::returning_jobs();
         while let Some(piece) = reader.next_piece().map_err(bad)? {
             let ended = keys.feed(&piece).map_err(|malformed| bad(reader.damaged(malformed)))?;
-            ended.into_iter().try_for_each(&mut *visit)?;
+            ended
+                .into_iter()
+                .filter(|it| self.selection.has(it.db, &it.key))
+                .try_for_each(&mut *visit)?;
             progress.bar(reader.bytes, reader.header.bytes, format_bytes);
         }
         reader.finish(keys).map_err(bad)

@@ -1,7 +1,8 @@
 //! Takes arguments and environment, and returns checked [`Args`].
 
 use super::backups::{
-    BackupTo, ExportPlan, FileName, RestoreTo, backup_to, export, file_of, restore_to,
+    BackupTo, ExportPlan, FileName, RestoreOptions, RestoreTo, backup_to, export, file_of,
+    restore_to,
 };
 use super::completion::{self, Shell};
 use super::demo::{self, DemoPlan};
@@ -45,8 +46,7 @@ pub(crate) struct Options {
     pub lang: Lang,
     pub output: Output,
     pub user: Option<CliUser>,
-    /// An option of `restore`, for which the frozen [`CliCommand`] has no field.
-    pub with_users: bool,
+    pub restoring: RestoreOptions,
 }
 
 /// What a command line asks for. Programs match on [`CliCommand`], so it is frozen, and a new command is
@@ -57,6 +57,7 @@ pub(crate) enum Action {
     Import(ImportPlan),
     Export(ExportPlan),
     Rewind(super::backups::RewindPlan),
+    Archive(super::backups::ArchivePlan),
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -268,9 +269,9 @@ pub(crate) fn read(
     let timeout = given.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let timeout = (!timeout.is_zero()).then_some(timeout);
     let are_servers_guessed = servers::are_guessed(given.text("servers"), env);
-    let with_users = given.has("with-users");
+    let restoring = RestoreOptions::read(&given)?;
     Ok((
-        Options { servers, are_servers_guessed, tls, timeout, lang, output, user, with_users },
+        Options { servers, are_servers_guessed, tls, timeout, lang, output, user, restoring },
         action,
     ))
 }
@@ -307,6 +308,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
         ("rewind", words) => super::backups::rewind(words, given).map(Action::Rewind),
+        ("archive", [target]) => super::backups::archive(target, given).map(Action::Archive),
         ("export", []) => export(given).map(Action::Export),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {

@@ -1,4 +1,4 @@
-//! The command lines of `cltraft backup`, `restore`, `rewind` and `export`.
+//! The command lines of `cltraft backup`, `archive`, `restore`, `rewind` and `export`.
 
 use super::typed::Given;
 use crate::kv::RdbFormat;
@@ -13,6 +13,7 @@ use std::time::Duration;
 const DEFAULT_CLUSTER: &str = "raftkv";
 /// The highest `--keep`.
 const BACKUPS_MAX: u64 = 10_000;
+const DEFAULT_KEEP_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileName {
@@ -72,7 +73,8 @@ pub(crate) struct ExportPlan {
 
 #[derive(Debug)]
 pub(crate) struct RewindPlan {
-    pub data_dir: PathBuf,
+    /// A data directory or an archive.
+    pub source: PathBuf,
     /// `None`: the destructive entries are listed.
     pub target: Option<RewindTarget>,
 }
@@ -92,19 +94,80 @@ pub(crate) enum Before {
     Time(u64),
 }
 
+#[derive(Debug)]
+pub(crate) struct ArchivePlan {
+    /// A directory or a URL.
+    pub target: PathBuf,
+    /// How far back a restore can go.
+    pub keep_for: Duration,
+}
+
+/// The options of `restore` for which the frozen `CliCommand` has no fields.
+#[derive(Debug)]
+pub(crate) struct RestoreOptions {
+    pub with_users: bool,
+    pub before: Option<Before>,
+    pub selection: Selection,
+    pub keeps_existing: bool,
+}
+
+/// Some keys of a backup.
+#[derive(Debug, Clone)]
+pub(crate) struct Selection {
+    db: Option<usize>,
+    pattern: Option<Vec<u8>>,
+}
+
+impl Selection {
+    pub fn has(&self, db: usize, key: &[u8]) -> bool {
+        let fits = |pattern: &Vec<u8>| crate::kv::glob::matches(pattern, key);
+        self.db.is_none_or(|it| it == db) && self.pattern.as_ref().is_none_or(fits)
+    }
+}
+
+impl RestoreOptions {
+    pub(super) fn read(given: &Given) -> Result<Self, String> {
+        let db = given.number("db", 0..=crate::kv::redis::DATABASES as u64 - 1)?;
+        let pattern = given.bytes("match").map(<[u8]>::to_vec);
+        Ok(RestoreOptions {
+            with_users: given.has("with-users"),
+            before: before(given)?,
+            selection: Selection { db: db.map(|it| it as usize), pattern },
+            keeps_existing: given.has("keep-existing"),
+        })
+    }
+
+    pub fn is_partial(&self) -> bool {
+        self.keeps_existing || self.selection.db.is_some() || self.selection.pattern.is_some()
+    }
+}
+
+fn before(given: &Given) -> Result<Option<Before>, String> {
+    let Some(when) = given.text("before") else { return Ok(None) };
+    let known = when.parse().ok().map(Before::Index).or(parse_time(when).map(Before::Time));
+    let usage = "--before needs the index of an entry, or a time with its zone, such as \
+                 2027-01-31T14:05:00Z or 2027-01-31T15:05:00+01:00";
+    known.map(Some).ok_or_else(|| usage.to_owned())
+}
+
+fn path_of(word: &[u8]) -> PathBuf {
+    OsString::from_vec(word.to_vec()).into()
+}
+
+pub(super) fn archive(target: &[u8], given: &Given) -> Result<ArchivePlan, String> {
+    let keep_for = given.duration("keep-for")?.unwrap_or(DEFAULT_KEEP_FOR);
+    if keep_for < Duration::from_secs(1) {
+        return Err("needs a --keep-for of at least 1s".to_owned());
+    }
+    Ok(ArchivePlan { target: path_of(target), keep_for })
+}
+
 pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {
-    let path_of = |word: &Vec<u8>| PathBuf::from(OsString::from_vec(word.clone()));
-    match (words, given.text("before")) {
-        ([data_dir], None) => Ok(RewindPlan { data_dir: path_of(data_dir), target: None }),
-        ([data_dir, file], Some(before)) if file != b"-" => {
-            let known =
-                before.parse().ok().map(Before::Index).or(parse_time(before).map(Before::Time));
-            let before = known.ok_or(
-                "--before needs the index of an entry, or a time with its zone, such as \
-                 2027-01-31T14:05:00Z or 2027-01-31T15:05:00+01:00",
-            )?;
+    match (words, before(given)?) {
+        ([source], None) => Ok(RewindPlan { source: path_of(source), target: None }),
+        ([source, file], Some(before)) if file != b"-" => {
             let target = RewindTarget { before, file: path_of(file), force: given.has("force") };
-            Ok(RewindPlan { data_dir: path_of(data_dir), target: Some(target) })
+            Ok(RewindPlan { source: path_of(source), target: Some(target) })
         }
         _ => Err("needs DIR, or DIR FILE --before INDEX|TIME".to_owned()),
     }
@@ -125,11 +188,7 @@ pub(super) fn export(given: &Given) -> Result<ExportPlan, String> {
 }
 
 pub(super) fn file_of(word: &[u8]) -> FileName {
-    if word == b"-" {
-        FileName::Standard
-    } else {
-        FileName::Path(OsString::from_vec(word.to_vec()).into())
-    }
+    if word == b"-" { FileName::Standard } else { FileName::Path(path_of(word)) }
 }
 
 pub(super) fn backup_to(word: &[u8], given: &Given) -> Result<BackupTo, String> {
@@ -162,7 +221,7 @@ pub(super) fn restore_to(
     let name = given.text("name").ok_or("--data-dir needs --name, such as raft-0")?;
     let cluster = given.text("cluster").map(str::to_owned).or_else(|| env("RAFTKV_CLUSTER"));
     Ok(RestoreTo::Folder(FirstFolder {
-        data_dir: OsString::from_vec(data_dir.to_vec()).into(),
+        data_dir: path_of(data_dir),
         name: name.to_owned(),
         cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
         patience: given.duration("timeout")?.filter(|patience| !patience.is_zero()),
@@ -170,10 +229,19 @@ pub(super) fn restore_to(
 }
 
 fn old_keys(given: &Given) -> Result<OldKeys, String> {
-    match (given.has("merge"), given.has("replace")) {
-        (true, true) => Err("--merge, --replace: the old keys stay or go".to_owned()),
-        (true, false) => Ok(OldKeys::Merge),
-        (false, true) => Ok(OldKeys::Replace),
-        (false, false) => Ok(OldKeys::Refuse),
+    let ways = ["merge", "replace", "keep-existing"];
+    let ways: Vec<_> = ways.into_iter().filter(|way| given.has(way)).collect();
+    let is_partial = RestoreOptions::read(given)?.is_partial();
+    match ways[..] {
+        [one, other, ..] => Err(format!("--{one}, --{other}: the old keys stay or go")),
+        [] | ["replace"] if is_partial => {
+            Err("--db and --match need --keep-existing or --merge".to_owned())
+        }
+        _ if is_partial && given.has("with-users") => {
+            Err("--with-users needs all keys, with --merge or --replace".to_owned())
+        }
+        [] => Ok(OldKeys::Refuse),
+        ["replace"] => Ok(OldKeys::Replace),
+        _ => Ok(OldKeys::Merge),
     }
 }

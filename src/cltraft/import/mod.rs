@@ -6,7 +6,7 @@
 mod etcd;
 mod grpc;
 mod redis;
-mod socket;
+pub(super) mod socket;
 pub(super) mod spool;
 mod tls;
 

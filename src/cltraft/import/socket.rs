@@ -1,4 +1,4 @@
-//! A blocking connection to the source of an import, with or without TLS.
+//! A blocking connection to the source of an import or to S3, with or without TLS.
 
 use crate::cltraft::command_line::import::Endpoint;
 use crate::net::tls::{StoreTls, TlsStream};
@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// sends any.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-pub(super) trait Stream: Read + Write + Send {
+pub(in crate::cltraft) trait Stream: Read + Write + Send {
     fn limit_silence(&self, timeout: Duration) -> io::Result<()>;
 }
 
@@ -45,7 +45,7 @@ pub(super) fn connect_unix(path: &Path) -> io::Result<Box<dyn Stream>> {
 }
 
 /// The certificate must be for `certified_name`, or else for the endpoint's host.
-pub(super) fn connect(
+pub(in crate::cltraft) fn connect(
     endpoint: &Endpoint,
     tls: Option<&StoreTls>,
     certified_name: Option<&str>,
@@ -67,7 +67,7 @@ pub(super) fn connect(
     Ok(Box::new(stream))
 }
 
-pub(super) fn in_words(error: &io::Error) -> String {
+pub(in crate::cltraft) fn in_words(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => "it does not answer".to_owned(),
         _ => error.to_string(),

@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! step 5, open; step 6, records: sequence number 8, overwrites? 1, records up to the end; step 7, close
+//! step 9, records for missing keys: sequence number 8, records up to the end
 //! record 0, string: database 1, key, when it expires 8 (0: never), value
 //! record 1, begin a collection: layout 1
 //! record 2, element: key, value

@@ -293,7 +293,7 @@ fn a_watch_can_begin_at_the_first_revision_after_a_load_and_in_a_new_cluster() {
 }
 
 fn records<'a>(sequence: u64, records: &[Record<'a>]) -> LoadStep<'a> {
-    LoadStep::Records { sequence, overwrites: false, records: records.to_vec() }
+    LoadStep::Records { sequence, on_existing: super::OnExisting::Yield, records: records.to_vec() }
 }
 
 fn opened() -> Machine {

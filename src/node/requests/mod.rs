@@ -22,9 +22,9 @@ pub(in crate::node) mod waiters;
 
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
-    FailureCode, FunctionsChange, LEVEL_8, LeaderHint, LeaseRequest, Load, MemberRequest, Needs,
-    QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen, Stamp, USERS_HAVE_CHANGED,
-    USERS_LEVEL, WriteOp,
+    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
+    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen, Stamp,
+    USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::growth::counted_bytes;
 use crate::node::{
@@ -578,19 +578,16 @@ impl Node {
             self.allowance_bytes()
         };
         let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes };
-        match caller {
-            Caller::Peer { node, id, term, reply } => {
-                if !self.may_append_for(node, id, term) {
-                    return self.fail_not_leader(origin);
-                }
-                command = Envelope { node, id, reply, command: &command }.seal(stamp.encode());
-                level = level.max(LEVEL_8);
-            }
-            _ => Command::stamp(&mut command, stamp.encode()),
+        if let Caller::Peer { node, id, term, .. } = caller
+            && !self.may_append_for(node, id, term)
+        {
+            return self.fail_not_leader(origin);
         }
+        let length = command.len();
+        level = level.max(self.seal(&mut command, stamp, origin, &caller));
         let retry = match caller {
             Caller::Own { client, script } => {
-                let command = script.map_or(&command, |it| &it.call).clone();
+                let command = script.map_or_else(|| command.suffix(length), |it| it.call.clone());
                 let caller = script.and_then(ScriptRequest::caller);
                 Some(Retry { id: self.next_id(), client, command, caller })
             }
@@ -613,6 +610,31 @@ impl Node {
             }
             Err(error) => self.fail_proposal(origin, error),
         }
+    }
+
+    /// Gives a command its stamp, and an envelope if it needs one. Returns the level of that envelope.
+    #[inline]
+    fn seal(
+        &mut self,
+        command: &mut Bytes,
+        stamp: Stamp,
+        origin: Origin,
+        caller: &Caller<'_>,
+    ) -> FeatureLevel {
+        let date_ms = self.date_for(command, stamp.now_ms);
+        let envelope = match *caller {
+            Caller::Peer { node, id, reply, .. } => Envelope { node, id, reply, command },
+            // A peer finds an untraced write in the log by its bytes, so that one gets no date.
+            _ if date_ms.is_some() && matches!(origin, Origin::Client { .. }) => {
+                Envelope::anonymous(command)
+            }
+            _ => {
+                Command::stamp(command, stamp.encode());
+                return 0;
+            }
+        };
+        *command = envelope.seal_dated(stamp.encode(), date_ms);
+        if date_ms.is_some() { LEVEL_9 } else { LEVEL_8 }
     }
 
     fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {

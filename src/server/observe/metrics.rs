@@ -39,6 +39,12 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
         let expires_at = certificates.expires_at().as_secs();
         out.gauge("raftkv_certificate_expires_timestamp_seconds", help, expires_at);
     }
+    if let complete_ms @ 1.. = view.node.archive_complete_ms() {
+        let help =
+            "The time up to which `cltraft archive` has stored every write, since the Unix epoch.";
+        let complete = Decimal::seconds(std::time::Duration::from_millis(complete_ms));
+        out.gauge("raftkv_archive_complete_timestamp_seconds", help, complete);
+    }
     let help = "Lines of the log that standard error did not take.";
     out.counter("raftkv_log_lines_dropped_total", help, lines::stderr().dropped());
     if let Some(bytes) = memory::resident_bytes() {
@@ -184,7 +190,7 @@ fn put_connections(view: &View<'_>, out: &mut Exposition) {
     out.gauges("raftkv_buffers_bytes", help, "of", view.buffers().parts());
     let help = "The limit of what all connections together have this node hold.";
     out.gauge("raftkv_buffers_max_bytes", help, view.config.buffers_bytes_max);
-    let help = "The most memory that this node needs beside its data.";
+    let help = "What this node's queues and buffers would take if all were full.";
     let long = long_history_bytes(view.config, view.node.machine().history());
     out.gauge("raftkv_memory_needed_max_bytes", help, memory::needed_max(view.config) + long);
     let help = "Connections that were closed because all together had this node hold too much.";

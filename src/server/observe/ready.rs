@@ -64,8 +64,9 @@ impl View<'_> {
             reasons.push((ProblemKind::NotAMember, format!("it belongs to no cluster{waits}")));
             return reasons;
         }
-        // A roll-out that went on to the next voter meanwhile could take the majority away.
-        if !raft.membership().is_voter(raft.id()) {
+        // A roll-out that went on to the next voter meanwhile could take the majority away. A read
+        // replica or a standby is not waiting for a vote.
+        if !raft.membership().is_voter(raft.id()) && !self.config.learner {
             reasons
                 .push((ProblemKind::Learner, "it is a learner, which has no vote yet".to_string()));
         }

@@ -197,9 +197,9 @@ impl<D: Disk> Wal<D> {
     }
 
     fn remove_oldest_snapshot(&mut self) -> Result<(), WalError> {
-        let name = self.snapshots.take(0).file_name();
-        let removed = self.disk.remove(&name);
-        self.or_stop(removed.map_err(|e| WalError::io("remove", self.disk.path(&name), e)))?;
+        let oldest = self.snapshots.take(0);
+        let retired = self.retire(oldest.file_name(), oldest.file.payload_bytes, None);
+        self.or_stop(retired)?;
         // The removal must be durable before the file's room is freed: a crash must not bring back a
         // partly freed file.
         let synced = self.disk.sync_dir();

@@ -1,5 +1,6 @@
 //! The programs that people run: `cltraft` and `run.sh`.
 
+mod archive;
 mod backup;
 mod backup_of_collections;
 mod bench;

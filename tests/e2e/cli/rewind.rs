@@ -95,3 +95,37 @@ fn a_snapshot_of_a_node_is_restored_under_any_name_unless_it_is_damaged() {
         client.expect(&[("LLEN l", length)]);
     }
 }
+
+fn undo_files(cluster: &Cluster) -> usize {
+    let names = std::fs::read_dir(cluster.data_dir(0)).unwrap().map(|it| it.unwrap().file_name());
+    names.filter(|name| name.to_str().unwrap().starts_with("undo-")).count()
+}
+
+#[test]
+fn a_flush_is_undone_after_many_snapshots_and_a_restart_until_the_undo_time_has_passed() {
+    let flags =
+        [&STEADY[..], &["--snapshot-log-bytes", "64KiB", "--segment-bytes", "64KiB"]].concat();
+    let mut cluster = Cluster::start(1, &flags);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("RPUSH l x y", ":2"), ("FLUSHALL", "+OK")]);
+    let long = format!("SET later {}", "x".repeat(50_000));
+    (0..10).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    assert!(undo_files(&cluster) > 10);
+    let dir = cluster.data_dir(0).display().to_string();
+    let listed = succeeds(&cluster, &["rewind", &dir]);
+    let row = listed.lines().find(|line| line.contains("FLUSHALL")).expect(&listed);
+    let index = row.split_whitespace().next().unwrap();
+    succeeds(&cluster, &["restore", &dir, "--before", index, "--keep-existing"]);
+    Resp::connect(&cluster, 0).expect(&[("LRANGE l 0 -1", "[x y]"), ("STRLEN later", ":50000")]);
+
+    cluster.kill(0);
+    let mut command = cluster.command(0);
+    command.args(["--undo-time", "1s"]);
+    cluster.start_command(0, command);
+    crate::support::processes::await_condition("the files are gone", || undo_files(&cluster) == 0);
+    assert!(!succeeds(&cluster, &["rewind", &dir]).contains("FLUSHALL"));
+}

@@ -14,6 +14,7 @@ mod operators;
 mod secret;
 mod signals;
 mod slow_disk;
+mod standby;
 mod storage;
 mod storm;
 mod trouble;

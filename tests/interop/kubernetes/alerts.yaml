@@ -278,6 +278,19 @@ tests:
             exp_annotations:
               summary: 3 jobs are parked, and do not run
               description: "`cltraft why` names a queue, and `cltraft queues unpark` puts them back."
+  - name: an archiver stops, and then its leader restarts
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_archive_complete_timestamp_seconds{job="j",instance="a:6100"}', values: 0+60x10 600 stale}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: RaftkvArchiveBehind}
+      - eval_time: 20m
+        alertname: RaftkvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: The continuous backup lacks the writes of the last 10m 0s
+              description: The log of `cltraft archive` says why.
   - name: a store fills, and then refuses writes now and then
     interval: 1m
     input_series:

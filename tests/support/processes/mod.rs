@@ -3,6 +3,7 @@
 //! Every wait is for a condition, and has a deadline. When the cluster is dropped, it kills by process
 //! id all that it started, even after a failed assertion.
 
+pub mod archiver;
 pub mod forger;
 pub mod http;
 mod observed;

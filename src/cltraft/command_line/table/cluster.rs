@@ -158,7 +158,7 @@ files with other names. If the backup fails, all old ones stay. DIR needs disk s
 pub const RESTORE: CommandRow = CommandRow {
     name: "restore",
     synonyms: &["load"],
-    forms: &[("FILE", "write the keys of a backup into a cluster")],
+    forms: &[("FILE", "write the keys of a backup or an archive into a cluster")],
     options: &[
         option("replace", "", "remove all keys of the cluster first"),
         option(
@@ -166,6 +166,10 @@ pub const RESTORE: CommandRow = CommandRow {
             "",
             "keep the cluster's keys, and overwrite only those that the backup has, too",
         ),
+        option("keep-existing", "", "restore only the keys that the cluster lacks"),
+        option("db", "N", "restore only this database"),
+        option("match", "PATTERN", "restore only the keys that fit this pattern, as in KEYS"),
+        option("before", "WHEN", "the index of an entry, or a time with its zone"),
         option("with-users", "", "restore users and passwords, even if the cluster has its own"),
         option(
             "data-dir",
@@ -182,6 +186,12 @@ Without an option, a cluster with keys is refused, with exit status 3. At the en
 the cluster's digest with that of the backup. Members, sessions and the cluster's id are not
 restored. Neither are users, if the cluster has a password or users of its own. '-' as FILE is
 standard input.
+
+FILE may also be an archive, or a node's data directory. The command then restores their newest
+state, or the one that --before names. That needs as much memory as the data.
+
+--keep-existing, --db and --match restore keys as new writes, and nothing else. They leave out
+the keys of leases, and then exit with 1.
 
 --replace first removes all keys and leases, at one moment. Until the end, clients do not find
 keys that are not yet restored. They may write meanwhile. What they write stays, and the
@@ -201,6 +211,7 @@ missing; 3 if nothing was changed; 4 if it failed half-way.
     examples: &[
         "cltraft --servers 10.0.0.1:6000 restore monday.backup",
         "cltraft restore --replace monday.backup",
+        "cltraft restore --keep-existing --before 2027-01-31T14:05:00Z /archive",
         "cltraft restore --data-dir /data/raft-0 --name raft-0 monday.backup",
     ],
 };
@@ -208,12 +219,15 @@ missing; 3 if nothing was changed; 4 if it failed half-way.
 pub const CHECK: CommandRow = CommandRow {
     name: "check",
     synonyms: &[],
-    forms: &[("FILE", "whether FILE is a whole backup; needs no cluster")],
+    forms: &[("FILE", "whether a backup or an archive is whole; needs no cluster")],
     options: &[],
     about: "\
 Reads a whole backup, and compares every checksum and the digest of the state. Prints the
 number of keys, size, digest, log index and cluster. It asks no server. '-' as FILE is
 standard input. If the file is damaged, the exit status is 3, and the message says where.
+
+Of an archive, it reads every piece, and prints the indexes and times that it can restore. If
+the archive has a gap, the exit status is 1.
 ",
     examples: &["cltraft check monday.backup"],
 };
@@ -228,7 +242,7 @@ pub const CERTS: CommandRow = CommandRow {
         option("clients", "NAME,...", "names of the clients (client)"),
     ],
     about: "\
-Makes the files that TLS needs, for a trial or a small cluster: ca.pem and ca-key.pem, and for
+Makes the files that TLS needs: ca.pem and ca-key.pem, and for
 each node and client NAME.pem and NAME-key.pem. A node's certificate is for its name,
 localhost, 127.0.0.1, ::1, and --hosts. Certificates are valid for a year, the CA for ten.
 
@@ -330,11 +344,28 @@ failed half-way.
     ],
 };
 
+pub(super) const ARCHIVE: CommandRow = CommandRow {
+    name: "archive",
+    synonyms: &["replicate"],
+    forms: &[("TARGET", "back up continuously, to a directory or to s3://BUCKET/PREFIX")],
+    options: &[option("keep-for", "TIME", "how far back a restore can go (168h)")],
+    about: "\
+Copies a snapshot and then every committed entry into TARGET, until it is stopped. It goes on
+after a failover, and where it has left off after its own restart. 'cltraft restore TARGET'
+restores any moment of the archive, and 'cltraft check TARGET' verifies it. An archive belongs
+to one cluster: for another one, the exit status is 3.
+
+S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It also reads AWS_SESSION_TOKEN,
+AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+",
+    examples: &["cltraft archive /archive", "cltraft archive s3://backups/raftkv --keep-for 48h"],
+};
+
 pub(super) const REWIND: CommandRow = CommandRow {
     name: "rewind",
     synonyms: &["undo"],
     forms: &[
-        ("DIR", "list the destructive entries in a node's data directory"),
+        ("DIR", "list the destructive entries in a data directory or an archive"),
         ("DIR FILE --before WHEN", "write a backup of the state before an entry or a time"),
     ],
     options: &[
@@ -344,7 +375,7 @@ pub(super) const REWIND: CommandRow = CommandRow {
     about: "\
 Finds a mistake, such as FLUSHALL, in the log of a node, and writes the state before it into a
 backup, which 'cltraft restore' puts back. It needs no cluster, and never changes DIR, whose
-node may run. A node removes old entries as it writes new ones, so copy DIR first.
+node may run. A node keeps its log for --undo-time. DIR may also be an archive.
 ",
     examples: &[
         "cltraft rewind /data/raft-0",

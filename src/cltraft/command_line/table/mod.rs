@@ -37,6 +37,7 @@ pub const FILE: &str = "FILE";
 
 /// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
 const MORE_COMMANDS: &[&CommandRow] = &[
+    &cluster::ARCHIVE,
     &cluster::REWIND,
     &cluster::IMPORT,
     &cluster::EXPORT,
@@ -240,7 +241,7 @@ machine can read a command line.
         "\
 With --tls-ca, the client speaks TLS. The certificate of each server must be for the host that
 is in its address. The variables RAFTKV_TLS_CA, RAFTKV_TLS_CERT and RAFTKV_TLS_KEY do the same.
-'cltraft certs' makes certificates for a trial.
+'cltraft certs' makes certificates that last a year.
 ",
     ),
     (

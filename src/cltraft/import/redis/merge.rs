@@ -18,7 +18,7 @@ use crate::cltraft::command_line::import::OnConflict;
 use crate::cltraft::commands::{CliError, nothing_done};
 use crate::cltraft::complain;
 use crate::kv::collections::{Pair, Type};
-use crate::kv::{Data, LEVEL_9, Load, LoadStep, Record, SavedKey};
+use crate::kv::{Data, LEVEL_9, Load, LoadStep, OnExisting, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -180,8 +180,10 @@ impl MergePlan {
         let merged = write_all(client, config, |send| {
             let sent = spool.replay(&mut |step| {
                 let mut load = Load::decode(&step).map_err(|error| error.to_string())?;
-                if let LoadStep::Records { overwrites, records, .. } = &mut load.step {
-                    *overwrites = target.merge == Some(OnConflict::Overwrite) || !can_refuse;
+                if let LoadStep::Records { on_existing, records, .. } = &mut load.step {
+                    if target.merge == Some(OnConflict::Overwrite) || !can_refuse {
+                        *on_existing = OnExisting::Overwrite;
+                    }
                     has_sent_records = true;
                     records.retain(|record| {
                         let is_skipped = self.keys[position].is_skipped;

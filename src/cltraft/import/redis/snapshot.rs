@@ -67,7 +67,12 @@ pub(super) fn collect(
     let keep = &mut |step: Vec<u8>| spool.add(&step);
     let mut reading = Reading {
         target,
-        sink: RecordSink::open(target.loading, keep, target.capacity.limits, false)?,
+        sink: RecordSink::open(
+            target.loading,
+            keep,
+            target.capacity.limits,
+            crate::kv::OnExisting::Yield,
+        )?,
         progress: ProgressLine::on_stderr(),
         now_ms,
         counts: Counts::default(),

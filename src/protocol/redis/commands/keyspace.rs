@@ -16,7 +16,7 @@ const ROWS: &[Row] = &[
     command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
         .doc("DEL key [key ...]", "remove keys: how many there were")
-        .differs("At most 90,000 keys. One log entry: all or nothing."),
+        .differs("One log entry: all or nothing."),
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),

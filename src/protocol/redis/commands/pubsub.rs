@@ -21,7 +21,7 @@ const ROWS: &[Row] = &[
     command("subscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], subscribe)
         .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
         .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
-            channel has up to 65 KiB, and a pattern up to 256 bytes. If a subscriber leaves \
+            channel or a pattern has up to 65 KiB. If a subscriber leaves \
             more than eight times `--client-outbox-bytes-max` unread, it is closed.")
         .guarded_by(guards::channels),
     command("psubscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], psubscribe)
@@ -33,7 +33,7 @@ const ROWS: &[Row] = &[
         .doc("PUNSUBSCRIBE [pattern ...]", "the same, for patterns"),
     command("publish", exactly(2), Anywhere, "@pubsub @fast", &[], publish)
         .doc("PUBLISH channel message", "send a message to the subscribers at all nodes")
-        .differs("From feature level 9 on, it is a write to the log, and [survives a \
+        .differs("It is a write to the log, and [survives a \
             failover](#pubsub). Clients cannot publish to Sentinel's channels.")
         .guarded_by(guards::first_channel),
     command("ssubscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[],

@@ -1,0 +1,161 @@
+//! The objects of an archive. wire-protocol.md has their names and their bytes.
+
+use crate::payload::read_payload;
+use crate::raft::{Bytes, Entry, Index};
+use crate::util::codec::{Malformed, Reader, put_u64};
+use std::fmt;
+use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_64;
+
+const LOG_MAGIC: &[u8; 7] = b"raftkvL";
+const LOG_VERSION: u8 = 1;
+/// An object is closed at about this many bytes. A longer entry goes whole.
+pub(super) const OBJECT_BYTES: usize = 8 << 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogName {
+    pub first: Index,
+    pub last: Index,
+    /// The cluster's time when the last entry was fetched. No entry is later.
+    pub time_ms: u64,
+    pub cluster: u64,
+}
+
+/// A snapshot, which is a backup file cut into parts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StateName {
+    pub index: Index,
+    /// The cluster's time after the snapshot was taken.
+    pub time_ms: u64,
+    pub cluster: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PartName {
+    pub state: StateName,
+    /// Counted from 0.
+    pub number: u64,
+    /// The last part is written last, so it proves that the others were written.
+    pub is_last: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ObjectName {
+    Log(LogName),
+    Part(PartName),
+}
+
+impl fmt::Display for LogName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let LogName { first, last, time_ms, cluster } = self;
+        write!(f, "{cluster:016x}-log-{first:020}-{last:020}-{time_ms}")
+    }
+}
+
+impl fmt::Display for PartName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let StateName { index, time_ms, cluster } = self.state;
+        let end = if self.is_last { "-end" } else { "" };
+        write!(f, "{cluster:016x}-state-{index:020}-{time_ms}-{:06}{end}", self.number)
+    }
+}
+
+impl ObjectName {
+    /// `None` for every name that an archiver does not write.
+    pub fn parse(name: &str) -> Option<Self> {
+        let words: Vec<&str> = name.split('-').collect();
+        let cluster = u64::from_str_radix(words.first()?, 16).ok()?;
+        let number = |at: usize| words.get(at)?.parse::<u64>().ok().filter(|it| *it < u64::MAX);
+        if *words.get(1)? == "log" {
+            let log = LogName { first: number(2)?, last: number(3)?, time_ms: number(4)?, cluster };
+            let is_valid = (1..=log.last).contains(&log.first) && log.to_string() == name;
+            return is_valid.then_some(ObjectName::Log(log));
+        }
+        let state = StateName { index: number(2)?, time_ms: number(3)?, cluster };
+        let part = PartName { state, number: number(4)?, is_last: words.len() > 5 };
+        (part.to_string() == name).then_some(ObjectName::Part(part))
+    }
+}
+
+impl LogName {
+    fn header(&self) -> Vec<u8> {
+        let mut out = [&LOG_MAGIC[..], &[LOG_VERSION]].concat();
+        for number in [self.cluster, self.first, self.last, self.time_ms] {
+            put_u64(&mut out, number);
+        }
+        out
+    }
+
+    /// `entries` are encoded as the leader sends them.
+    pub fn encode(&self, entries: &[u8]) -> Vec<u8> {
+        let mut out = self.header();
+        out.reserve_exact(entries.len() + size_of::<u64>());
+        out.extend_from_slice(entries);
+        let checksum = xxh3_64(&out);
+        put_u64(&mut out, checksum);
+        out
+    }
+
+    pub fn decode(&self, object: &[u8]) -> Result<Vec<Entry>, String> {
+        let bad = |what: &str| format!("{self} {what}");
+        let (covered, checksum) = object.split_last_chunk().unwrap_or((&[], &[0; 8]));
+        if xxh3_64(covered) != u64::from_be_bytes(*checksum) {
+            return Err(bad("is damaged: its checksum is wrong"));
+        }
+        if covered.strip_prefix(LOG_MAGIC).and_then(<[u8]>::first) != Some(&LOG_VERSION) {
+            return Err(bad("has a version of the format that this program does not know"));
+        }
+        let entries = covered.strip_prefix(&self.header()[..]);
+        let entries = entries.ok_or_else(|| bad("holds another piece than its name says"))?;
+        let entries =
+            read_entries(self.first, entries).map_err(|it| bad(&format!("is damaged: {it}")))?;
+        if entries.last().map(|entry| entry.index) != Some(self.last) {
+            return Err(bad("is damaged: it lacks entries"));
+        }
+        Ok(entries)
+    }
+}
+
+pub(super) fn read_entries(first: Index, bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
+    let (mut reader, mut entries) = (Reader::new(bytes), Vec::new());
+    while !reader.is_empty() {
+        let term = reader.u64("term of an entry")?;
+        let payload = Reader::new(reader.blob("entry")?);
+        let payload = read_payload(payload, &|command| Bytes::from(command))?;
+        entries.push(Entry { term, index: first + entries.len() as u64, payload });
+    }
+    Ok(entries)
+}
+
+/// Where each entry lies in these bytes.
+pub(super) fn entry_spans(bytes: &[u8]) -> Result<Vec<Range<usize>>, Malformed> {
+    let (mut reader, mut spans) = (Reader::new(bytes), Vec::new());
+    while !reader.is_empty() {
+        let start = bytes.len() - reader.rest().len();
+        reader.u64("term of an entry")?;
+        reader.blob("entry")?;
+        spans.push(start..bytes.len() - reader.rest().len());
+    }
+    Ok(spans)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_changed_or_missing_byte_of_a_piece_and_every_other_name_is_noticed() {
+        let name = LogName { first: 7, last: 8, time_ms: 1234, cluster: 0xabc };
+        let entry = [&3_u64.to_be_bytes()[..], &[0, 0, 0, 3, 1, b'a', b'b']].concat();
+        let object = name.encode(&entry.repeat(2));
+        assert_eq!(name.decode(&object).unwrap().len(), 2);
+        assert_eq!(ObjectName::parse(&name.to_string()), Some(ObjectName::Log(name)));
+        for at in 0..object.len() {
+            let mut changed = object.clone();
+            changed[at] ^= 1;
+            assert!(name.decode(&changed).is_err() && name.decode(&object[..at]).is_err(), "{at}");
+        }
+        assert!(LogName { cluster: 0xabd, ..name }.decode(&object).is_err());
+        assert_eq!(ObjectName::parse(&format!("{name}.tmp")), None);
+    }
+}

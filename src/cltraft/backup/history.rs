@@ -1,0 +1,190 @@
+//! Rebuilds a past state from snapshots and the log after them, which a node's data directory or an
+//! archive has.
+
+use crate::cltraft::archive::{Archive, is_url};
+use crate::cltraft::command_line::backups::{Before, FileName};
+use crate::cltraft::complain;
+use crate::cltraft::progress::ProgressLine;
+use crate::kv::{Envelope, FreeBudget, LEVEL_9, Loader, Machine};
+use crate::raft::{Entry, Index, Position};
+use crate::util::stamp::utc;
+use crate::wal::StoredHistory;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+pub(in crate::cltraft) trait History {
+    /// The indexes of the snapshots, oldest first. There is at least one.
+    fn states(&self) -> Vec<Index>;
+    fn load(&mut self, index: Index) -> Result<(Position, Machine), String>;
+    /// Some entries from `first` on. There are none at a gap, and after the end.
+    fn entries(&mut self, first: Index) -> Result<Vec<Entry>, String>;
+    fn last_index(&self) -> Index;
+    /// The newest index up to which all entries are earlier than this time, as far as that is known
+    /// without reading them.
+    fn known_before(&self, time_ms: u64) -> Option<Index>;
+    /// Why the log ends early.
+    fn damage(&self) -> Option<&str> {
+        None
+    }
+}
+
+impl History for StoredHistory {
+    fn states(&self) -> Vec<Index> {
+        self.states.iter().map(|it| it.index).collect()
+    }
+
+    fn load(&mut self, index: Index) -> Result<(Position, Machine), String> {
+        let position = self.states.iter().copied().find(|it| it.index == index);
+        let position = position.expect("the caller has this index from `states`");
+        if index == 0 {
+            return Ok((position, Machine::default()));
+        }
+        let mut loader = Loader::default();
+        for piece in self.snapshot(position).map_err(|it| it.to_string())?.pieces() {
+            loader.feed(&piece.map_err(|it| it.to_string())?).map_err(|it| it.to_string())?;
+        }
+        Ok((position, loader.finish().map_err(|it| it.to_string())?))
+    }
+
+    fn entries(&mut self, first: Index) -> Result<Vec<Entry>, String> {
+        StoredHistory::entries(self, first).map_err(|it| it.to_string())
+    }
+
+    fn last_index(&self) -> Index {
+        self.last_index
+    }
+
+    fn known_before(&self, _: u64) -> Option<Index> {
+        (self.states[0].index == 0).then_some(0)
+    }
+
+    fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+}
+
+/// The place of a history, if that is what the name is instead of a backup file.
+pub(super) fn place_of(file: &FileName) -> Option<&Path> {
+    match file {
+        FileName::Path(path) if is_url(path) || path.is_dir() => Some(path),
+        _ => None,
+    }
+}
+
+pub(super) fn open(place: &Path) -> Result<Box<dyn History>, String> {
+    if !StoredHistory::is_in(place) {
+        return Ok(Box::new(Archive::open(place)?));
+    }
+    let history = StoredHistory::read(place).map_err(|it| it.to_string())?;
+    if let Some(damage) = &history.damage {
+        complain(&format!("the log ends early: {damage}. If its node runs, try again"));
+    }
+    Ok(Box::new(history))
+}
+
+pub(in crate::cltraft) fn shown(time_ms: u64) -> String {
+    if time_ms == 0 {
+        "unknown".to_owned()
+    } else {
+        utc(UNIX_EPOCH + Duration::from_millis(time_ms))
+    }
+}
+
+/// Applies the entries before `end`, or up to a gap. `visit` gets each one, and the state after it.
+pub(super) fn replay(
+    history: &mut dyn History,
+    machine: &mut Machine,
+    end: Index,
+    visit: &mut dyn FnMut(&Entry, &Machine),
+) -> Result<(), String> {
+    let (mut progress, first) = (ProgressLine::on_stderr(), machine.applied() + 1);
+    let total = end.min(history.last_index() + 1).saturating_sub(first);
+    let mut apply_all = || {
+        while machine.applied() + 1 < end {
+            let entries = history.entries(machine.applied() + 1)?;
+            if entries.is_empty() {
+                break;
+            }
+            for entry in entries.iter().take_while(|entry| entry.index < end) {
+                machine.apply(entry).map_err(|why| format!("entry {}: {why}", entry.index))?;
+                // A node frees what an entry has removed over its next turns.
+                machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
+                visit(entry, machine);
+            }
+            progress.bar_or_log(machine.applied() + 1 - first, total, |it| format!("{it} entries"));
+        }
+        Ok(())
+    };
+    let applied = apply_all();
+    progress.end();
+    applied
+}
+
+fn gap(history: &dyn History, missing: Index) -> String {
+    let next = history.states().into_iter().find(|index| *index >= missing);
+    let after = next.map_or(String::new(), |it| format!(", and so does --before {}", it + 1));
+    format!("the log has a gap at entry {missing}: --before {missing} works{after}")
+}
+
+/// The first entry that is known to be of this time or a later one.
+fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
+    let oldest = history.states()[0];
+    let known = history.known_before(time_ms).filter(|index| *index >= oldest);
+    let (mut next, mut is_covered) = (known.unwrap_or(oldest) + 1, known.is_some());
+    let uncovered = |why: &str| format!("the log does not cover {}: {why}", shown(time_ms));
+    while next <= history.last_index() {
+        let entries = history.entries(next)?;
+        next = entries.last().ok_or_else(|| uncovered(&gap(history, next)))?.index + 1;
+        for entry in entries {
+            match Envelope::time_of(&entry.payload) {
+                Some(ms) if ms < time_ms => is_covered = true,
+                Some(_) if is_covered => return Ok(entry.index),
+                Some(ms) => return Err(uncovered(&format!("its first time is {}", shown(ms)))),
+                None => {}
+            }
+        }
+    }
+    Err(uncovered(&format!("it has no write that late. --before {next} gives its newest state")))
+}
+
+/// Without `before`, the newest state.
+pub(super) fn state_before(
+    place: &Path,
+    before: Option<Before>,
+) -> Result<(Position, Machine), String> {
+    let history = &mut *open(place)?;
+    let (states, last) = (history.states(), history.last_index());
+    let end = match before {
+        Some(Before::Index(index)) => index,
+        Some(Before::Time(time_ms)) => index_at(history, time_ms)?,
+        None if history.damage().is_some() => {
+            return Err(format!(
+                "the newest state is unknown: --before {} gives the last one",
+                last + 1
+            ));
+        }
+        None => last + 1,
+    };
+    let Some(base) = states.iter().rfind(|index| **index < end && end <= last + 1) else {
+        return Err(format!("the log has the entries {} to {last}, and not {end}", states[0] + 1));
+    };
+    let (mut position, mut machine) = history.load(*base)?;
+    replay(history, &mut machine, end, &mut |entry, _| {
+        position = Position { index: entry.index, term: entry.term };
+    })?;
+    if position.index + 1 < end {
+        return Err(gap(history, position.index + 1));
+    }
+    if machine.membership().is_empty() {
+        return Err(format!("there was no cluster before entry {end}"));
+    }
+    if machine.is_incomplete() {
+        return Err(format!("the state before entry {end} {}", super::LACKS_KEYS));
+    }
+    if matches!(before, Some(Before::Time(_))) && machine.membership().level < LEVEL_9 {
+        complain(
+            "below feature level 9 a plain SET has no time, so the state may include later ones",
+        );
+    }
+    Ok((position, machine))
+}

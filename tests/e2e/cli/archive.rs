@@ -1,0 +1,227 @@
+//! `cltraft archive`, and restores from its archive.
+
+use crate::support::load::{await_progress, with_writers};
+use crate::support::processes::archiver::Archive;
+use crate::support::processes::http::metrics;
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::resp::Resp;
+use raftkv::util::stamp::{unix_ms, utc};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+const SHORT_LOG: [&str; 4] = ["--snapshot-log-bytes", "64KiB", "--segment-bytes", "64KiB"];
+
+fn single_node(flags: &[&str]) -> (Cluster, Resp) {
+    let cluster = Cluster::start(1, &[&STEADY[..], flags].concat());
+    cluster.await_leader();
+    let client = Resp::connect(&cluster, 0);
+    (cluster, client)
+}
+
+fn objects(archive: &Archive, kind: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(&archive.place).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths: Vec<_> =
+        paths.filter(|it| it.file_name().unwrap().to_str().unwrap().contains(kind)).collect();
+    paths.sort();
+    paths
+}
+
+/// A time that lies between the writes before and those after, even if these have no stamp.
+fn moment_between_writes() -> String {
+    let begun = unix_ms();
+    await_condition("a later time", || unix_ms() > begun + 150);
+    utc(SystemTime::now())
+}
+
+#[test]
+fn twenty_moments_of_a_mixed_load_with_failovers_are_restored_after_all_disks_are_lost() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_voters(&[0, 1, 2]);
+    let archive = Archive::beside(&cluster);
+    let mut archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    let mut moments = Vec::new();
+    with_writers(&mut cluster, |cluster| {
+        for round in 0..20 {
+            let leader = cluster.await_leader();
+            let lines = [
+                format!("RPUSH list {round} x"),
+                format!("HSET hash f{round} v"),
+                format!("ZADD board {round} m{}", round % 7),
+                format!("XADD stream * n {round}"),
+                format!("SET expiring{round} v EX 9000"),
+                "LPOP list".to_owned(),
+            ];
+            let lines: Vec<_> = lines.iter().map(String::as_str).collect();
+            Resp::connect(cluster, round % 3).pipeline(&lines);
+            await_progress(cluster, leader);
+            moments.push(cluster.client().digest().unwrap());
+            if round % 7 == 3 {
+                cluster.kill(leader);
+                cluster.start_node(leader);
+                cluster.await_voters(&[0, 1, 2]);
+            } else if round % 7 == 6 {
+                archiver = archive.follow(cluster, &[]);
+            }
+        }
+    });
+    let newest = cluster.client().digest().unwrap();
+    archive.await_complete(&cluster);
+    drop(archiver);
+    (0..3).for_each(|node| cluster.kill(node));
+
+    let (other, _) = single_node(&[]);
+    archive.succeeds(&other, "check", &[]);
+    for moment in moments {
+        let before = (moment.index + 1).to_string();
+        archive.succeeds(&other, "restore", &["--replace", "--before", &before]);
+        assert_eq!(other.client().digest().unwrap().digest, moment.digest, "before {before}");
+    }
+    archive.succeeds(&other, "restore", &["--replace"]);
+    assert_eq!(other.client().digest().unwrap().digest, newest.digest);
+    let (status, said) = archive.run(&other, "archive", &[]);
+    assert!(status == Some(3) && said.contains("is the archive of the cluster"), "{said}");
+}
+
+#[test]
+fn a_part_of_an_earlier_time_is_restored_beside_newer_keys() {
+    let (cluster, mut client) = single_node(&[]);
+    let archive = Archive::beside(&cluster);
+    client.expect(&[
+        ("RPUSH jobs old", ":1"),
+        ("MSET a:1 1 a:2 2 b 3", "+OK"),
+        ("SELECT 2", "+OK"),
+    ]);
+    client.expect(&[("SET a:3 3", "+OK"), ("SELECT 0", "+OK")]);
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    let (begun_ms, time) = (unix_ms(), moment_between_writes());
+    client.expect(&[("SET b wrong", "+OK"), ("FLUSHALL", "+OK"), ("RPUSH jobs new", ":1")]);
+    await_condition("the metric of the lag", || {
+        let complete = metrics(&cluster, 0)["raftkv_archive_complete_timestamp_seconds"];
+        complete * 1000.0 > begun_ms as f64 + 150.0
+    });
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    assert!(archive.succeeds(&cluster, "rewind", &[]).contains("FLUSHALL"));
+
+    archive.succeeds(
+        &cluster,
+        "restore",
+        &["--before", &time, "--merge", "--db", "0", "--match", "a:*"],
+    );
+    client.expect(&[
+        ("MGET a:1 a:2 b", "[1 2 (nil2)]"),
+        ("SET a:1 newer", "+OK"),
+        ("SELECT 2", "+OK"),
+    ]);
+    client.expect(&[("DBSIZE", ":0")]);
+    archive.succeeds(&cluster, "restore", &["--before", &time, "--keep-existing"]);
+    client.expect(&[("GET a:3", "3"), ("SELECT 0", "+OK"), ("MGET a:1 b", "[newer 3]")]);
+    client.expect(&[("LRANGE jobs 0 -1", "[new]")]);
+}
+
+#[test]
+fn a_gap_a_damaged_piece_a_foreign_piece_and_an_unclear_time_change_nothing() {
+    let (cluster, mut client) = single_node(&[]);
+    let archive = Archive::beside(&cluster);
+    let archiver = archive.follow(&cluster, &[]);
+    for line in ["SET a 0", "SET a 1", "SET a 2"] {
+        client.expect(&[(line, "+OK")]);
+        archive.await_complete(&cluster);
+    }
+    archiver.terminate();
+    let refuses = |options: &[&str], status, why: &str| {
+        let (exit, said) = archive.run(&cluster, "restore", &[&["--replace"], options].concat());
+        assert!(exit == Some(status) && said.contains(why), "{options:?}: {exit:?} {said}");
+    };
+    client.expect(&[("SET a present", "+OK")]);
+    refuses(&["--before", "2027-01-31T14:05:00"], 2, "with its zone");
+    refuses(&["--before", "2001-01-01T00:00:00Z"], 3, "does not cover");
+    refuses(&["--before", "2999-01-01T00:00:00Z"], 3, "does not cover");
+
+    let [.., piece, _] = &objects(&archive, "-log-")[..] else { panic!("too few pieces") };
+    let bytes = fs::read(piece).unwrap();
+    fs::write(piece, &bytes[..bytes.len() - 1]).unwrap();
+    refuses(&[], 3, "is damaged");
+    assert_eq!(archive.run(&cluster, "check", &[]).0, Some(3));
+    let foreign = format!("{:016x}{}", 7, &piece.file_name().unwrap().to_str().unwrap()[16..]);
+    fs::rename(piece, piece.with_file_name(&foreign)).unwrap();
+    refuses(&[], 3, "two clusters");
+    fs::remove_file(piece.with_file_name(foreign)).unwrap();
+    refuses(&[], 3, "gap");
+    assert_eq!(archive.run(&cluster, "check", &[]).0, Some(1));
+    client.expect(&[("GET a", "present")]);
+
+    // The cluster still has the missing entries.
+    let _archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    archive.succeeds(&cluster, "check", &[]);
+}
+
+#[test]
+fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_pruned() {
+    let (cluster, mut client) = single_node(&SHORT_LOG);
+    let archive = Archive::beside(&cluster);
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    let first = objects(&archive, "-state-");
+    let long = format!("SET long {}", "x".repeat(100_000));
+    (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    let (status, said) = archive.run(&cluster, "check", &[]);
+    assert!(status == Some(1) && said.contains("gap"), "{said}");
+
+    let _archiver = archive.follow(&cluster, &["--keep-for", "1s"]);
+    await_condition("the first snapshot is pruned", || !first[0].exists());
+    archive.succeeds(&cluster, "check", &[]);
+    client.expect(&[("FLUSHALL", "+OK")]);
+    await_condition("the deleted value has left the archive", || {
+        objects(&archive, "-").iter().all(|it| it.metadata().is_ok_and(|it| it.len() < 100_000))
+    });
+}
+
+#[test]
+fn a_cluster_whose_disk_went_back_is_not_mixed_into_its_archive() {
+    let (mut cluster, mut client) = single_node(&[]);
+    let (dir, copy) = (cluster.data_dir(0), cluster.data_dir(0).with_extension("copy"));
+    client.expect(&[("SET a 0", "+OK")]);
+    let mut copying = std::process::Command::new("cp");
+    assert!(copying.arg("-r").args([&dir, &copy]).status().unwrap().success());
+    let archive = Archive::beside(&cluster);
+    let archiver = archive.follow(&cluster, &[]);
+    for line in ["SET a 1", "SET a 2"] {
+        client.expect(&[(line, "+OK")]);
+        archive.await_complete(&cluster);
+    }
+    archiver.terminate();
+    cluster.kill(0);
+    fs::remove_dir_all(&dir).unwrap();
+    fs::rename(copy, dir).unwrap();
+    cluster.start_node(0);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[("SET b 1", "+OK"); 20]);
+    let (status, said) = archive.run(&cluster, "archive", &[]);
+    assert!(status == Some(3) && said.contains("another entry"), "{said}");
+}
+
+/// The fixture never changes: every later version must restore it.
+#[test]
+fn an_archive_of_version_1_is_restored() {
+    let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures/archive-1");
+    let archive = Archive { place: place.display().to_string(), variables: Vec::new() };
+    let (cluster, mut client) = single_node(&[]);
+    assert!(archive.succeeds(&cluster, "rewind", &[]).contains("FLUSHALL"));
+    archive.succeeds(&cluster, "restore", &["--before", "2026-12-30T13:18:53.706Z"]);
+    client.expect(&[
+        ("MGET before plain", "[1 2]"),
+        ("LRANGE list 0 -1", "[a b]"),
+        ("HGET hash f", "v"),
+    ]);
+    archive.succeeds(&cluster, "restore", &["--replace"]);
+    client.expect(&[("KEYS *", "[after]")]);
+}
