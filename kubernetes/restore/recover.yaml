@@ -4,8 +4,13 @@
 #   kubectl delete pvc data-raft-0 data-raft-1
 #   kubectl create -f kubernetes/restore/recover.yaml
 #   kubectl wait pod/recover --for jsonpath='{.status.phase}'=Succeeded --timeout 5m
+# A new node could take the survivor's machine, and a survivor with a local volume would then stay Pending. So cordon
+# that machine until the new nodes have others. On a single machine, only scale up and delete the pod.
+#   kubectl cordon "$(kubectl get pod recover --output jsonpath='{.spec.nodeName}')"
+#   kubectl scale statefulset raft --replicas 3 && kubectl wait pod/raft-2 --for create
+#   kubectl wait pod/raft-0 pod/raft-1 --for condition=PodScheduled --timeout 5m
+#   kubectl uncordon "$(kubectl get pod recover --output jsonpath='{.spec.nodeName}')"
 #   kubectl delete pod recover
-#   kubectl scale statefulset raft --replicas 3
 apiVersion: v1
 kind: Pod
 metadata:
