@@ -227,7 +227,7 @@ fn take_production_values(server: &ApiServer) {
     };
     assert_refused(&format!("helm install {chart}"), "set fullnameOverride to another name");
     server.run(&format!("helm install {chart} --set fullnameOverride=jobs,storage.size=1Gi"));
-    assert_refused(&format!("helm upgrade {chart} {production}"), "set fullnameOverride=jobs");
+    assert_refused(&format!("{upgrade}-renamed"), "set fullnameOverride=jobs");
 
     // Running nodes would refuse the first one that demands a secret.
     let status = r#"--subresource status -p {"status":{"replicas":3,"readyReplicas":3}}"#;
