@@ -87,15 +87,11 @@ impl<D: Disk> Replica<D> {
             let BackupRead { position, offset } = read;
             if position.term == LOG_TERM {
                 let wanted = self.node.applied_from(position.index);
-                let entries = match self.wal.read_entries(wanted, LOG_PIECE_BYTES) {
-                    Err(error @ WalError::BadLog { .. }) => {
-                        log::error!(
-                            "{error}. The archive gets a snapshot instead. Check this disk"
-                        );
+                let entries =
+                    self.wal.read_kept_entries(wanted, LOG_PIECE_BYTES).unwrap_or_else(|error| {
+                        log::warn!("the archive gets a snapshot instead of the log: {error}");
                         Vec::new()
-                    }
-                    read => read?,
-                };
+                    });
                 self.node.log_read_for_archiver(ticket, &entries);
                 continue;
             }

@@ -18,7 +18,7 @@ const CHECKSUMS_FRACTION: usize = 1024;
 /// The history in a snapshot takes at most one part in this many of the disk space that is to spare. The
 /// disk has up to three snapshots, and the log between them grows with the history.
 const SAVED_HISTORY_FRACTION: u64 = 4;
-/// Files that are only kept for an undo take at most one part in this many of that space, too.
+/// Files that are only kept for an undo take one part in this many of that space, and one snapshot more.
 const UNDO_FRACTION: u64 = 4;
 /// Ticks between two attempts to write a snapshot to a full disk, be it this node's or a leader's. Also
 /// ticks until the node accepts a leader's snapshot again after one that could not be read.
@@ -212,7 +212,10 @@ impl<D: Disk> Replica<D> {
         self.node.limit_saved_history(spare / SAVED_HISTORY_FRACTION);
         if let Some(time) = self.undo_time {
             let (now, seconds) = (self.node.wall_ms() / 1000, time.as_secs());
-            self.wal.limit_undo(UndoLimits { now, seconds, bytes: spare / UNDO_FRACTION })?;
+            // The margin takes what is written until the next check.
+            let bytes_with_largest = spare.saturating_sub(self.wal.segment_bytes());
+            let bytes = spare / UNDO_FRACTION;
+            self.wal.limit_undo(UndoLimits { now, seconds, bytes, bytes_with_largest })?;
         }
         Ok(free >= wanted + more)
     }

@@ -84,8 +84,30 @@ impl<D: Disk> Wal<D> {
         wanted: RangeInclusive<Index>,
         bytes_max: usize,
     ) -> Result<Vec<Entry>, WalError> {
+        match self.places.find(*wanted.start()) {
+            Some((place, _)) if place.segment < self.first_segment() => Ok(Vec::new()),
+            _ => self.read_kept_entries(wanted, bytes_max),
+        }
+    }
+
+    /// Like [`Wal::read_entries`], but also from the segments that this process keeps for an undo. Their
+    /// files may be gone.
+    pub(crate) fn read_kept_entries(
+        &self,
+        wanted: RangeInclusive<Index>,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, WalError> {
         let wanted = *wanted.start()..=self.standing.last.index.min(*wanted.end());
-        LogFiles { disk: &self.disk, places: &self.places }.read(wanted, bytes_max)
+        let name_of = |number| {
+            let name = segment::file_name(number);
+            if number < self.first_segment() { self.undo.present_name(name) } else { name }
+        };
+        LogFiles { disk: &self.disk, places: &self.places, name_of: &name_of }
+            .read(wanted, bytes_max)
+    }
+
+    pub(super) fn first_segment(&self) -> u64 {
+        self.closed.front().map_or(self.active.header.number, |closed| closed.number)
     }
 }
 
@@ -93,6 +115,8 @@ impl<D: Disk> Wal<D> {
 pub(super) struct LogFiles<'a, D> {
     pub disk: &'a D,
     pub places: &'a Places,
+    /// The file of a segment.
+    pub name_of: &'a dyn Fn(u64) -> String,
 }
 
 impl<D: Disk> LogFiles<'_, D> {
@@ -147,7 +171,7 @@ impl<D: Disk> LogFiles<'_, D> {
     }
 
     fn open_part(&self, segment: u64) -> Result<SegmentPart, WalError> {
-        let name = segment::file_name(segment);
+        let name = (self.name_of)(segment);
         let read = self.disk.read_at(&name, 0, HEADER_BYTES);
         let front = read.map_err(|e| WalError::io("read", self.disk.path(&name), e))?;
         match SegmentHeader::decode(&front) {
@@ -180,7 +204,7 @@ impl<D: Disk> LogFiles<'_, D> {
         let first = wanted.start / DATA_BYTES as u64;
         let end = wanted.end.max(wanted.start + WINDOW_BYTES).div_ceil(DATA_BYTES as u64);
         let number = FIRST_SECTOR + first;
-        let name = segment::file_name(part.header.number);
+        let name = (self.name_of)(part.header.number);
         let (offset, count) = (number * SECTOR_BYTES as u64, end - first);
         let read = self.disk.read_at(&name, offset, count as usize * SECTOR_BYTES);
         let bytes = read.map_err(|e| WalError::io("read", self.disk.path(&name), e))?;
@@ -197,7 +221,7 @@ impl<D: Disk> LogFiles<'_, D> {
     }
 
     fn bad_log(&self, segment: u64, at: u64, what: String) -> WalError {
-        let file = self.disk.path(&segment::file_name(segment));
+        let file = self.disk.path(&(self.name_of)(segment));
         WalError::BadLog { file, at, what }
     }
 }

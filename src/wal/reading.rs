@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 4 << 20;
+const LISTINGS_MAX: usize = 5;
 
 #[derive(Debug, Clone)]
 struct ReadOnlyDisk {
@@ -161,7 +162,13 @@ impl StoredHistory {
         names.iter().any(|name| segment::is_wal_name(name))
     }
 
+    /// A running node may remove a file between the listing and its reading.
     pub fn read(folder: &Path) -> Result<Self, WalError> {
+        let attempts = (1..LISTINGS_MAX).map(|_| StoredHistory::read_listed(folder));
+        attempts.flatten().next().map_or_else(|| StoredHistory::read_listed(folder), Ok)
+    }
+
+    fn read_listed(folder: &Path) -> Result<Self, WalError> {
         let disk = ReadOnlyDisk { root: folder.to_owned() };
         let foreign =
             |what: &str| WalError::Foreign { folder: folder.to_owned(), what: what.to_owned() };
@@ -186,13 +193,27 @@ impl StoredHistory {
         Ok(StoredHistory { disk, places: run.places, states, last_index, damage })
     }
 
+    /// A node removes a snapshot before the log after it. Returns whether any state has gone.
+    pub fn forget_removed_states(&mut self) -> bool {
+        let exists = |state: &Position| {
+            let name = match state.index {
+                0 => segment::file_name(segment::FIRST_SEGMENT),
+                _ => file::file_name(*state),
+            };
+            self.disk.path(&name).exists()
+        };
+        let gone = self.states.iter().position(exists).unwrap_or(0);
+        self.states.drain(..gone);
+        gone > 0
+    }
+
     pub fn snapshot(&self, position: Position) -> Result<StoredSnapshot, WalError> {
         StoredSnapshot::at(self.disk.clone(), position)
     }
 
     /// Some entries from `first` on. None if the log ends before it.
     pub fn entries(&self, first: Index) -> Result<Vec<Entry>, WalError> {
-        LogFiles { disk: &self.disk, places: &self.places }
+        LogFiles { disk: &self.disk, places: &self.places, name_of: &segment::file_name }
             .read(first..=self.last_index, READ_BYTES)
     }
 }

@@ -162,8 +162,8 @@ impl<D: Disk> Wal<D> {
             let segment = closed.salt.map(|salt| (closed.number, salt));
             self.retire(segment::file_name(closed.number), closed.bytes, segment)?;
         }
-        let first = self.closed.front().map_or(self.active.header.number, |closed| closed.number);
-        self.places.forget_before(first);
+        let first = self.first_segment();
+        self.places.forget_before(first.saturating_sub(self.undo.readable_segments()));
         self.disk.sync_dir().map_err(|e| WalError::io("sync", self.disk.path(""), e))
     }
 }

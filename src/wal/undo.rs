@@ -11,13 +11,18 @@ use std::collections::VecDeque;
 
 /// Files that are removed at once. After a long downtime all are due.
 const REMOVED_PER_CALL: usize = 2;
+/// An archiver that is behind can read this many of the segments. Their places take 1.5 MiB of memory.
+const READABLE_SEGMENTS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct UndoLimits {
     /// In seconds of Unix time.
     pub now: u64,
     pub seconds: u64,
+    /// The limit for all files but the largest. Without its snapshot, a log is of no use.
     pub bytes: u64,
+    /// The limit for all files.
+    pub bytes_with_largest: u64,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +54,7 @@ pub(super) struct UndoFiles {
     /// Oldest first.
     files: VecDeque<UndoFile>,
     pub bytes: u64,
+    largest_bytes: u64,
     limits: UndoLimits,
 }
 
@@ -56,8 +62,43 @@ impl UndoFiles {
     pub fn among(names: &[String]) -> Self {
         let mut files: Vec<_> = names.iter().filter_map(|name| UndoFile::parse(name)).collect();
         files.sort_unstable();
-        let bytes = files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
-        UndoFiles { files: files.into(), bytes, limits: UndoLimits::default() }
+        let mut undo = UndoFiles::default();
+        files.into_iter().for_each(|file| undo.push(file));
+        undo
+    }
+
+    fn push(&mut self, file: UndoFile) {
+        self.bytes = self.bytes.saturating_add(file.bytes);
+        self.largest_bytes = self.largest_bytes.max(file.bytes);
+        self.files.push_back(file);
+    }
+
+    /// The oldest file, if the limits no longer allow it.
+    fn pop_due(&mut self) -> Option<UndoFile> {
+        let UndoLimits { now, seconds, bytes, bytes_with_largest } = self.limits;
+        let is_over = self.bytes > bytes.saturating_add(self.largest_bytes).min(bytes_with_largest);
+        if !is_over && now.abs_diff(self.files.front()?.retired_at) < seconds {
+            return None;
+        }
+        let file = self.files.pop_front()?;
+        self.bytes = self.bytes.saturating_sub(file.bytes);
+        if file.bytes == self.largest_bytes {
+            self.largest_bytes = self.files.iter().map(|it| it.bytes).max().unwrap_or(0);
+        }
+        Some(file)
+    }
+
+    /// The name that a file has now, if it is kept.
+    pub fn present_name(&self, former_name: String) -> String {
+        let kept = self.files.iter().rfind(|it| it.former_name == former_name);
+        kept.map_or(former_name, UndoFile::name)
+    }
+
+    /// How many segments before the log may still be there, and can be read.
+    pub fn readable_segments(&self) -> u64 {
+        let segments =
+            self.files.iter().rev().filter(|it| super::segment::is_wal_name(&it.former_name));
+        segments.take(READABLE_SEGMENTS_MAX).count() as u64
     }
 }
 
@@ -77,16 +118,7 @@ impl<D: Disk> Wal<D> {
     fn remove_undo_files(&mut self, files_max: usize) -> Result<(), WalError> {
         self.check_running()?;
         for _ in 0..files_max {
-            let UndoFiles { files, bytes, limits } = &mut self.undo;
-            let is_due = |oldest: &mut UndoFile| {
-                *bytes > limits.bytes || limits.now.abs_diff(oldest.retired_at) >= limits.seconds
-            };
-            let Some(file) =
-                files.front_mut().is_some_and(is_due).then(|| files.pop_front()).flatten()
-            else {
-                break;
-            };
-            *bytes = bytes.saturating_sub(file.bytes);
+            let Some(file) = self.undo.pop_due() else { break };
             let removed = match self.recycle(&file.name(), file.bytes, file.segment) {
                 // An operator may delete these files to free the disk.
                 Err(WalError::Io { source, .. })
@@ -112,14 +144,13 @@ impl<D: Disk> Wal<D> {
         segment: Option<(u64, u32)>,
     ) -> Result<(), WalError> {
         let limits = self.undo.limits;
-        if limits.seconds == 0 || bytes > limits.bytes {
+        if limits.seconds == 0 || bytes > limits.bytes_with_largest {
             return self.recycle(&name, bytes, segment);
         }
         let file = UndoFile { retired_at: limits.now, former_name: name, bytes, segment };
         let renamed = self.disk.rename(&file.former_name, &file.name());
         renamed.map_err(|e| WalError::io("rename", self.disk.path(&file.former_name), e))?;
-        self.undo.bytes += bytes;
-        self.undo.files.push_back(file);
+        self.undo.push(file);
         Ok(())
     }
 
@@ -142,5 +173,24 @@ impl<D: Disk> Wal<D> {
                 self.disk.remove(name).map_err(|e| WalError::io("remove", self.disk.path(name), e))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_large_file_stays_beyond_the_share_until_the_disk_needs_its_space() {
+        let names = ["undo-7-90-snapshot-a", "undo-7-10-wal-1", "undo-8-10-wal-2", "wal-3"];
+        let mut undo = UndoFiles::among(&names.map(str::to_owned));
+        let mut due_at = |now, bytes, bytes_with_largest| {
+            undo.limits = UndoLimits { now, seconds: 60, bytes, bytes_with_largest };
+            std::iter::from_fn(|| undo.pop_due()).map(|it| it.former_name).collect::<Vec<_>>()
+        };
+        assert!(due_at(9, 20, 110).is_empty());
+        assert_eq!(due_at(9, 20, 109), ["snapshot-a"]);
+        assert_eq!(due_at(67, 20, 109), ["wal-1"]);
+        assert_eq!(due_at(67, 0, 0), ["wal-2"]);
     }
 }

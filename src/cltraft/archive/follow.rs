@@ -5,7 +5,7 @@
 
 use super::catalog::Catalog;
 use super::format::{LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
-use super::states::{copy_state, prune};
+use super::states::{CopiedState, copy_state, prune};
 use super::target::{self, Target};
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::backups::ArchivePlan;
@@ -90,7 +90,7 @@ struct Base {
 }
 
 /// The result of the second thread. It has no snapshot if it has only pruned.
-type Upkeep = JoinHandle<Result<Option<(StateName, u64)>, String>>;
+type Upkeep = JoinHandle<Result<Option<CopiedState>, String>>;
 
 struct Archiver<'a> {
     plan: &'a ArchivePlan,
@@ -113,6 +113,7 @@ struct Archiver<'a> {
     unbroken_from: Index,
     base: Option<Base>,
     upkeep: Option<Upkeep>,
+    copied: Option<CopiedState>,
     next_pruning: Instant,
     /// No snapshot is copied before this. The pause doubles with each failure, because each attempt
     /// makes the leader take a snapshot.
@@ -165,7 +166,7 @@ pub(in crate::cltraft) fn run(
 
 impl<'a> Archiver<'a> {
     fn open(plan: &'a ArchivePlan, config: ClientConfig, client: Client) -> Result<Self, String> {
-        let mut target = target::open(&plan.target)?;
+        let mut target = target::create(&plan.target)?;
         let catalog = Catalog::of(&target.list()?);
         let catalog = catalog.map_err(|what| format!("{} {what}", plan.target.display()))?;
         let last = catalog.states().next_back();
@@ -201,6 +202,7 @@ impl<'a> Archiver<'a> {
             unbroken_from: 0,
             base,
             upkeep: None,
+            copied: None,
             next_pruning: now,
             next_copy: now,
             copy_pause: ERROR_PAUSE,
@@ -210,8 +212,14 @@ impl<'a> Archiver<'a> {
     /// Returns the pause before the next step.
     fn step(&mut self) -> Result<Duration, Interruption> {
         let Unstored { bytes, since, .. } = &self.unstored;
-        if bytes.len() >= OBJECT_BYTES || since.is_some_and(|it| it.elapsed() >= STORE_INTERVAL) {
-            self.store()?;
+        let is_due =
+            bytes.len() >= OBJECT_BYTES || since.is_some_and(|it| it.elapsed() >= STORE_INTERVAL);
+        let stored = if is_due { self.store() } else { Ok(()) };
+        if let Err(why) = stored.and_then(|()| self.finish_state()) {
+            // The target may be full, and pruning needs the cluster's time.
+            self.ask(0)?;
+            self.do_upkeep(false);
+            return Err(why.into());
         }
         if self.is_in_doubt {
             self.compare_newest()?;
@@ -224,7 +232,7 @@ impl<'a> Archiver<'a> {
         if self.unstored.bytes.is_empty() {
             self.note_complete();
         }
-        self.do_upkeep();
+        self.do_upkeep(true);
         Ok(if is_behind { Duration::ZERO } else { POLL_INTERVAL })
     }
 
@@ -321,6 +329,26 @@ impl<'a> Archiver<'a> {
         Ok(())
     }
 
+    /// A snapshot gets its last part only after the log before it, so that it never begins a gap.
+    fn finish_state(&mut self) -> Result<(), String> {
+        if self.copied.as_ref().is_none_or(|it| it.last.state.index >= self.unstored.next) {
+            return Ok(());
+        }
+        self.store()?;
+        let Some(CopiedState { last, ref last_bytes, state_bytes }) = self.copied else {
+            return Ok(());
+        };
+        self.target.put(&last.to_string(), last_bytes)?;
+        let (state, size) = (last.state, format_bytes(state_bytes));
+        complain(&format!("archived a snapshot of {size} at index {}", state.index));
+        self.copied = None;
+        self.copy_pause = ERROR_PAUSE;
+        if state.index + 1 >= self.unbroken_from {
+            self.base = Some(Base { state, state_bytes, log_bytes: 0, pieces: 0 });
+        }
+        Ok(())
+    }
+
     fn note_complete(&mut self) {
         if self.base.is_some() {
             self.complete_ms = self.complete_ms.max(self.caught_up_ms);
@@ -336,12 +364,13 @@ impl<'a> Archiver<'a> {
         is_old || is_long || base.pieces >= PIECES_PER_STATE
     }
 
-    fn do_upkeep(&mut self) {
+    fn do_upkeep(&mut self, may_copy: bool) {
         if let Some(finished) = self.upkeep.take_if(|thread| thread.is_finished()) {
             self.end_upkeep(finished);
         }
         let now = Instant::now();
-        let copies = self.needs_state() && now >= self.next_copy;
+        let copies =
+            may_copy && self.copied.is_none() && self.needs_state() && now >= self.next_copy;
         let is_due = self.upkeep.is_none() && (copies || now >= self.next_pruning);
         let Some(cluster) = self.cluster.filter(|_| is_due) else { return };
         if !copies {
@@ -365,14 +394,7 @@ impl<'a> Archiver<'a> {
     fn end_upkeep(&mut self, finished: Upkeep) {
         match finished.join().unwrap_or_else(|_| Err("its thread has failed".to_owned())) {
             Ok(None) => {}
-            Ok(Some((state, state_bytes))) => {
-                let size = format_bytes(state_bytes);
-                complain(&format!("archived a snapshot of {size} at index {}", state.index));
-                self.copy_pause = ERROR_PAUSE;
-                if state.index + 1 >= self.unbroken_from {
-                    self.base = Some(Base { state, state_bytes, log_bytes: 0, pieces: 0 });
-                }
-            }
+            Ok(copied) => self.copied = copied,
             Err(why) => {
                 complain(&format!("no snapshot was archived: {why}; it is tried again"));
                 self.next_copy = Instant::now() + self.copy_pause;

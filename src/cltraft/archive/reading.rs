@@ -4,7 +4,7 @@ use super::catalog::Catalog;
 use super::format::PartName;
 use super::target::{self, Target};
 use crate::cltraft::backup::file::{self, Contents};
-use crate::cltraft::backup::history::{History, shown};
+use crate::cltraft::backup::history::{History, despite_removals, shown};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
@@ -52,7 +52,7 @@ impl Archive {
         if catalog.newest_state().is_none() {
             let place = place.display();
             return Err(format!(
-                "{place} is no data directory, and no archive with a whole snapshot"
+                "{place} has neither the log of a node nor an archive with a whole snapshot"
             ));
         }
         Ok(Archive { target, catalog })
@@ -91,12 +91,22 @@ impl History for Archive {
         Ok(entries)
     }
 
+    fn forget_removed(&mut self) -> bool {
+        let listed = self.target.list().and_then(|names| Catalog::of(&names));
+        let oldest = |catalog: &Catalog| {
+            let states = catalog.states().next().map(|it| it.state.index);
+            states.map(|index| (index, catalog.logs.first().map_or(Index::MAX, |it| it.first)))
+        };
+        let pruned = listed.ok().filter(|listed| oldest(listed) > oldest(&self.catalog));
+        pruned.map(|catalog| self.catalog = catalog).is_some()
+    }
+
     fn last_index(&self) -> Index {
         self.catalog.ends().map(|(index, _)| index).max().unwrap_or(0)
     }
 
     fn known_before(&self, time_ms: u64) -> Option<Index> {
-        self.catalog.ends().filter(|(_, ms)| *ms < time_ms).map(|(index, _)| index).max()
+        self.catalog.ends().filter(|(_, ms)| *ms <= time_ms).map(|(index, _)| index).max()
     }
 }
 
@@ -121,12 +131,9 @@ fn spans_of(catalog: &Catalog) -> Vec<Span> {
     spans
 }
 
-/// Reads every object, with the memory of one. A gap makes the status 1.
-pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
-    let mut archive = Archive::open(place).map_err(nothing_done)?;
-    let states: Vec<_> = archive.catalog.states().collect();
-    for last in &states {
-        archive.read_state::<SnapshotSummary>(*last).map_err(nothing_done)?;
+fn read_all(archive: &mut Archive) -> Result<(), String> {
+    for last in archive.catalog.states().collect::<Vec<_>>() {
+        archive.read_state::<SnapshotSummary>(last)?;
     }
     let (mut progress, pieces) = (ProgressLine::on_stderr(), archive.catalog.logs.len());
     let read = (0..).zip(&archive.catalog.logs).try_for_each(|(done, log)| {
@@ -134,7 +141,15 @@ pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, C
         log.decode(&archive.target.get(&log.to_string())?).map(drop)
     });
     progress.end();
-    read.map_err(nothing_done)?;
+    read
+}
+
+/// Reads every object, with the memory of one. A gap makes the status 1.
+pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let mut archive = Archive::open(place).map_err(nothing_done)?;
+    despite_removals(&mut archive, read_all).map_err(nothing_done)?;
+    let (states, pieces) =
+        (archive.catalog.states().collect::<Vec<_>>(), archive.catalog.logs.len());
     let (spans, cluster) =
         (spans_of(&archive.catalog), format!("{:016x}", states[0].state.cluster));
     let text = || {

@@ -39,12 +39,18 @@ impl Write for PartWriter<'_> {
     }
 }
 
-/// Returns the snapshot's name and its length in bytes.
+/// A snapshot of which the archive has all parts but the last.
+pub(super) struct CopiedState {
+    pub last: PartName,
+    pub last_bytes: Vec<u8>,
+    pub state_bytes: u64,
+}
+
 pub(super) fn copy_state(
     client: &mut Client,
     target: &mut dyn Target,
     cluster: u64,
-) -> Result<(StateName, u64), String> {
+) -> Result<CopiedState, String> {
     let source = client.begin_backup().map_err(|error| error.to_string())?;
     let time_ms = fetch(client, 0, 0)?.ok_or("the leader does not tell its time")?.time_ms;
     let state = StateName { index: source.index, time_ms, cluster };
@@ -54,8 +60,8 @@ pub(super) fn copy_state(
     if summary.cluster_id != cluster {
         return Err("the snapshot is that of another cluster".to_owned());
     }
-    parts.next.is_last = true;
-    parts.put().map(|()| (state, source.bytes))
+    let last = PartName { is_last: true, ..parts.next };
+    Ok(CopiedState { last, last_bytes: parts.buffer, state_bytes: source.bytes })
 }
 
 /// Removes what no state from this time on needs, and the files of interrupted writes.

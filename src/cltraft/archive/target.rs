@@ -5,6 +5,7 @@ use super::in_words;
 use super::s3::S3Target;
 use std::fs;
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 pub(super) trait Target: Send {
@@ -18,6 +19,15 @@ pub(super) trait Target: Send {
 
 pub(in crate::cltraft) fn is_url(place: &Path) -> bool {
     place.to_str().is_some_and(|it| it.starts_with("s3://"))
+}
+
+/// Creates a missing directory, but not its parent, which may be a volume that is not mounted.
+pub(super) fn create(place: &Path) -> Result<Box<dyn Target>, String> {
+    if !is_url(place) && !place.exists() {
+        fs::create_dir(place)
+            .map_err(|error| format!("cannot create {}: {error}", place.display()))?;
+    }
+    open(place)
 }
 
 pub(super) fn open(place: &Path) -> Result<Box<dyn Target>, String> {
@@ -47,8 +57,12 @@ impl Target for Directory {
 
     fn put(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
         let path = self.0.join(name);
-        write_whole(&path, "it is not archived", |mut file, _| Ok(file.write_all(bytes)?))
-            .map_err(in_words)
+        let written = write_whole(&path, "it is not archived", |mut file, _| {
+            // It may have the hashes of passwords. Some file systems have no permissions.
+            let _ = file.set_permissions(fs::Permissions::from_mode(0o640));
+            Ok(file.write_all(bytes)?)
+        });
+        written.map_err(in_words)
     }
 
     fn remove(&mut self, name: &str) -> Result<(), String> {

@@ -100,9 +100,12 @@ impl<W: Write> BackupWriter<W> {
     /// Adds the next bytes of the snapshot, and returns the keys that end in them. The inner error means
     /// that the bytes make no sense.
     pub fn add(&mut self, piece: &[u8]) -> io::Result<Result<Vec<SavedKey>, Malformed>> {
-        let mut block = Vec::new();
-        self.file.add(piece, &mut block);
-        self.out.write_all(&block)?;
+        // A piece that was encoded here has whole values, however long they are.
+        for part in piece.chunks(READ_BYTES) {
+            let mut block = Vec::new();
+            self.file.add(part, &mut block);
+            self.out.write_all(&block)?;
+        }
         Ok(self.keys.feed(piece))
     }
 

@@ -7,7 +7,7 @@ use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
 use crate::kv::{Envelope, FreeBudget, LEVEL_9, Loader, Machine};
 use crate::raft::{Entry, Index, Position};
-use crate::util::stamp::utc;
+use crate::util::stamp::{unix_ms, utc};
 use crate::wal::StoredHistory;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,9 +19,13 @@ pub(in crate::cltraft) trait History {
     /// Some entries from `first` on. There are none at a gap, and after the end.
     fn entries(&mut self, first: Index) -> Result<Vec<Entry>, String>;
     fn last_index(&self) -> Index;
-    /// The newest index up to which all entries are earlier than this time, as far as that is known
+    /// The newest index up to which all entries are no later than this time, as far as that is known
     /// without reading them.
-    fn known_before(&self, time_ms: u64) -> Option<Index>;
+    fn known_before(&self, _time_ms: u64) -> Option<Index> {
+        None
+    }
+    /// Forgets the oldest snapshots if their writer has removed them meanwhile. Returns whether it has.
+    fn forget_removed(&mut self) -> bool;
     /// Why the log ends early.
     fn damage(&self) -> Option<&str> {
         None
@@ -54,12 +58,26 @@ impl History for StoredHistory {
         self.last_index
     }
 
-    fn known_before(&self, _: u64) -> Option<Index> {
-        (self.states[0].index == 0).then_some(0)
+    fn forget_removed(&mut self) -> bool {
+        self.forget_removed_states()
     }
 
     fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
+    }
+}
+
+/// A node and an archiver remove their oldest files while those are read. `read` then begins again with
+/// what is left.
+pub(in crate::cltraft) fn despite_removals<H: History + ?Sized, T>(
+    history: &mut H,
+    mut read: impl FnMut(&mut H) -> Result<T, String>,
+) -> Result<T, String> {
+    loop {
+        match read(history) {
+            Err(_) if history.forget_removed() => {}
+            result => return result,
+        }
     }
 }
 
@@ -126,7 +144,7 @@ fn gap(history: &dyn History, missing: Index) -> String {
     format!("the log has a gap at entry {missing}: --before {missing} works{after}")
 }
 
-/// The first entry that is known to be of this time or a later one.
+/// The first entry that is known to be of this time or a later one, or else the one after the last.
 fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
     let oldest = history.states()[0];
     let known = history.known_before(time_ms).filter(|index| *index >= oldest);
@@ -144,7 +162,32 @@ fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
             }
         }
     }
-    Err(uncovered(&format!("it has no write that late. --before {next} gives its newest state")))
+    if time_ms > unix_ms() {
+        return Err(uncovered("that time has not come yet"));
+    }
+    if !is_covered || history.damage().is_some() {
+        return Err(uncovered(&format!("--before {next} gives its newest state")));
+    }
+    complain(&format!(
+        "the log has no write from {} on, so this is its newest state",
+        shown(time_ms)
+    ));
+    Ok(next)
+}
+
+/// The newest snapshot before the entry `end` that can be read.
+fn load_base(history: &mut dyn History, end: Index) -> Result<(Position, Machine), String> {
+    let (states, last) = (history.states(), history.last_index());
+    let mut bases = states.iter().rev().filter(|index| **index < end && end <= last + 1).peekable();
+    while let Some(base) = bases.next() {
+        match history.load(*base) {
+            Err(why) if bases.peek().is_some() => {
+                complain(&format!("{why}; an older snapshot is used"))
+            }
+            loaded => return loaded,
+        }
+    }
+    Err(format!("the log has the entries {} to {last}, and not {end}", states[0] + 1))
 }
 
 /// Without `before`, the newest state.
@@ -152,25 +195,32 @@ pub(super) fn state_before(
     place: &Path,
     before: Option<Before>,
 ) -> Result<(Position, Machine), String> {
-    let history = &mut *open(place)?;
-    let (states, last) = (history.states(), history.last_index());
+    despite_removals(&mut *open(place)?, |history| rebuild(history, before))
+}
+
+fn rebuild(
+    history: &mut dyn History,
+    before: Option<Before>,
+) -> Result<(Position, Machine), String> {
+    let after_last = history.last_index() + 1;
     let end = match before {
         Some(Before::Index(index)) => index,
         Some(Before::Time(time_ms)) => index_at(history, time_ms)?,
         None if history.damage().is_some() => {
             return Err(format!(
-                "the newest state is unknown: --before {} gives the last one",
-                last + 1
+                "the newest state is unknown: --before {after_last} gives the last one"
             ));
         }
-        None => last + 1,
+        None => after_last,
     };
-    let Some(base) = states.iter().rfind(|index| **index < end && end <= last + 1) else {
-        return Err(format!("the log has the entries {} to {last}, and not {end}", states[0] + 1));
-    };
-    let (mut position, mut machine) = history.load(*base)?;
-    replay(history, &mut machine, end, &mut |entry, _| {
+    let (mut position, mut machine) = load_base(history, end)?;
+    let (mut time_ms, mut whole) = (None, (!machine.is_incomplete()).then_some(position.index));
+    replay(history, &mut machine, end, &mut |entry, machine| {
         position = Position { index: entry.index, term: entry.term };
+        time_ms = Envelope::time_of(&entry.payload).or(time_ms);
+        if !machine.is_incomplete() {
+            whole = Some(entry.index);
+        }
     })?;
     if position.index + 1 < end {
         return Err(gap(history, position.index + 1));
@@ -179,12 +229,19 @@ pub(super) fn state_before(
         return Err(format!("there was no cluster before entry {end}"));
     }
     if machine.is_incomplete() {
-        return Err(format!("the state before entry {end} {}", super::LACKS_KEYS));
+        let hint = whole.map_or(String::new(), |it| format!(": --before {} precedes that", it + 1));
+        return Err(format!("the state before entry {end} {}{hint}", super::LACKS_KEYS));
     }
     if matches!(before, Some(Before::Time(_))) && machine.membership().level < LEVEL_9 {
         complain(
             "below feature level 9 a plain SET has no time, so the state may include later ones",
         );
     }
+    let written =
+        time_ms.map_or(String::new(), |ms| format!(", and was last written at {}", shown(ms)));
+    complain(&format!(
+        "the state before entry {end} has {} keys{written}",
+        machine.store().total_keys()
+    ));
     Ok((position, machine))
 }

@@ -8,6 +8,7 @@ mod first_folder;
 mod functions;
 pub(super) mod history;
 pub(super) mod load;
+mod mistakes;
 mod partial;
 mod queues;
 pub(super) mod records;
@@ -246,6 +247,12 @@ pub(super) fn name_of(file: &FileName) -> String {
 /// Whether a file is a whole backup, or a directory or a URL a whole archive.
 pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, CliError> {
     if let Some(place) = history::place_of(file) {
+        if crate::wal::StoredHistory::is_in(place) {
+            let place = place.display();
+            return Err(nothing_done(format!(
+                "{place} is a data directory: cltraft rewind reads it"
+            )));
+        }
         return super::archive::check(place, &mut super::commands::To { output, out });
     }
     let (header, summary) = read(file)?;

@@ -44,10 +44,19 @@ pub(super) fn restore(
     check_fit(client, &capacity, (&mut backup, &Leases::default()), OldKeys::Merge)?;
     let keeps = options.restoring.keeps_existing;
     let on_existing = if keeps { OnExisting::Skip } else { OnExisting::Overwrite };
+    let before = client.digest()?.keys;
     merge_records(client, &mut backup, capacity.limits, on_existing, &is_restored)?;
+    let after = client.digest().map_err(super::restore::perhaps_done)?.keys;
     let except = if keeps { ", except those that exist" } else { "" };
-    let text = || format!("{name}: {keys} keys restored{except}\n");
-    let json = || Object::default().with("keys", keys).with("keys_of_leases", leased);
+    let text = || {
+        format!(
+            "{name}: {keys} keys restored{except}; the cluster had {before} keys, and has {after}\n"
+        )
+    };
+    let json = || {
+        let object = Object::default().with("keys", keys).with("keys_of_leases", leased);
+        object.with("keys_of_the_cluster_before", before).with("keys_of_the_cluster", after)
+    };
     To { output: options.output, out }.say(text, json)?;
     Ok(if leased > 0 { Exit::No } else { Exit::Done })
 }

@@ -179,7 +179,8 @@ fn begin(
     let has_keys = || {
         CliError::Input(format!(
             "the cluster has {keys} keys: nothing was done; --replace removes them first; --merge \
-         overwrites those of the same name, and leaves the others"
+         overwrites those of the same name, and leaves the others; --keep-existing restores only the \
+             missing ones"
         ))
     };
     let loading = Loading::new();
@@ -441,7 +442,7 @@ fn unlocked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Some keys were written, so "not done" would be wrong.
-fn perhaps_done(error: ClientError) -> ClientError {
+pub(super) fn perhaps_done(error: ClientError) -> ClientError {
     match error {
         ClientError::NotDone { why, servers } | ClientError::OutcomeUnknown { why, servers } => {
             ClientError::OutcomeUnknown { why, servers }

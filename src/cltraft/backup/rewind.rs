@@ -3,42 +3,21 @@
 
 use super::file::BackupWriter;
 use super::history::{self, History, shown};
+use super::mistakes::{Listing, search};
 use super::{LACKS_KEYS, refuse_existing, tell, write_whole};
 use crate::cltraft::command_line::backups::RewindPlan;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To};
-use crate::cltraft::{Exit, complain, table};
+use crate::cltraft::{Exit, table};
 use crate::json::Object;
-use crate::kv::op::Op;
-use crate::kv::{Command, Envelope, Eviction, Load, Machine, RemoveDue, SnapshotSummary};
+use crate::kv::{Machine, SnapshotSummary};
 use crate::node::SNAPSHOT_PIECE_BYTES;
 use crate::protocol::binary::backup::BackupHeader;
-use crate::raft::{Entry, Index, Position};
+use crate::raft::Position;
 use crate::util::stamp::unix_time;
 use crate::wal::{SnapshotFile, StoredSnapshot};
 use std::fmt::Display;
 use std::io::Write;
-
-/// An entry that removes so many keys, or so many bytes, is listed whatever its command is.
-const LISTED_KEYS_MIN: usize = 100;
-const LISTED_BYTES_MIN: usize = 64 * 1024;
-
-/// An entry that may be a mistake, and what it has removed.
-struct Destruction {
-    index: Index,
-    time_ms: u64,
-    what: &'static str,
-    keys: usize,
-    bytes: usize,
-}
-
-#[derive(Default)]
-struct Listing {
-    found: Vec<Destruction>,
-    first_ms: u64,
-    last_ms: u64,
-    has_gap: bool,
-}
 
 fn not_done(why: impl Display) -> CliError {
     CliError::Input(format!("{why}; nothing was done"))
@@ -58,70 +37,9 @@ pub(crate) fn rewind(plan: &RewindPlan, to: &mut To<'_>) -> Result<Exit, CliErro
     Ok(Exit::Done)
 }
 
-/// What to call an entry, if it may be a mistake.
-fn destruction(entry: &Entry, keys: usize, bytes: usize) -> Option<&'static str> {
-    let command = Envelope::command_in(&entry.payload);
-    let mut flush = None;
-    if let Ok(Command::Write { op, .. }) = Command::decode(command) {
-        op.ops().for_each_step(|step| match step.op {
-            Op::FlushAll => flush = Some("FLUSHALL"),
-            Op::Flush => flush = flush.or(Some("FLUSHDB")),
-            Op::Command(it) if it.row.signature.name == "swapdb" => {
-                flush = flush.or(Some("SWAPDB"))
-            }
-            _ => {}
-        });
-    }
-    let is_routine = Command::removes_expired(command)
-        || RemoveDue::is_one(command)
-        || Eviction::is_one(command);
-    let is_large = (keys >= LISTED_KEYS_MIN || bytes >= LISTED_BYTES_MIN) && !is_routine;
-    flush.or(is_large.then_some(if Load::is_one(command) {
-        "restore or import"
-    } else {
-        "removal"
-    }))
-}
-
-fn search(history: &mut dyn History) -> Result<Listing, String> {
-    let (mut listing, mut reached) = (Listing::default(), None);
-    let size_of = |machine: &Machine| (machine.store().total_keys(), machine.store().total_bytes());
-    for state in history.states() {
-        if reached.is_some_and(|index| state <= index) {
-            continue;
-        }
-        let (_, mut machine) = history.load(state)?;
-        let mut before = size_of(&machine);
-        history::replay(history, &mut machine, Index::MAX, &mut |entry, machine| {
-            listing.last_ms = Envelope::time_of(&entry.payload).unwrap_or(listing.last_ms);
-            if listing.first_ms == 0 {
-                listing.first_ms = listing.last_ms;
-            }
-            let after = size_of(machine);
-            let (keys, bytes) =
-                (before.0.saturating_sub(after.0), before.1.saturating_sub(after.1));
-            before = after;
-            let (index, time_ms) = (entry.index, listing.last_ms);
-            let what = destruction(entry, keys, bytes);
-            listing.found.extend(what.map(|what| Destruction {
-                index,
-                time_ms,
-                what,
-                keys,
-                bytes,
-            }));
-        })?;
-        reached = Some(machine.applied());
-        if machine.applied() < history.last_index() {
-            complain(&format!("the log has a gap after entry {}", machine.applied()));
-            listing.has_gap = true;
-        }
-    }
-    Ok(listing)
-}
-
-fn list(history: &mut dyn History, to: &mut To<'_>) -> Result<Exit, CliError> {
-    let Listing { found, first_ms, last_ms, has_gap } = search(history).map_err(not_done)?;
+fn list(history: &mut (dyn History + 'static), to: &mut To<'_>) -> Result<Exit, CliError> {
+    let Listing { found, first_ms, last_ms, has_gap } =
+        history::despite_removals(history, search).map_err(not_done)?;
     let (first, last) = (history.states()[0] + 1, history.last_index());
     let (from, until) = (shown(first_ms), shown(last_ms));
     let text = || {

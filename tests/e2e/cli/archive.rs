@@ -162,7 +162,7 @@ fn a_gap_a_damaged_piece_a_foreign_piece_and_an_unclear_time_change_nothing() {
 
 #[test]
 fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_pruned() {
-    let (cluster, mut client) = single_node(&SHORT_LOG);
+    let (cluster, mut client) = single_node(&[&SHORT_LOG[..], &["--undo-time", "0"]].concat());
     let archive = Archive::beside(&cluster);
     let archiver = archive.follow(&cluster, &[]);
     archive.await_complete(&cluster);
@@ -183,6 +183,27 @@ fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_prune
     await_condition("the deleted value has left the archive", || {
         objects(&archive, "-").iter().all(|it| it.metadata().is_ok_and(|it| it.len() < 100_000))
     });
+}
+
+#[test]
+fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
+    let (cluster, mut client) = single_node(&SHORT_LOG);
+    let archive = Archive::beside(&cluster);
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    // This is longer than a block of a backup file.
+    client.expect(&[("SETRANGE large 5000000 x", ":5000001")]);
+    let long = format!("SET long {}", "x".repeat(100_000));
+    (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    archive.succeeds(&cluster, "check", &[]);
+    let after_the_last_write = moment_between_writes();
+    client.expect(&[("FLUSHALL", "+OK")]);
+    archive.succeeds(&cluster, "restore", &["--before", &after_the_last_write]);
+    client.expect(&[("STRLEN large", ":5000001"), ("STRLEN long", ":100000")]);
 }
 
 #[test]

@@ -68,9 +68,13 @@ fn a_flush_is_undone_from_the_directory_of_a_follower_by_its_index_or_its_time()
             ("DEL a", ":1"),
         ]);
     }
-    for (when, status) in
-        [("0", 3), ("1000000", 3), ("2999-01-01T00:00:00Z", 3), ("2027-01-31T14:05:00", 2)]
-    {
+    for (when, status) in [
+        ("0", 3),
+        ("1000000", 3),
+        ("2001-01-01T00:00:00Z", 3),
+        ("2999-01-01T00:00:00Z", 3),
+        ("2027-01-31T14:05:00", 2),
+    ] {
         let (exit, said) = cltraft(&cluster, &["rewind", dir, file, "--before", when, "--force"]);
         assert_eq!(exit, Some(status), "{when}: {said}");
     }
@@ -128,4 +132,29 @@ fn a_flush_is_undone_after_many_snapshots_and_a_restart_until_the_undo_time_has_
     cluster.start_command(0, command);
     crate::support::processes::await_condition("the files are gone", || undo_files(&cluster) == 0);
     assert!(!succeeds(&cluster, &["rewind", &dir]).contains("FLUSHALL"));
+}
+
+#[test]
+fn many_small_deletes_are_listed_as_one_series_and_ordinary_churn_is_not() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    let mut send = |lines: Vec<String>| {
+        client.pipeline(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+    };
+    send(
+        (0..300)
+            .flat_map(|key| {
+                [format!("SET {key} v"), format!("SET t{key} v"), format!("DEL t{key}")]
+            })
+            .collect(),
+    );
+    send(vec!["SET last v".to_owned()]);
+    let dir = cluster.data_dir(0).display().to_string();
+    assert!(succeeds(&cluster, &["rewind", &dir]).contains("none of them"));
+    let first = cluster.client().digest().unwrap().index + 1;
+    send((0..200).map(|key| format!("DEL {key}")).collect());
+    let listed = succeeds(&cluster, &["rewind", &dir]);
+    let row = listed.lines().find(|line| line.contains("series of removals")).expect(&listed);
+    assert!(row.starts_with(&format!("{first} ")) && row.contains(" 200 "), "{listed}");
 }
