@@ -34,9 +34,6 @@ spec:
         capabilities: {drop: [ALL]}
       volumeMounts:
         - {name: data, mountPath: /data, readOnly: true}
-        - {name: tmp, mountPath: /tmp}
   volumes:
     - name: data
       persistentVolumeClaim: {claimName: data-raft-0}
-    - name: tmp
-      emptyDir: {}

@@ -54,22 +54,7 @@ pub fn backup(
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
     match file {
-        FileName::Standard => {
-            // This includes a reader that has exited, because half a backup is an error.
-            let trouble = |error: io::Error| {
-                CliError::Input(format!(
-                    "cannot write standard output: {error}; no backup was made"
-                ))
-            };
-            let (header, summary) = take(client, &mut *out, drop).map_err(|error| match error {
-                CliError::Output(error) => trouble(error),
-                other => other,
-            })?;
-            out.flush().and_then(|()| streams::await_reader_of_stdout()).map_err(trouble)?;
-            // Standard output has the backup.
-            complain(&described("standard output", &header, &summary));
-            Ok(Exit::Done)
-        }
+        FileName::Standard => to_standard_output(out, |out| take(client, out, drop)),
         FileName::Path(path) => {
             refuse_existing(path, force)?;
             let (header, summary) = to_file(client, path, false)?;
@@ -77,6 +62,24 @@ pub fn backup(
             Ok(Exit::Done)
         }
     }
+}
+
+fn to_standard_output(
+    out: &mut dyn Write,
+    write: impl FnOnce(&mut dyn Write) -> Result<(BackupHeader, SnapshotSummary), CliError>,
+) -> Result<Exit, CliError> {
+    // This includes a reader that has exited, because half a backup is an error.
+    let trouble = |error: io::Error| {
+        CliError::Input(format!("cannot write standard output: {error}; no backup was made"))
+    };
+    let (header, summary) = write(out).map_err(|error| match error {
+        CliError::Output(error) => trouble(error),
+        other => other,
+    })?;
+    out.flush().and_then(|()| streams::await_reader_of_stdout()).map_err(trouble)?;
+    // Standard output has the backup.
+    complain(&described("standard output", &header, &summary));
+    Ok(Exit::Done)
 }
 
 fn refuse_existing(path: &Path, force: bool) -> Result<(), CliError> {

@@ -4,8 +4,8 @@
 use super::file::BackupWriter;
 use super::history::{self, History, shown};
 use super::mistakes::{Listing, search};
-use super::{LACKS_KEYS, refuse_existing, tell, write_whole};
-use crate::cltraft::command_line::backups::RewindPlan;
+use super::{LACKS_KEYS, refuse_existing, tell, to_standard_output, write_whole};
+use crate::cltraft::command_line::backups::{FileName, RewindPlan};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To};
 use crate::cltraft::{Exit, table};
@@ -27,13 +27,16 @@ pub(crate) fn rewind(plan: &RewindPlan, to: &mut To<'_>) -> Result<Exit, CliErro
     let Some(target) = &plan.target else {
         return list(&mut *history::open(&plan.source).map_err(not_done)?, to);
     };
-    refuse_existing(&target.file, target.force)?;
-    let (position, mut machine) =
-        history::state_before(&plan.source, Some(target.before)).map_err(not_done)?;
-    let (header, summary) = write_whole(&target.file, "no backup was made", |out, _| {
-        write_state(out, position, &mut machine)
-    })?;
-    tell(to.output, &target.file.display().to_string(), &header, &summary, to.out)?;
+    let state = || history::state_before(&plan.source, Some(target.before)).map_err(not_done);
+    let FileName::Path(path) = &target.file else {
+        let (position, mut machine) = state()?;
+        return to_standard_output(to.out, |out| write_state(out, position, &mut machine));
+    };
+    refuse_existing(path, target.force)?;
+    let (position, mut machine) = state()?;
+    let (header, summary) =
+        write_whole(path, "no backup was made", |out, _| write_state(out, position, &mut machine))?;
+    tell(to.output, &path.display().to_string(), &header, &summary, to.out)?;
     Ok(Exit::Done)
 }
 

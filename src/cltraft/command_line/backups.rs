@@ -82,7 +82,7 @@ pub(crate) struct RewindPlan {
 #[derive(Debug)]
 pub(crate) struct RewindTarget {
     pub before: Before,
-    pub file: PathBuf,
+    pub file: FileName,
     /// Replace an existing file.
     pub force: bool,
 }
@@ -165,8 +165,8 @@ pub(super) fn archive(target: &[u8], given: &Given) -> Result<ArchivePlan, Strin
 pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {
     match (words, before(given)?) {
         ([source], None) => Ok(RewindPlan { source: path_of(source), target: None }),
-        ([source, file], Some(before)) if file != b"-" => {
-            let target = RewindTarget { before, file: path_of(file), force: given.has("force") };
+        ([source, file], Some(before)) => {
+            let target = RewindTarget { before, file: file_of(file), force: given.has("force") };
             Ok(RewindPlan { source: path_of(source), target: Some(target) })
         }
         _ => Err("needs DIR, or DIR FILE --before INDEX|TIME".to_owned()),

@@ -31,7 +31,8 @@ ONE_FILE_HEAD = """\
 """
 FOLDERS = ["", "ephemeral"]  # folders below kubernetes/ that make the practical's cluster
 RECOVERY = KUBERNETES / "restore/recover.yaml"
-JOBS = sorted(set((KUBERNETES / "restore").glob("*.yaml")) - {RECOVERY})
+REWIND = KUBERNETES / "restore/rewind.yaml"
+JOBS = sorted(set((KUBERNETES / "restore").glob("*.yaml")) - {RECOVERY, REWIND})
 
 # The practical's objects, word for word. The manifests may add to them, but may not differ.
 PRACTICAL = """
@@ -657,6 +658,8 @@ def main():
     check_chart({folder: objects_of(text) for folder, text in texts.items()}, complete)
     for overlay in documented():
         check_overlay(overlay)
+    check_valid("restore/rewind.yaml", objects_of(REWIND.read_text()))
+    check_hardening("restore/rewind.yaml", objects_of(REWIND.read_text()))
     check_recovery(objects_of(RECOVERY.read_text()), objects_of(texts[""]))
     check_documents()
     check("the tests of releases.py pass", releases.passes())

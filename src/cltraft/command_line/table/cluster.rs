@@ -375,7 +375,8 @@ pub(super) const REWIND: CommandRow = CommandRow {
     about: "\
 Finds a mistake, such as FLUSHALL, in the log of a node, and writes the state before it into a
 backup, which 'cltraft restore' puts back. It needs no cluster, and never changes DIR, whose
-node may run. A node keeps its log for --undo-time. DIR may also be an archive.
+node may run. A node keeps its log for --undo-time. DIR may also be an archive. '-' as FILE
+is standard output.
 ",
     examples: &[
         "cltraft rewind /data/raft-0",

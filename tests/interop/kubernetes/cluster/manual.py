@@ -200,6 +200,12 @@ class Manual:
         self.run("sleep 2; cltraft del key-1; cltraft put mistake 1; sleep 10")
         yield
 
+    def key_is_deleted(self) -> Iterator[None]:
+        """The section's last check finds the key again."""
+        yield
+        self.placeholders[SAMPLE_TIME] = self.run("date --utc +%FT%T.%3NZ").strip()
+        self.run("cltraft del key-1")
+
     def backup_is_named(self) -> Iterator[None]:
         yield
         self.placeholders[SAMPLE_BACKUP] = re.findall(r"raftkv-\w+\.backup", self.output)[0]
@@ -287,7 +293,8 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     ("Install", "cltraft status"): Manual.installed,
     ("Connect", "kubectl run redis"): Manual.redis_answers,
     ("Create users", "cltraft user auth enable"): Manual.label_needs_no_password,
-    ("Go back in time", "kubectl exec"): Manual.mistake_is_undone,
+    ("Go back in time", "kubectl exec deployment/raft-archive"): Manual.mistake_is_undone,
+    ("Go back in time", "kubectl wait pod/rewind"): Manual.key_is_deleted,
     ("Back up and restore", "kubectl logs"): Manual.backup_is_named,
     ("Back up and restore", "cltraft backup"): Manual.backup_is_whole,
     ("Back up and restore", "cltraft restore"): Manual.restored,
