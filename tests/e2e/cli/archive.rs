@@ -233,7 +233,8 @@ fn a_cluster_whose_disk_went_back_is_not_mixed_into_its_archive() {
 /// The fixture never changes: every later version must restore it.
 #[test]
 fn an_archive_of_version_1_is_restored() {
-    let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures/archive-1");
+    let place =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures/stored-archive-1");
     let archive = Archive { place: place.display().to_string(), variables: Vec::new() };
     let (cluster, mut client) = single_node(&[]);
     assert!(archive.succeeds(&cluster, "rewind", &[]).contains("FLUSHALL"));
