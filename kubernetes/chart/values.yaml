@@ -119,6 +119,7 @@ archive:
     existingSecret: "" # with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and perhaps AWS_SESSION_TOKEN
     region: ""
     endpoint: "" # for a store other than Amazon's, such as https://s3.example
+    existingCaSecret: "" # with ca.crt, if a private CA has signed the store's certificate
 
 # Nightly backups on the claim `raft-backups`.
 backup:

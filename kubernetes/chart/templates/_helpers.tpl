@@ -46,6 +46,10 @@ the pods' names are the members' identities, and releases of 0.4.0 have volumes 
 {{- $labels := merge dict (index $given 4 | default dict) ($values.commonLabels | default dict) }}
 {{- with index . 2 }}{{ $_ := set $labels "app" . }}{{ end -}}
 name: {{ index . 1 }}
+{{- /* `helm template | kubectl apply` needs the namespace. The plain manifests are rendered for `default`, and have none. */}}
+{{- if ne (index . 0).Release.Namespace "default" }}
+namespace: {{ (index . 0).Release.Namespace | quote }}
+{{- end }}
 {{- with $labels }}
 labels: {{- toYaml . | nindent 2 }}
 {{- end }}

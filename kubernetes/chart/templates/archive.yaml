@@ -68,6 +68,10 @@ spec:
             - name: AWS_ENDPOINT_URL
               value: {{ quote . }}
             {{- end }}
+            {{- if $s3.existingCaSecret }}
+            - name: AWS_CA_BUNDLE
+              value: /s3-ca/ca.crt
+            {{- end }}
           # The request is for archiving. The limit adds a restore, which needs twice the memory of the data.
           resources:
             requests:
@@ -83,6 +87,11 @@ spec:
             - name: tls
               mountPath: /tls
               readOnly: true
+            {{- if $s3.existingCaSecret }}
+            - name: s3-ca
+              mountPath: /s3-ca
+              readOnly: true
+            {{- end }}
             {{- if not $s3.url }}
             # The whole claim has the archives of earlier clusters. The subPath makes the kubelet create this one's.
             - name: archives
@@ -95,6 +104,14 @@ spec:
         - name: tmp
           emptyDir: {}
         {{- include "raftkv.clientTls" . | nindent 8 }}
+        {{- with $s3.existingCaSecret }}
+        - name: s3-ca
+          secret:
+            secretName: {{ quote . }}
+            items:
+              - key: ca.crt
+                path: ca.crt
+        {{- end }}
         {{- if not $s3.url }}
         - name: archives
           persistentVolumeClaim:

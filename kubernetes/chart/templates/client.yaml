@@ -9,6 +9,9 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $demo }}
+  {{- if ne .Release.Namespace "default" }}
+  namespace: {{ quote .Release.Namespace }}
+  {{- end }}
   labels:
     app: {{ $demoApp }}
   {{- with include "raftkv.podMetadata" (list . dict) }}

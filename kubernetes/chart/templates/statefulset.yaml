@@ -192,6 +192,13 @@ spec:
             {{- if (.Values.auth).sentinel }}
             {{- include "raftkv.password" (list . "RAFTKV_SENTINEL_REQUIREPASS") | required "auth.sentinel needs a password: set auth.enabled" | nindent 12 }}
             {{- end }}
+            {{- if and (ne $name "raft") (not (contains "RAFTKV_HTTP_HOSTS" (toJson .Values.env))) }}
+            {{- $clients := print $name "-clients." .Release.Namespace }}
+            {{- $leader := print $name "-leader." .Release.Namespace }}
+            # A node knows its Services only by their default names.
+            - name: RAFTKV_HTTP_HOSTS
+              value: {{ $clients }},{{ $clients }}.svc.{{ $domain }},{{ $leader }},{{ $leader }}.svc.{{ $domain }}
+            {{- end }}
             {{- with .Values.protectQueues }}
             - name: RAFTKV_PROTECT_QUEUES
               value: {{ join "," . | quote }}

@@ -121,6 +121,13 @@ class Archive(unittest.TestCase):
         with self.assertRaisesRegex(RuntimeError, "needs archive.s3.existingSecret"):
             render({"archive": {"enabled": True, "s3": {"url": "s3://bucket"}}})
 
+    def test_s3_with_a_private_ca(self):
+        objects = render({"archive": {"enabled": True, "s3": chart.S3 | {"existingCaSecret": "ca"}}})
+        container = main_container(objects, "Deployment/raft-archive")
+        self.assertEqual(variables(container)["AWS_CA_BUNDLE"], "/s3-ca/ca.crt")
+        self.assertIn({"name": "s3-ca", "mountPath": "/s3-ca", "readOnly": True}, container["volumeMounts"])
+        self.assertEqual(pods(objects)["Deployment/raft-archive"]["spec"]["volumes"][-1]["secret"]["secretName"], "ca")
+
     def test_the_pod_has_memory_for_a_restore(self):
         for nodes, archive in [("1.5Gi", "3200Mi"), ("2G", "3942Mi"), (2**30, "2176Mi")]:
             objects = render({"archive": {"enabled": True}, "resources": {"limits": {"memory": nodes}}})
@@ -136,6 +143,10 @@ class SharedValues(unittest.TestCase):
                 if container["command"][0] == "cltraft":
                     container["env"].remove({"name": "RAFTKV_PREFIX", "value": "zeta"})
                     self.assertNotIn("RAFTKV_PREFIX", variables(container), name)
+        hosts = main_container(objects, "StatefulSet/zeta")["env"].pop()
+        self.assertEqual(hosts["name"], "RAFTKV_HTTP_HOSTS")
+        self.assertLess({"zeta-clients.store", "zeta-leader.store.svc.corp.example"}, set(hosts["value"].split(",")))
+        self.assertNotIn("raft-backup", json.dumps(objects["PrometheusRule/zeta"]))
         # These two are only renamed. Their texts are for people.
         default = render(ALL)
         for name in ("PrometheusRule/{}", "ConfigMap/{}-dashboard"):
@@ -145,6 +156,9 @@ class SharedValues(unittest.TestCase):
         for new, old in [('"app": "zeta-demo"', '"app": "cliente"'), ("zeta-demo", "client"), ("zeta-node", "rep")]:
             text = text.replace(new, old)
         self.assertEqual(json.loads(text.replace("zeta", "raft").replace("corp.example", "cluster.local")), default)
+
+    def test_every_object_names_its_namespace(self):
+        self.assertEqual({thing["metadata"].get("namespace") for thing in render(ALL).values()}, {"store"})
 
     def test_names(self):
         for values, name in [({"nameOverride": "jobs"}, "shop-jobs"), ({"nameOverride": "shop"}, "shop")]:
