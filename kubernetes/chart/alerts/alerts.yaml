@@ -20,8 +20,12 @@ spec:
             summary: No node knows a leader; nothing is written or read
             description: >-
               A majority of the members has to be connected. `cltraft status` says what each node waits for.
+        # A cluster that has answered within a day is silent, or none has answered. The chart names its own cluster instead.
         - alert: RaftkvGone
-          expr: absent(raftkv_build_info)
+          expr: >-
+            (count by (namespace, job) (last_over_time(raftkv_build_info[1d]))
+            unless count by (namespace, job) (raftkv_build_info))
+            or absent_over_time(raftkv_build_info[1d])
           for: 2m
           labels:
             severity: critical
@@ -164,6 +168,24 @@ spec:
           annotations:
             summary: The continuous backup lacks the writes of the last {{ $value | humanizeDuration }}
             description: The log of `cltraft archive` says why.
+        # From kube-state-metrics. Without an archiver that has reported, RaftkvArchiveBehind has no metric.
+        - alert: RaftkvArchiveMissing
+          expr: >-
+            max by (namespace) (kube_deployment_spec_replicas{deployment="raft-archive"}) > 0
+            unless count by (namespace) (last_over_time(raftkv_archive_complete_timestamp_seconds{pod=~"raft-[0-9]+"}[1d]))
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: The continuous backup has never stored anything, or not for a day
+            description: "`kubectl logs deployment/raft-archive` says why."
+        - alert: RaftkvArchiveGap
+          expr: sum by (namespace, job) (increase(raftkv_archive_gaps_total[1h])) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: The continuous backup has a new gap, in which no moment can be restored
+            description: Entries were gone before they were archived. `cltraft check` prints what the archive covers.
         - alert: RaftkvCertificate
           expr: raftkv_certificate_expires_timestamp_seconds - time() < 14 * 24 * 3600
           for: 10m

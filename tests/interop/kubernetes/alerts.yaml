@@ -74,6 +74,49 @@ tests:
             exp_annotations:
               summary: >-
                 No node of raftkv answers Prometheus
+  - name: one of two clusters falls silent
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_build_info{job="silent"}', values: 1x5 stale}
+      - {series: 'raftkv_build_info{job="well"}', values: 1x20}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RaftkvGone}
+      - eval_time: 10m
+        alertname: RaftkvGone
+        exp_alerts:
+          - exp_labels: {severity: critical, job: silent}
+            exp_annotations:
+              summary: No node of raftkv answers Prometheus
+  - name: an archiver never connects, while those of other clusters do
+    interval: 1m
+    input_series:
+      - {series: 'kube_deployment_spec_replicas{namespace="n",deployment="raft-archive"}', values: 1x20}
+      - {series: 'raftkv_archive_complete_timestamp_seconds{namespace="n",pod="jobs-0"}', values: 0+60x20}
+      - {series: 'kube_deployment_spec_replicas{namespace="well",deployment="raft-archive"}', values: 1x20}
+      - {series: 'raftkv_archive_complete_timestamp_seconds{namespace="well",pod="raft-1"}', values: 0+60x20}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RaftkvArchiveMissing}
+      - eval_time: 20m
+        alertname: RaftkvArchiveMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n}
+            exp_annotations:
+              summary: The continuous backup has never stored anything, or not for a day
+              description: "`kubectl logs deployment/raft-archive` says why."
+  - name: the archive gets a gap, and then the leader restarts
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_archive_gaps_total{job="j",instance="a:6100"}', values: 0x10 1x5 0x70}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RaftkvArchiveGap}
+      - eval_time: 30m
+        alertname: RaftkvArchiveGap
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: The continuous backup has a new gap, in which no moment can be restored
+              description: Entries were gone before they were archived. `cltraft check` prints what the archive covers.
+      - {eval_time: 80m, alertname: RaftkvArchiveGap}
   - name: a member is gone
     interval: 15s
     input_series:

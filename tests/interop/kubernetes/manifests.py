@@ -503,6 +503,10 @@ def check_scraping(objects):
 def comparable(thing):
     """Without the namespace, and with lists of named things in one order: kustomize adds them in front."""
     if isinstance(thing, dict):
+        if "rules" in thing and thing.get("name") == "raftkv":
+            # The chart's RaftkvGone names its cluster, as releases.py checks.
+            rules = [rule | {"expr": ""} if rule["alert"] == "RaftkvGone" else rule for rule in thing["rules"]]
+            return thing | {"rules": rules}
         items = [item for item in thing.items() if item != ("namespace", "default")]
         return {name: comparable(value) for name, value in items}
     if isinstance(thing, list) and all(isinstance(item, dict) and "name" in item for item in thing):
