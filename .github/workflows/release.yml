@@ -73,7 +73,7 @@ jobs:
           for target in server client; do
             image=$repository/$target:$version
             docker buildx imagetools create --tag "$image" "$image-x64" "$image-arm64"
-            sed --in-place "s|^  $target: .*|  $target: $image|" kubernetes/chart/values.yaml
+            sed --in-place "s|^  $target: .*|  $target: $image|" kubernetes/chart/{values,Chart}.yaml
             grep --fixed-strings "$image" kubernetes/chart/values.yaml
           done
           helm package kubernetes/chart

@@ -6,3 +6,7 @@ version: 0.5.0
 appVersion: 0.5.0
 kubeVersion: ">=1.29.0-0"
 home: https://raft.github.io/
+# The default images, as in values.yaml. Templates cannot read that file.
+annotations:
+  server: localhost:5001/servidor:latest
+  client: localhost:5001/cliente:latest

@@ -54,7 +54,7 @@ protectQueues: []
 env: []
 
 # The password of the user `default`. The nodes require it, and the chart's other pods log in with it. Each of the
-# first three values turns it on.
+# first three values turns it on. The cluster follows a change of the Secret.
 auth:
   # A random password in the Secret `raft-auth`, which the chart makes once, and keeps. `helm template` and Argo CD
   # cannot see the one from before, so they render none: there, make the Secret yourself.

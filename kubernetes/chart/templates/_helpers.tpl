@@ -147,6 +147,23 @@ data:
 {{- fail "the running nodes have no cluster secret: upgrade with clusterSecret.optional=true first, and with false after that roll-out" }}
 {{- end }}
 {{- end }}
+{{- $hasVolumes := ne (include "raftkv.volumes" .) "0" }}
+{{- /* The password is in the cluster's data, so it outlives the values and the release. */}}
+{{- if not (or (include "raftkv.passwordSecret" .) (lookup "v1" "Secret" .Release.Namespace (print $name "-user"))) }}
+{{- if contains "/auth/password" (toJson $set.spec) }}
+{{- fail (printf "the cluster would keep its password, and shut out the chart's pods: keep the auth values, or create the Secret %s-user as \"Remove the password\" in docs/kubernetes.md says" $name) }}
+{{- else if and (not $set) $hasVolumes (lookup "v1" "Secret" .Release.Namespace (print $name "-auth")) }}
+{{- fail (printf "the volumes are of a cluster with a password: set auth.enabled=true, or delete the Secret %s-auth if it has none" $name) }}
+{{- end }}
+{{- end }}
+{{- $archive := .Values.archive | default dict }}
+{{- if and $archive.enabled (not ($archive.s3).url) (not $set) (not $hasVolumes) }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-archive") }}
+{{- $directory := dig "metadata" "annotations" "raftkv/directory" "" $claim }}
+{{- if and (eq $directory ($archive.directory | default "main")) (eq (dig "status" "phase" "" $claim) "Bound") }}
+{{- fail (printf "the directory %s of the claim %s-archive has the archive of an earlier cluster: set another archive.directory, or delete that claim" $directory $name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* How many pods it takes to use every volume that an earlier installation has left. */}}
@@ -200,6 +217,26 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{- end }}
 {{- end }}
 
+{{/* The value `env`. A node knows its Services only by their default names, so RAFTKV_HTTP_HOSTS gets any others. */}}
+{{- define "raftkv.nodeVariables" -}}
+{{- $name := include "raftkv.name" . }}
+{{- $variables := .Values.env | default list | deepCopy }}
+{{- if ne $name "raft" }}
+{{- $hosts := dict }}
+{{- range $variables }}{{ if eq .name "RAFTKV_HTTP_HOSTS" }}{{ $hosts = . }}{{ end }}{{ end }}
+{{- if not $hosts }}{{ $variables = append $variables (set $hosts "name" "RAFTKV_HTTP_HOSTS") }}{{ end }}
+{{- if not (or $hosts.valueFrom (eq (toString $hosts.value) "*")) }}
+{{- $names := list $hosts.value }}
+{{- range list "clients" "leader" }}
+{{- $short := printf "%s-%s.%s" $name . $.Release.Namespace }}
+{{- $names = concat $names (list $short (print $short ".svc." (include "raftkv.domain" $))) }}
+{{- end }}
+{{- $_ := set $hosts "value" (compact $names | join ",") }}
+{{- end }}
+{{- end }}
+{{- toYaml $variables }}
+{{- end }}
+
 {{/* Three nodes found the cluster, or as many as there are. More join by themselves. */}}
 {{- define "raftkv.founders" -}}
 {{- include "raftkv.replicas" . | int | default 3 | min 3 }}
@@ -211,9 +248,24 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{- if or (not $there) (eq (index . 0).Release.Name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $there)) }}yes{{ end }}
 {{- end }}
 
+{{/* global.imageRegistry moves the chart's own images, which Chart.yaml lists, and none that the user has named. (list . KEY) */}}
+{{- define "raftkv.image" -}}
+{{- $root := index . 0 }}
+{{- $image := get $root.Values.image (index . 1) }}
+{{- $registry := ($root.Values.global).imageRegistry }}
+{{- if and $registry (eq $image (index $root.Chart.Annotations (index . 1))) }}
+{{- $image = splitList "/" $image | rest | join "/" | print (trimSuffix "/" $registry) "/" }}
+{{- end }}
+{{- $image }}
+{{- end }}
+
 {{/* For every pod. */}}
 {{- define "raftkv.placement" -}}
-{{- with .Values.image.pullSecrets }}
+{{- $secrets := .Values.image.pullSecrets | default list }}
+{{- range (.Values.global).imagePullSecrets }}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- end }}
+{{- with uniq $secrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .Values.nodeSelector }}
@@ -268,6 +320,39 @@ envFrom:
 
 {{- define "raftkv.passwordKey" -}}
 {{- (.Values.auth).existingSecretPasswordKey | default "redis-password" }}
+{{- end }}
+
+{{- define "raftkv.passwordVolume" -}}
+{{- with include "raftkv.passwordSecret" . -}}
+- name: auth
+  secret:
+    secretName: {{ quote . }}
+    items:
+      - key: {{ include "raftkv.passwordKey" $ | quote }}
+        path: password
+{{- end }}
+{{- end }}
+
+{{- define "raftkv.passwordMount" -}}
+{{- if include "raftkv.passwordSecret" . -}}
+- name: auth
+  mountPath: /auth
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "raftkv.passwordProbe" -}}
+{{- if include "raftkv.passwordSecret" . -}}
+# The variable has the password of the container's start, and the file has the present one.
+livenessProbe:
+  exec:
+    command:
+      - sh
+      - -c
+      - IFS= read -r present < /auth/password; [ "$present" = "$RAFTKV_PASSWORD" ] || { echo the password has changed; exit 1; }
+  periodSeconds: 5
+  timeoutSeconds: 10
+{{- end }}
 {{- end }}
 
 {{/* A variable with that password. (list . NAME) */}}

@@ -37,7 +37,7 @@ spec:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
       containers:
         - name: archive
-          image: {{ .Values.image.client }}
+          image: {{ include "raftkv.image" (list . "client") }}
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}
@@ -72,6 +72,9 @@ spec:
             - name: AWS_CA_BUNDLE
               value: /s3-ca/ca.crt
             {{- end }}
+          {{- with include "raftkv.passwordProbe" . }}
+          {{- . | nindent 10 }}
+          {{- end }}
           # The request is for archiving. The limit adds a restore, which needs twice the memory of the data.
           resources:
             requests:
@@ -82,6 +85,9 @@ spec:
           securityContext:
             {{- include "raftkv.containerSecurity" . | nindent 12 }}
           volumeMounts:
+            {{- with include "raftkv.passwordMount" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
             - name: tmp
               mountPath: /tmp
             - name: tls
@@ -101,6 +107,9 @@ spec:
               subPath: {{ base $target | quote }}
             {{- end }}
       volumes:
+        {{- with include "raftkv.passwordVolume" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- include "raftkv.clientTls" . | nindent 8 }}
@@ -122,7 +131,8 @@ spec:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "raftkv.metadata" (list . (print $name "-archive") (print $name "-archive") (include "raftkv.keep" . | fromYaml)) | nindent 2 }}
+  {{- $annotations := set (include "raftkv.keep" . | fromYaml) "raftkv/directory" (base $target) }}
+  {{- include "raftkv.metadata" (list . (print $name "-archive") (print $name "-archive") $annotations) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with $archive.className }}

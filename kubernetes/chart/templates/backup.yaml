@@ -34,7 +34,7 @@ spec:
             {{- include "raftkv.podSecurity" . | nindent 12 }}
           {{ if .Values.backup.upload }}initContainers{{ else }}containers{{ end }}:
             - name: backup
-              image: {{ .Values.image.client }}
+              image: {{ include "raftkv.image" (list . "client") }}
               {{- with .Values.image.pullPolicy }}
               imagePullPolicy: {{ . }}
               {{- end }}

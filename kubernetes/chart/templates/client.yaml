@@ -29,7 +29,7 @@ spec:
     {{- include "raftkv.podSecurity" . | nindent 4 }}
   containers:
     - name: cliente
-      image: {{ .Values.image.client }}
+      image: {{ include "raftkv.image" (list . "client") }}
       {{- with .Values.image.pullPolicy }}
       imagePullPolicy: {{ . }}
       {{- end }}

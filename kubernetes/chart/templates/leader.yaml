@@ -42,7 +42,7 @@ spec:
               app: {{ $name }}-leader
       containers:
         - name: leader
-          image: {{ .Values.image.client }}
+          image: {{ include "raftkv.image" (list . "client") }}
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}
@@ -74,6 +74,9 @@ spec:
               command: [cltraft, --timeout, 3s, digest]
             periodSeconds: 10
             timeoutSeconds: 5
+          {{- with include "raftkv.passwordProbe" . }}
+          {{- . | nindent 10 }}
+          {{- end }}
           # The limit is for backups and imports that you run here. They hold one key at a time, which may fill the store.
           resources:
             requests:
@@ -84,6 +87,9 @@ spec:
           securityContext:
             {{- include "raftkv.containerSecurity" . | nindent 12 }}
           volumeMounts:
+            {{- with include "raftkv.passwordMount" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
             - name: token
               mountPath: /var/run/secrets/kubernetes.io/serviceaccount
               readOnly: true
@@ -94,6 +100,9 @@ spec:
             - name: tmp
               mountPath: /tmp
       volumes:
+        {{- with include "raftkv.passwordVolume" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- include "raftkv.token" . | nindent 8 }}

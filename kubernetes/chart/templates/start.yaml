@@ -63,7 +63,7 @@ spec:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
       containers:
         - name: restore
-          image: {{ .Values.image.client }}
+          image: {{ include "raftkv.image" (list . "client") }}
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}

@@ -76,7 +76,7 @@ spec:
       initContainers:
         # Only that of raft-0 writes something, and only if all others say that there is no cluster.
         - name: start
-          image: {{ .Values.image.client }}
+          image: {{ include "raftkv.image" (list . "client") }}
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}
@@ -126,7 +126,7 @@ spec:
       {{- end }}
       containers:
         - name: servidor
-          image: {{ .Values.image.server }}
+          image: {{ include "raftkv.image" (list . "server") }}
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}
@@ -186,24 +186,21 @@ spec:
               value: "on"
             {{- end }}
             {{- end }}
-            {{- with include "raftkv.password" (list . "RAFTKV_REQUIREPASS") }}
-            {{- . | nindent 12 }}
+            {{- if include "raftkv.passwordSecret" . }}
+            # A file follows its Secret. A variable would change the cluster's password at some later restart.
+            - name: RAFTKV_REQUIREPASS_FILE
+              value: /auth/password
             {{- end }}
             {{- if (.Values.auth).sentinel }}
-            {{- include "raftkv.password" (list . "RAFTKV_SENTINEL_REQUIREPASS") | required "auth.sentinel needs a password: set auth.enabled" | nindent 12 }}
-            {{- end }}
-            {{- if and (ne $name "raft") (not (contains "RAFTKV_HTTP_HOSTS" (toJson .Values.env))) }}
-            {{- $clients := print $name "-clients." .Release.Namespace }}
-            {{- $leader := print $name "-leader." .Release.Namespace }}
-            # A node knows its Services only by their default names.
-            - name: RAFTKV_HTTP_HOSTS
-              value: {{ $clients }},{{ $clients }}.svc.{{ $domain }},{{ $leader }},{{ $leader }}.svc.{{ $domain }}
+            {{- $_ := include "raftkv.passwordSecret" . | required "auth.sentinel needs a password: set auth.enabled" }}
+            - name: RAFTKV_SENTINEL_REQUIREPASS_FILE
+              value: /auth/password
             {{- end }}
             {{- with .Values.protectQueues }}
             - name: RAFTKV_PROTECT_QUEUES
               value: {{ join "," . | quote }}
             {{- end }}
-            {{- with .Values.env }}
+            {{- with include "raftkv.nodeVariables" . | fromYamlArray }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
@@ -273,8 +270,14 @@ spec:
               mountPath: /cluster-secret
               readOnly: true
             {{- end }}
+            {{- with include "raftkv.passwordMount" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
       volumes:
         {{- include "raftkv.token" . | nindent 8 }}
+        {{- with include "raftkv.passwordVolume" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
         {{- if .Values.tls.enabled }}
         - name: tls
           secret:

@@ -6,6 +6,7 @@ api_server.rs has the cases in which the chart looks at a cluster.
 import json
 import re
 import shutil
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -78,7 +79,7 @@ class Production(unittest.TestCase):
         objects = render(PRODUCTION)
         password = {"secretKeyRef": {"name": "raft-auth", "key": "redis-password"}}
         nodes = variables(main_container(objects, "StatefulSet/raft"))
-        self.assertEqual(nodes["RAFTKV_REQUIREPASS"], password)
+        self.assertEqual(nodes["RAFTKV_REQUIREPASS_FILE"], "/auth/password")
         self.assertIn("RAFTKV_CLUSTER_SECRET_FILE", nodes)
         for name in ("Deployment/raft-leader", "Deployment/raft-archive"):
             self.assertEqual(variables(main_container(objects, name))["RAFTKV_PASSWORD"], password)
@@ -86,6 +87,25 @@ class Production(unittest.TestCase):
         for pod in pods(objects).values():
             self.assertEqual(containers(pod)[0]["imagePullPolicy"], "IfNotPresent")
         self.assertEqual(pods(objects)["StatefulSet/raft"]["spec"]["topologySpreadConstraints"][0]["minDomains"], 3)
+
+    def test_every_lasting_pod_follows_a_changed_password(self):
+        auth = {"existingSecret": "login", "existingSecretPasswordKey": "word", "sentinel": True}
+        objects = render(PRODUCTION | {"auth": auth})
+        volume = {"name": "auth", "secret": {"secretName": "login", "items": [{"key": "word", "path": "password"}]}}
+        for name, pod in pods(objects).items():
+            [container] = containers(pod)
+            self.assertIn(volume, pod["spec"]["volumes"])
+            self.assertIn({"name": "auth", "mountPath": "/auth", "readOnly": True}, container["volumeMounts"])
+            if name == "StatefulSet/raft":
+                self.assertNotIn("secretKeyRef", json.dumps(container))
+                continue
+            *shell, script = container["livenessProbe"]["exec"]["command"]
+            with tempfile.NamedTemporaryFile("w") as file:
+                print("a $b\\*", end="", file=file, flush=True)
+                for password, status in [("a $b\\*", 0), ("earlier", 1)]:
+                    command = [*shell, script.replace("/auth/password", file.name)]
+                    done = subprocess.run(command, env={"RAFTKV_PASSWORD": password}, capture_output=True, check=False)
+                    self.assertEqual(done.returncode, status)
 
     def test_a_rendering_without_a_cluster_changes_no_secret(self):
         objects = render(PRODUCTION)
@@ -156,6 +176,31 @@ class SharedValues(unittest.TestCase):
         for new, old in [('"app": "zeta-demo"', '"app": "cliente"'), ("zeta-demo", "client"), ("zeta-node", "rep")]:
             text = text.replace(new, old)
         self.assertEqual(json.loads(text.replace("zeta", "raft").replace("corp.example", "cluster.local")), default)
+
+    def test_alerts_watch_their_own_cluster(self):
+        [group] = render(ALL | {"fullnameOverride": "zeta"})["PrometheusRule/zeta"]["spec"]["groups"]
+        rules = {rule["alert"]: rule["expr"] for rule in group["rules"]}
+        self.assertEqual(rules["RaftkvGone"], 'absent(raftkv_build_info{namespace="store", pod=~"zeta-[0-9]+"})')
+        self.assertEqual(re.findall(r'"(.*?)"', rules["RaftkvArchiveMissing"]), ["zeta-archive", "zeta-[0-9]+"])
+
+    def test_the_users_http_hosts_do_not_hide_renamed_services(self):
+        def hosts(given):
+            objects = render({"fullnameOverride": "zeta", "env": [{"name": "RAFTKV_HTTP_HOSTS"} | given]})
+            [found] = [one for one in main_container(objects, "StatefulSet/zeta")["env"] if "HOSTS" in one["name"]]
+            return found.get("value")
+
+        self.assertRegex(hosts({"value": "kv.example"}), r"^kv\.example,zeta-clients\.store,")
+        self.assertEqual(hosts({"value": "*"}), "*")
+        self.assertIsNone(hosts({"valueFrom": {"configMapKeyRef": {"name": "hosts", "key": "all"}}}))
+
+    def test_the_global_registry_moves_only_default_images(self):
+        values = ALL | {"global": {"imageRegistry": "mirror.example/a", "imagePullSecrets": ["a", {"name": "b"}]}}
+        for given, server in [({}, "mirror.example/a/servidor:latest"), ({"server": "own/server:1"}, "own/server:1")]:
+            found = pods(render(values | {"image": given | {"pullSecrets": [{"name": "b"}]}})).values()
+            images = {container["image"] for pod in found for container in containers(pod)}
+            self.assertEqual(images, {server, "mirror.example/a/cliente:latest"})
+            for pod in found:
+                self.assertEqual(pod["spec"]["imagePullSecrets"], [{"name": "b"}, {"name": "a"}])
 
     def test_every_object_names_its_namespace(self):
         self.assertEqual({thing["metadata"].get("namespace") for thing in render(ALL).values()}, {"store"})

@@ -192,6 +192,29 @@ class Manual:
             assert not pod["status"]["containerStatuses"][0]["ready"], "a pod is ready without a password"
         self.run(f"kubectl create -f user.json; {replace_pod}")
 
+    def password_follows_its_secret(self) -> Iterator[None]:
+        yield
+        upgrade = "helm upgrade raft kubernetes/chart --reuse-values --force-conflicts --set"
+        assert "would keep its password" in self.run(f"{upgrade} auth.enabled=false 2>&1 || true")
+        before = self.pod_ids()
+        self.run(f"{upgrade} auth.password=another-password-that-is-long")
+        works = "sh -c 'echo $RAFTKV_PASSWORD; cltraft digest'"
+
+        def all_have_it() -> bool:
+            pods = self.run("kubectl get pods --selector 'app in (raft-leader, raft-archive)' --output name").split()
+            return all("another-password" in self.run(f"kubectl exec {pod} -- {works}") for pod in pods)
+
+        await_condition("the chart's pods to log in with the new password", all_have_it)
+        assert self.pod_ids() == before, "nodes were replaced"
+
+    def volumes_need_their_password(self) -> Iterator[None]:
+        if self.tool == "helm":
+            assert "a cluster with a password" in self.run("helm install raft kubernetes/chart 2>&1 || true")
+        yield
+        if self.tool == "helm":
+            again = "helm install raft kubernetes/chart --values store.yaml 2>&1 || true"
+            assert "the archive of an earlier cluster" in self.run(again)
+
     def mistake_is_undone(self) -> Iterator[None]:
         """The section's last check finds the keys again."""
         self.run("kubectl rollout status deployment/raft-archive")
@@ -275,7 +298,8 @@ class Manual:
         self.follow_comment("recover")
 
     def wrong_backup_installs_nothing(self) -> Iterator[None]:
-        self.run("helm install raft kubernetes/chart --values store.yaml --set startFrom.file=missing && exit 1 || true")
+        values = "--values store.yaml --set startFrom.file=missing,archive.directory=from-backup"
+        self.run(f"helm install raft kubernetes/chart {values} && exit 1 || true")
         assert not self.pods(), "an empty cluster was started"
         self.run("helm uninstall raft")
         yield
@@ -292,6 +316,7 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     (DEMO, "kubectl delete -k"): Manual.demo_returns_with_five,
     ("Install", "cltraft status"): Manual.installed,
     ("Connect", "kubectl run redis"): Manual.redis_answers,
+    ("Create users", "cltraft user add shop"): Manual.password_follows_its_secret,
     ("Create users", "cltraft user auth enable"): Manual.label_needs_no_password,
     ("Go back in time", "kubectl exec deployment/raft-archive"): Manual.mistake_is_undone,
     ("Go back in time", "kubectl wait pod/rewind"): Manual.key_is_deleted,
@@ -305,6 +330,7 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     ("Grow the volumes", "helm upgrade"): Manual.pods_stay,
     ("Grow the volumes", "kubectl apply"): Manual.pods_stay,
     ("Recover from failures", "kubectl exec raft-2"): Manual.majority_recovered,
+    ("Uninstall", "kubectl delete pvc"): Manual.volumes_need_their_password,
     ("Start from a backup", "helm install"): Manual.wrong_backup_installs_nothing,
 }
 AFTER_SECTION = {"Turn on TLS": Manual.tls_is_required, "Upgrade": Manual.upgraded}
