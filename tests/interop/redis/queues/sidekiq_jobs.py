@@ -29,4 +29,5 @@ with worker("sidekiq", "-r", JOBS, "-c", "2") as process:
 assert sorted(map(int, store.lrange("sums", 0, -1))) == [0, 2, 4, 6, 8]
 assert float(store.get("now")) >= due
 stats = ruby("s = Sidekiq::Stats.new; puts s.enqueued, s.scheduled_size, s.retry_size, s.dead_size")
-assert stats.split() == ["0", "0", "0", "1"], stats
+# Sidekiq 8 first logs its connection.
+assert stats.split()[-4:] == ["0", "0", "0", "1"], stats

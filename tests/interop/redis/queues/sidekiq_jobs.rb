@@ -2,7 +2,8 @@
 require "sidekiq"
 
 # By default, the first look for scheduled jobs comes after 10 to 15 seconds.
-Sidekiq.options[:poll_interval_average] = 1
+settings = Sidekiq::VERSION.to_i < 7 ? Sidekiq.options : Sidekiq.default_configuration
+settings[:poll_interval_average] = 1
 
 class Add
   include Sidekiq::Worker

@@ -210,11 +210,16 @@ def main() -> int:
     parser.add_argument("--library", choices=["bullmq", *CONSUMERS], default="bullmq", help="[bullmq]")
     parser.add_argument("--faults", type=int, default=20, help="of all kinds together [20]")
     parser.add_argument("--kinds", nargs="+", choices=FAULTS, default=FAULTS[:2], help="[kill partition]")
+    parser.add_argument("--mixed", action="store_true", help="for Sidekiq: also scheduled jobs and retries")
     parser.add_argument("--min-replicas-to-write", type=int, default=0, help="for Redis [0]")
     parser.add_argument("--keep", action="store_true", help="keep data and logs, as after an error")
     options = parser.parse_args()
     if not shutil.which(options.program):
         parser.error(f"{options.program} is not a program")
+    if options.mixed:
+        if options.library != "sidekiq":
+            parser.error("--mixed needs --library sidekiq")
+        os.environ["MIXED_JOBS"] = "1"
     enter_sandbox()
     directory = Path(tempfile.mkdtemp(prefix="raftkv-failover-"))
     print(f"data and logs: {directory}", flush=True)

@@ -10,7 +10,8 @@ from pathlib import Path
 def enter_sandbox() -> None:
     """Restarts this program in new namespaces. Nothing that it starts can outlive it, or reach another network."""
     if "FAILOVER_SANDBOX" not in os.environ:
-        namespaces = ["--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child"]
+        # Sidekiq's heartbeat reads /proc/PID, so /proc must show the new process ids.
+        namespaces = ["--map-root-user", "--net", "--mount", "--pid", "--mount-proc", "--fork", "--kill-child"]
         os.execvpe("unshare", ["unshare", *namespaces, *sys.orig_argv], os.environ | {"FAILOVER_SANDBOX": "1"})
     # The first process of a namespace gets only the signals that it handles.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
