@@ -144,6 +144,8 @@ class Etcd(Connection):
 def workloads(port: int) -> Iterator[tuple[str, Workload]]:
     """The order matters: GET reads the keys of SET, and a collection or an etcd client changes what a node keeps."""
     redis = Redis(port)
+    # Under valgrind, a batch takes about the default. So the machine's speed would decide what is logged.
+    redis.pipeline([[b"CONFIG", b"SET", b"slowlog-log-slower-than", b"60000000"]], b"+OK")
     yield "SET", lambda keys: redis.pipeline([[b"SET", b"s" + key, VALUE] for key in keys], b"+OK")
     yield "GET", lambda keys: redis.pipeline([[b"GET", b"s" + key] for key in keys], VALUE)
     yield "LPUSH", lambda keys: redis.pipeline([[b"LPUSH", b"list", VALUE] for _ in keys], b":")
