@@ -304,17 +304,23 @@ fn keys_expire_while_scripts_never_stop_coming() {
     });
 }
 
-/// Pauses the followers, and sends a write that cannot be committed. Scripts wait behind it. Returns the
-/// write's client and the followers.
+/// Pauses the followers, and sends a write and a flush that cannot be committed. Only applying a flush tells
+/// what it does, so scripts wait behind it. Returns the write's client and the followers.
 fn stall_the_log(cluster: &Cluster, leader: usize) -> (Resp, [usize; 2]) {
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     let applied = cluster.await_same_applied();
     followers.iter().for_each(|node| cluster.pause(*node));
-    let mut writer = Resp::connect(cluster, leader);
+    let [mut writer, mut flusher] = [(); 2].map(|()| Resp::connect(cluster, leader));
+    let await_entries = |entries: u64| {
+        await_condition("the entry", || {
+            field(cluster, leader, "raft_last_log_index") == (applied + entries).to_string()
+        })
+    };
     writer.send(&["SET", "a", "5"]);
-    await_condition("the entry of the write", || {
-        field(cluster, leader, "raft_last_log_index") == (applied + 1).to_string()
-    });
+    await_entries(1);
+    flusher.expect(&[("SELECT 1", "+OK")]);
+    flusher.send(&["FLUSHDB"]);
+    await_entries(2);
     (writer, followers)
 }
 
@@ -351,14 +357,6 @@ fn a_script_that_waits_for_too_long_is_not_done() {
     let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "200ms"]);
     let leader = cluster.await_leader();
     let (mut writer, followers) = stall_the_log(&cluster, leader);
-    // Only applying a flush tells what it does.
-    let (mut flusher, last) =
-        (Resp::connect(&cluster, leader), field(&cluster, leader, "raft_last_log_index"));
-    flusher.expect(&[("SELECT 1", "+OK")]);
-    flusher.send(&["FLUSHDB"]);
-    await_condition("the entry of the flush", || {
-        field(&cluster, leader, "raft_last_log_index") != last
-    });
     let said = ask(&mut Resp::connect(&cluster, leader), &["EVAL", ADD, "1", "a"]);
     assert!(said.starts_with("-TRYAGAIN the script has waited too long"), "{said}");
     followers.iter().for_each(|node| cluster.resume(*node));
