@@ -1,7 +1,7 @@
 //! How a node stops: it hands over, closes its connections between commands, and answers what waits.
 
 use super::Server;
-use super::handlers::Handler;
+use super::handlers::{Handler, Handlers};
 use crate::host;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::notify::notify;
@@ -10,54 +10,49 @@ use crate::wal::Disk;
 use log::info;
 use std::time::{Duration, Instant};
 
-/// One longest election timeout for the successor, and one for its first answers.
-const STOP_ELECTIONS: u32 = 4;
+/// The node ends so long after it has begun to close its connections, whatever its clients do. Kubernetes
+/// and systemd wait longer before they kill a process.
+const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 /// How long a stopping node waits for its clients to pause: an election timeout, within these bounds.
 const CLOSING_TIME_MIN: Duration = Duration::from_millis(500);
 const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long it goes on with a pipeline. A client that is cut off sends its writes again. Kubernetes and
-/// systemd wait longer before they kill a process.
-const PIPELINE_TIME_MAX: Duration = Duration::from_secs(20);
-/// A client that takes no reply for so long has stopped reading. Its kernel may buffer megabytes.
-const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
 pub struct Stopping {
     pub(super) why: String,
-    /// `None` while it still tries to leave the cluster for good, or takes its clients out of the queues
-    /// of locks.
-    closing: Option<Closing>,
-    /// Until then it is only unready, and serves on, so that load balancers have time to notice.
-    serves_until: Option<Instant>,
+    phase: Phase,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Closing {
-    began: Instant,
-    /// When the node ends at the latest. A pipeline puts that off.
-    until: Instant,
+enum Phase {
+    /// It serves on, so that load balancers have time to notice.
+    Unready {
+        until: Instant,
+    },
+    /// It tries to leave the cluster for good, or takes its clients out of the queues of locks.
+    Withdrawing,
+    Closing {
+        began: Instant,
+    },
 }
 
-/// How far the closing of connections has come.
-#[derive(Debug, Clone, Copy)]
-struct Urgency {
-    /// Clients have had their time to pause.
-    is_late: bool,
-    /// A client that is silent for so long in the middle of a command is cut off.
-    silence_max: Option<Duration>,
-    /// A shorter gap does not end a pipeline.
-    pipeline_gap: Duration,
-    /// [`PIPELINE_TIME_MAX`] has passed.
-    is_over: bool,
+/// Which connections of Redis clients are closed, once they have their replies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Closes {
+    /// Those whose client pauses.
+    Quiet,
+    /// Those that are not in the middle of a pipeline.
+    BetweenCommands,
+    All,
 }
 
 impl Stopping {
     /// Whether the node closes its connections.
     pub fn is_closing(&self) -> bool {
-        self.closing.is_some()
+        matches!(self.phase, Phase::Closing { .. })
     }
 }
 
@@ -72,8 +67,8 @@ impl<D: Disk> Server<D> {
         info!("{} is unready, and stops in {:?}: {why}", self.config.name, self.stop_delay);
         // Only a leader with a successor has anything to transfer.
         self.replica.inputs().hand_over(None).ok();
-        self.stopping =
-            Some(Stopping { why, closing: None, serves_until: Some(now + self.stop_delay) });
+        let phase = Phase::Unready { until: now + self.stop_delay };
+        self.stopping = Some(Stopping { why, phase });
     }
 
     fn withdraw_and_stop(&mut self, why: String, now: Instant) {
@@ -86,9 +81,9 @@ impl<D: Disk> Server<D> {
         );
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
-            self.stopping = Some(Stopping { why, closing: None, serves_until: None });
+            self.stopping = Some(Stopping { why, phase: Phase::Withdrawing });
         } else if self.is_withdrawing(now) {
-            self.stopping = Some(Stopping { why, closing: None, serves_until: None });
+            self.stopping = Some(Stopping { why, phase: Phase::Withdrawing });
         } else {
             self.stop_soon(why, now);
         }
@@ -106,74 +101,51 @@ impl<D: Disk> Server<D> {
             true => info!("{name} hands over and stops: {why}"),
             false => info!("{name} stops: {why}"),
         }
-        let closing = Closing { began: now, until: now + self.config.election * STOP_ELECTIONS };
-        self.stopping = Some(Stopping { why, closing: Some(closing), serves_until: None });
+        self.stopping = Some(Stopping { why, phase: Phase::Closing { began: now } });
         self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
     }
 
     /// Whether the node is told to stop, and may do so now.
     pub(super) fn may_stop(&mut self, now: Instant) -> bool {
-        let Some(Stopping { why, closing, serves_until }) = self.stopping.clone() else {
-            return false;
-        };
-        if let Some(serves_until) = serves_until {
-            if now >= serves_until {
-                self.withdraw_and_stop(why, now);
+        let Some(Stopping { why, phase }) = self.stopping.clone() else { return false };
+        match phase {
+            Phase::Unready { until } if now >= until => self.withdraw_and_stop(why, now),
+            Phase::Withdrawing if !self.is_being_removed(now) && !self.is_withdrawing(now) => {
+                self.stop_soon(why, now);
             }
-            return false;
+            _ => {}
         }
-        let Some(Closing { began, mut until }) = closing else {
-            if self.is_being_removed(now) || self.is_withdrawing(now) {
-                return false;
-            }
-            self.stop_soon(why, now);
-            return self.may_stop(now);
+        let Some(Stopping { phase: Phase::Closing { began }, .. }) = self.stopping else {
+            return false;
         };
-        let is_settled = !self.replica.node().raft().is_handing_over();
         let closing_time = self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX);
-        let has_passed = |time: Duration| now >= began + time.min(self.config.election * 3);
-        let urgency = Urgency {
-            is_late: has_passed(closing_time),
-            silence_max: has_passed(closing_time * 2).then_some(closing_time * 2),
-            pipeline_gap: closing_time / 2,
-            is_over: now >= began + PIPELINE_TIME_MAX,
+        let closes = match now.saturating_duration_since(began) {
+            passed if passed >= STOP_TIME_MAX => return true,
+            // What has been read by then is still answered.
+            passed if passed >= STOP_TIME_MAX - closing_time => Closes::All,
+            passed if passed >= closing_time => Closes::BetweenCommands,
+            _ => Closes::Quiet,
         };
-        let are_closed = self.close_between_commands(urgency);
-        if urgency.is_late && !urgency.is_over && self.has_moving_client() {
-            until = until.max(now + closing_time * 2);
-            let closing = Some(Closing { began, until });
-            self.stopping = Some(Stopping { why, closing, serves_until });
-        }
-        let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
-        let is_idle = self.handlers.requests.len() == 0 && self.handlers.etcd.has_left_all_queues();
-        now >= until || (is_settled && are_closed && !has_holds && is_idle)
+        let are_closed = self.close_between_commands(closes, closing_time / 2);
+        let (node, Handlers { redis, etcd, requests, .. }) = (self.replica.node(), &self.handlers);
+        let is_settled = redis.held_pops.are_settled(node) && etcd.has_left_all_queues();
+        // Holds and places in queues that cannot be settled are left to the next leader, as after a crash.
+        let is_cut_off = node.raft().leader().is_none() && closes != Closes::Quiet;
+        let is_idle = requests.len() == 0 && !node.raft().is_handing_over();
+        are_closed && is_idle && (is_settled || is_cut_off)
     }
 
-    /// Whether a client reads its replies, or a Redis client can still get some.
-    fn has_moving_client(&self) -> bool {
-        let is_redis = |conn| matches!(self.handlers.all.get(&conn), Some(Handler::Redis(_)));
-        let has_leader = self.replica.node().raft().leader().is_some();
-        self.net.unsent_by_client().any(|(conn, unsent)| match unsent {
-            0 => has_leader && is_redis(conn),
-            _ => self.net.idle_time(conn) < READING_GAP_MAX,
-        })
-    }
-
-    /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it is late, a client is served until it pauses, and a worker until it asks for its next job. A
-    /// pipeline is finished. Returns whether all have ended.
-    fn close_between_commands(&mut self, urgency: Urgency) -> bool {
-        let Urgency { is_late, silence_max, pipeline_gap, is_over } = urgency;
+    /// Closes each connection of a Redis client once it has its replies, so no command is cut off. At
+    /// first, a client is served until it pauses, and a worker until it asks for its next job. A gap
+    /// shorter than `pipeline_gap` does not end a pipeline. Returns whether all have ended.
+    fn close_between_commands(&mut self, closes: Closes, pipeline_gap: Duration) -> bool {
+        let is_late = closes != Closes::Quiet;
         self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_sent_bulk = self.net.has_sent_bulk_within(conn, pipeline_gap);
             let has_more = has_sent_bulk || self.net.has_unread(conn);
-            let awaits_replies = self.net.outbox_len(conn) > 0
-                || self.handlers.all.get(&conn).is_some_and(|it| it.owed().answers > 0);
-            let is_silent = silence_max.is_some_and(|it| self.net.idle_time(conn) >= it);
-            let is_overdue = is_over || (is_silent && !awaits_replies);
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client,
@@ -185,11 +157,11 @@ impl<D: Disk> Server<D> {
                 _ => continue,
             };
             // Nothing on the wire marks the end of a pipeline, but there a client waits for its replies.
-            self.net.delay_last_replies(conn, is_late && has_sent_bulk && !is_over);
+            self.net.delay_last_replies(conn, closes == Closes::BetweenCommands && has_sent_bulk);
             let pauses = is_quiet
                 && !client.collected.is_queueing()
                 && !self.handlers.redis.held_pops.awaits_pop(&client.consumer);
-            if is_overdue || (!has_more && (is_late || pauses)) {
+            if closes == Closes::All || (!has_more && (is_late || pauses)) {
                 client.leave();
             }
             // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.
