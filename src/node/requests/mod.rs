@@ -621,13 +621,13 @@ impl Node {
         origin: Origin,
         caller: &Caller<'_>,
     ) -> FeatureLevel {
-        let date_ms = self.date_for(command, stamp.now_ms);
+        // A peer finds an untraced write in the log by its bytes, so that one gets no date.
+        let takes_date =
+            matches!(caller, Caller::Peer { .. }) || matches!(origin, Origin::Client { .. });
+        let date_ms = if takes_date { self.date_for(command, stamp.now_ms) } else { None };
         let envelope = match *caller {
             Caller::Peer { node, id, reply, .. } => Envelope { node, id, reply, command },
-            // A peer finds an untraced write in the log by its bytes, so that one gets no date.
-            _ if date_ms.is_some() && matches!(origin, Origin::Client { .. }) => {
-                Envelope::anonymous(command)
-            }
+            _ if date_ms.is_some() => Envelope::anonymous(command),
             _ => {
                 Command::stamp(command, stamp.encode());
                 return 0;
