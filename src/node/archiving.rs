@@ -27,6 +27,8 @@ pub(super) struct Archiving {
     next_date_ms: Option<u64>,
     /// The time up to which an archiver last said that it has stored everything.
     complete_ms: u64,
+    /// Requests for entries that were gone.
+    gaps: u64,
 }
 
 impl Node {
@@ -39,6 +41,11 @@ impl Node {
     #[cfg(feature = "server")]
     pub(crate) fn archive_complete_ms(&self) -> u64 {
         self.archiving.complete_ms
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn archive_gaps(&self) -> u64 {
+        self.archiving.gaps
     }
 
     /// The time that the envelope of this command has to carry, if any.
@@ -87,6 +94,7 @@ impl Node {
     /// Answers an archiver with what the disk had. "Begun" tells it to begin with a snapshot.
     pub(crate) fn log_read_for_archiver(&mut self, ticket: BackupTicket, entries: &[Entry]) {
         let answer = if entries.is_empty() {
+            self.archiving.gaps += 1;
             let (index, leader) = (self.machine.applied(), number(self.raft.id()));
             Answer::Backup { part: BackupPart::Begun, index, leader }
         } else {

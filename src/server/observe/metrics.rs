@@ -45,6 +45,8 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
         let complete = Decimal::seconds(std::time::Duration::from_millis(complete_ms));
         out.gauge("raftkv_archive_complete_timestamp_seconds", help, complete);
     }
+    let help = "Times that `cltraft archive` has asked for an entry that was gone.";
+    out.counter("raftkv_archive_gaps_total", help, view.node.archive_gaps());
     let help = "Lines of the log that standard error did not take.";
     out.counter("raftkv_log_lines_dropped_total", help, lines::stderr().dropped());
     if let Some(bytes) = memory::resident_bytes() {

@@ -175,6 +175,7 @@ fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_prune
     archiver.terminate();
     let (status, said) = archive.run(&cluster, "check", &[]);
     assert!(status == Some(1) && said.contains("gap"), "{said}");
+    assert!(metrics(&cluster, 0)["raftkv_archive_gaps_total"] > 0.0);
 
     let _archiver = archive.follow(&cluster, &["--keep-for", "1s"]);
     await_condition("the first snapshot is pruned", || !first[0].exists());
@@ -198,6 +199,7 @@ fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
     (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
     let archiver = archive.follow(&cluster, &[]);
     archive.await_complete(&cluster);
+    assert_eq!(metrics(&cluster, 0)["raftkv_archive_gaps_total"], 0.0);
     archiver.terminate();
     archive.succeeds(&cluster, "check", &[]);
     let after_the_last_write = moment_between_writes();
