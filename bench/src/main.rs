@@ -56,7 +56,7 @@ raftkv-bench: raftkv, Valkey or Redis, etcd and ZooKeeper under the same load
 Usage: raftkv-bench COMMAND [OPTIONS]
 
 Commands:
-  table     raftkv beside Valkey, and beside etcd with 0, 2 and 20 ms between the nodes; the
+  table     raftkv beside Valkey and etcd, as they are deployed and command by command; the
             servers take turns; needs redis-benchmark, h2load, and BullMQ in the python3 on PATH
   scale     memory, writes during a snapshot, rejoin and restart, for each of --sizes
   load      one load against one server (--server); a line for each round

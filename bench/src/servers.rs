@@ -72,15 +72,29 @@ impl Kind {
 pub struct Setup {
     /// More words for the command line of each node.
     pub flags: &'static [&'static str],
-    /// The delay between the nodes of raftkv or etcd. Clients are not delayed.
+    /// The delay between the nodes. Clients are not delayed, unless they use [`Cluster::distant`].
     pub round_trip: Duration,
     /// Instead of [`Kind::nodes`]. The further nodes of Redis are its asynchronous replicas.
     pub nodes: Option<usize>,
+    pub safety: Safety,
+}
+
+/// When a client of Redis takes a write for done.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Safety {
+    /// At once. Redis syncs every second.
+    EverySecond,
+    /// When the primary has synced it.
+    #[default]
+    Synced,
+    /// When `WAITAOF` says that a replica has synced it, too.
+    Replicated,
 }
 
 struct Node {
     child: Option<Child>,
     client: SocketAddr,
+    forwarder: SocketAddr,
     command: Vec<String>,
     log: PathBuf,
 }
@@ -119,6 +133,7 @@ impl Cluster {
             .map(|number| Node {
                 child: None,
                 client: address(number * 3),
+                forwarder: address(number * 3 + FORWARDER_PORT),
                 command: command(kind, number, &ports, &folder, program, setup),
                 log: folder.join(format!("{number}.log")),
             })
@@ -170,6 +185,11 @@ impl Cluster {
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.client).collect()
+    }
+
+    /// The address of a node for those who are a round trip away. The setup must have one.
+    pub fn distant(&self, number: usize) -> SocketAddr {
+        self.nodes[number].forwarder
     }
 
     pub fn signal(&self, number: usize, signal: Signal) {
@@ -387,9 +407,9 @@ fn free_ports(count: usize) -> Vec<u16> {
 /// The place of a forwarder's port among the three of its node.
 const FORWARDER_PORT: usize = 2;
 
-/// The place of the port at which a node listens for its peers. raftkv has one port for everything.
+/// The place of the port at which a node listens for its peers. raftkv and Redis have one port for everything.
 fn peer_port(kind: Kind) -> usize {
-    if kind.is_raftkv() { 0 } else { 1 }
+    if kind.speaks_resp() { 0 } else { 1 }
 }
 
 /// The command line of a node. `ports` has three for each node.
@@ -421,10 +441,11 @@ fn command(
             [split(flags), vec!["--data-dir".into(), data_text]].concat()
         }
         Kind::Redis => {
+            let sync = if setup.safety == Safety::EverySecond { "everysec" } else { "always" };
             let mut flags =
-                format!("--bind 127.0.0.1 --port {client} --appendonly yes --appendfsync always");
+                format!("--bind 127.0.0.1 --port {client} --appendonly yes --appendfsync {sync}");
             if number > 0 {
-                flags += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
+                flags += &format!(" --replicaof 127.0.0.1 {}", dialled(0));
             }
             [split(flags), vec!["--save".into(), String::new(), "--dir".into(), data_text]].concat()
         }

@@ -1,9 +1,11 @@
 //! Sends the load of a row. Where another project has a generator for it, that one is used.
 
-use super::rows::{Load, Method, VALUE};
+use super::mixed::{self, Mixed, Placement};
+use super::rows::{Load, Method, Row, VALUE};
 use crate::Options;
 use crate::load::key;
 use crate::redis::{Redis, encode};
+use crate::servers::{Cluster, Kind, Safety};
 use raftkv::script::Script;
 use raftkv::util::protobuf::put_bytes;
 use std::io::Write;
@@ -22,6 +24,7 @@ const CONNECTIONS_MAX: usize = 16;
 /// The length of one round of h2load. Calls in flight at its end do not count, which would favour the
 /// faster server if there are many. So rounds with many clients are twice as long.
 const GRPC_ROUND: Duration = Duration::from_secs(1);
+const MIXED_ROUND: Duration = Duration::from_secs(2);
 const MANY_CLIENTS: usize = 256;
 /// A generator that takes longer is stopped, so that one row cannot hold up the table.
 const TIMEOUT_SECONDS: f64 = 60.0;
@@ -35,23 +38,40 @@ pub struct Sent {
     pub mean_ms: f64,
 }
 
-/// `scratch` is a directory for the generator's files.
 pub fn send(
-    load: Load,
-    target: SocketAddr,
-    scratch: &Path,
+    row: &Row,
+    cluster: &Cluster,
+    leader: usize,
     options: &Options,
 ) -> Result<Sent, String> {
+    let nodes = cluster.addresses();
+    let (target, follower) = (nodes[leader], nodes[(leader + 1) % nodes.len()]);
     let scaled = |requests: u64| (requests as f64 * options.length).ceil() as u64;
-    match load {
+    match row.load {
+        Load::Mixed(Mixed { clients, depth, placement }) => {
+            let is_redis = cluster.kind == Kind::Redis;
+            let place = |client: usize| match (placement, (leader + 1 + client) % nodes.len()) {
+                (Placement::Zones, node) if is_redis && node != leader => cluster.distant(leader),
+                (Placement::Spread | Placement::Zones, node) if !is_redis => nodes[node],
+                _ => target,
+            };
+            let targets: Vec<_> = (0..clients).map(place).collect();
+            let waits = is_redis && row.setup.safety == Safety::Replicated;
+            let round = MIXED_ROUND.mul_f64(options.length);
+            mixed::send(&targets, depth, waits, options.work.value_bytes, round)
+        }
         Load::Command { requests, clients, pipeline, words } => {
             let requests = scaled(requests).next_multiple_of(pipeline as u64);
             redis_benchmark(target, requests, (clients, pipeline), words, options)
         }
         Load::Script { calls, text } => script(target, scaled(calls), text),
         Load::Jobs { jobs } => bullmq(target, scaled(jobs), options),
-        Load::Multiplexed { requests, .. } => multiplexed(target, scaled(requests), options),
-        Load::Grpc { method, clients } => h2load(target, method, clients, scratch, options),
+        Load::Multiplexed { requests, at_follower } => {
+            multiplexed(if at_follower { follower } else { target }, scaled(requests), options)
+        }
+        Load::Grpc { method, clients } => {
+            h2load(target, method, clients, cluster.folder(), options)
+        }
     }
 }
 

@@ -1,9 +1,10 @@
-//! `table`: raftkv beside Valkey, which syncs every write, and beside etcd.
+//! `table`: raftkv beside Valkey and beside etcd.
 //!
 //! The servers take turns in each round of a row, and a ratio is the median of the rounds' ratios. So a
 //! slow minute of the machine affects both sides.
 
 mod generators;
+mod mixed;
 mod rows;
 
 use crate::report::{figure, median};
@@ -67,7 +68,9 @@ fn start(kind: Kind, row: &Row, options: &Options) -> Server {
     let value_bytes = options.work.value_bytes;
     let started = options.start(kind, setup).and_then(|cluster| {
         let leader = cluster.addresses()[cluster.await_writable()?];
-        if row.peer == Kind::Redis {
+        if matches!(row.load, Load::Mixed(_)) {
+            redis::load(leader, mixed::fill(value_bytes))?;
+        } else if row.peer == Kind::Redis {
             redis::load(leader, data::strings(options.work.keys, load::key, value_bytes))?;
         } else {
             let one_key = load::Work { keys: 1, ..options.work.clone() };
@@ -102,10 +105,8 @@ fn measure_in_turns(row: &Row, servers: &[Server], options: &Options) -> Vec<Rou
 fn measure(row: &Row, cluster: &Cluster, options: &Options) -> Result<Round, String> {
     let leader = cluster.await_writable()?;
     let pid = cluster.pids()[leader];
-    let is_at_follower = matches!(row.load, Load::Multiplexed { at_follower: true, .. });
-    let target = cluster.addresses()[if is_at_follower { cluster.follower()? } else { leader }];
     let before = process::threads_cpu(pid);
-    let sent = generators::send(row.load, target, cluster.folder(), options)?;
+    let sent = generators::send(row, cluster, leader, options)?;
     let cpu = process::threads_cpu(pid).saturating_sub(before);
     // The calls that h2load has left in flight must end before another server has its turn.
     cluster.await_writable()?;

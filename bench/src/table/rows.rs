@@ -1,6 +1,7 @@
 //! The rows of the table, in their order.
 
-use crate::servers::{Kind, Setup};
+use super::mixed::{Mixed, Placement};
+use crate::servers::{Kind, Safety, Setup};
 use std::time::Duration;
 
 /// redis-benchmark puts a random number of twelve digits in the place of `__rand_int__`.
@@ -12,6 +13,15 @@ const SCRIPT: &str = "local n = redis.call('incr', KEYS[1]) \
     if n == 1 then redis.call('pexpire', KEYS[1], 60000) end return n";
 const SET: &[&str] = &["SET", KEY, VALUE];
 const GET: &[&str] = &["GET", KEY];
+
+/// Name, clients, commands in flight for each, placement.
+const MIXED: [(&str, usize, usize, Placement); 5] = [
+    ("leader-1", 1, 1, Placement::Leader),
+    ("leader-64", 64, 1, Placement::Leader),
+    ("spread-64", 64, 1, Placement::Spread),
+    ("zones-64", 64, 1, Placement::Zones),
+    ("shared", 1, 100, Placement::Spread),
+];
 
 /// Name, requests in a round, clients, pipeline, command.
 const COMMANDS: [(&str, u64, usize, usize, &[&str]); 12] = [
@@ -89,16 +99,33 @@ pub enum Method {
 
 #[derive(Debug, Clone, Copy)]
 pub enum Load {
+    Mixed(Mixed),
     /// One Redis command, sent by redis-benchmark.
-    Command { requests: u64, clients: usize, pipeline: usize, words: &'static [&'static str] },
+    Command {
+        requests: u64,
+        clients: usize,
+        pipeline: usize,
+        words: &'static [&'static str],
+    },
     /// A script that is loaded once, and then called in pipelines on one connection.
-    Script { calls: u64, text: &'static str },
+    Script {
+        calls: u64,
+        text: &'static str,
+    },
     /// Jobs that go through BullMQ.
-    Jobs { jobs: u64 },
+    Jobs {
+        jobs: u64,
+    },
     /// SET and GET in turns on one connection, each sent by itself.
-    Multiplexed { requests: u64, at_follower: bool },
+    Multiplexed {
+        requests: u64,
+        at_follower: bool,
+    },
     /// One method of etcd's API, called by h2load.
-    Grpc { method: Method, clients: usize },
+    Grpc {
+        method: Method,
+        clients: usize,
+    },
 }
 
 pub struct Row {
@@ -109,6 +136,24 @@ pub struct Row {
     pub setup: Setup,
 }
 
+/// Three nodes in three zones.
+fn deployed() -> Vec<Row> {
+    let round_trip = Duration::from_millis(2);
+    let rows = |(prefix, safety)| {
+        MIXED.map(|(name, clients, depth, placement)| Row {
+            name: format!("{prefix}-{name}"),
+            load: Load::Mixed(Mixed { clients, depth, placement }),
+            peer: Kind::Redis,
+            setup: Setup { round_trip, nodes: Some(3), safety, ..Setup::default() },
+        })
+    };
+    [("waitaof", Safety::Replicated), ("everysec", Safety::EverySecond)]
+        .map(rows)
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
 pub fn all() -> Vec<Row> {
     let redis = |name: &str, load, nodes, flags| {
         let setup = Setup { flags, nodes, ..Setup::default() };
@@ -117,7 +162,8 @@ pub fn all() -> Vec<Row> {
     let commands = COMMANDS.map(|(name, requests, clients, pipeline, words)| {
         (name, Load::Command { requests, clients, pipeline, words })
     });
-    let mut rows = Vec::from(SCRIPTS.map(|(name, calls, text)| {
+    let mut rows = deployed();
+    rows.extend(SCRIPTS.map(|(name, calls, text)| {
         redis(&format!("lua-{name}"), Load::Script { calls, text }, Some(1), &[])
     }));
     for (size, nodes) in [("one", 1), ("three", 3)] {
@@ -134,7 +180,7 @@ pub fn all() -> Vec<Row> {
     for milliseconds in [0, 2, 20] {
         // The election timeout is etcd's default.
         let round_trip = Duration::from_millis(milliseconds);
-        let setup = Setup { flags: &["--election", "1s"], round_trip, nodes: None };
+        let setup = Setup { flags: &["--election", "1s"], round_trip, ..Setup::default() };
         for (name, method) in [("put", Method::Put), ("range", Method::Range)] {
             rows.extend([1, 64, 1024].map(|clients| Row {
                 name: format!("{name}-{milliseconds}ms-{clients}"),
