@@ -29,6 +29,7 @@ mod peers;
 mod prefetch;
 mod publishing;
 mod redis_ports;
+mod resting;
 mod script_questions;
 mod signals;
 mod silence;
@@ -87,6 +88,7 @@ pub struct Server<D: Disk> {
     wakes_at: Instant,
     next_tick: Instant,
     next_look: Instant,
+    rest: resting::Rest,
     waiting: abandoned::Waiting,
     terminal: Terminal,
     stopping: Option<Stopping>,
@@ -173,6 +175,7 @@ impl<D: Disk> Server<D> {
             admission,
             next_tick: now + config.tick(),
             next_look: now,
+            rest: resting::Rest::new(now),
             wakes_at: now,
             waiting: abandoned::Waiting::default(),
             config,
@@ -260,6 +263,7 @@ impl<D: Disk> Server<D> {
         // this turn serves. `now` is not: the process may have been paused between it and the reads.
         self.replica.inputs().set_clock(host::since_boot());
         self.prefetch(events);
+        let had_input = !events.is_empty() || self.stopping.is_some();
         for event in events.drain(..) {
             match event {
                 NetEvent::Signal(number) if self.signalled(number, now) => {
@@ -294,6 +298,7 @@ impl<D: Disk> Server<D> {
         self.push();
         let ended = host::now();
         self.turned(now, ended);
+        self.rest.look(had_input, &self.replica, ended);
         self.wakes_at = self.deadline(ended);
         Ok(Some(self.net.prepare_wait(self.wakes_at, ended)))
     }
@@ -308,7 +313,11 @@ impl<D: Disk> Server<D> {
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
-        let timer = due.map_or(self.next_tick, |due| due.min(self.next_tick));
+        let tick = match self.rest.slept_ticks_max() {
+            0 => self.next_tick,
+            ticks => self.next_tick + self.config.tick() * ticks,
+        };
+        let timer = due.map_or(tick, |due| due.min(tick));
         if has_work { now } else { timer.max(now) }
     }
 
@@ -337,6 +346,13 @@ impl<D: Disk> Server<D> {
     fn count_ticks(&mut self, now: Instant) -> Option<Instant> {
         if now < self.next_tick {
             return None;
+        }
+        for _ in 0..self.rest.slept_ticks_max() {
+            if now >= self.next_tick + self.config.tick() {
+                self.next_tick += self.config.tick();
+                self.replica.inputs().miss_ticks(0);
+                self.replica.inputs().tick();
+            }
         }
         self.note_lateness(now - self.next_tick, now);
         let (late, tick) = ((now - self.next_tick).as_nanos(), self.config.tick().as_nanos());

@@ -35,6 +35,7 @@ pub struct Node {
     /// When its poll times out.
     wakes_at: Cell<Micros>,
     pub paused_until: Cell<Micros>,
+    pub turns: Cell<u64>,
 }
 
 pub struct Cluster {
@@ -58,6 +59,7 @@ impl Cluster {
             server: RefCell::new(None),
             wakes_at: Cell::new(0),
             paused_until: Cell::new(0),
+            turns: Cell::new(0),
         };
         let (journal, now, clients_wake_at) = Default::default();
         Cluster { nodes: (0..size).map(node).collect(), tcp, journal, now, clients_wake_at }
@@ -140,6 +142,7 @@ impl Cluster {
     fn turn(&self, number: usize) {
         let node = &self.nodes[number];
         node.machine.rest_until(self.now());
+        node.turns.set(node.turns.get() + 1);
         let mut process = node.server.borrow_mut();
         let server = process.as_mut().expect("it runs");
         super::logging::enter(number, self.now());

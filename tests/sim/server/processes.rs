@@ -59,6 +59,10 @@ impl Cluster {
         &self.0.nodes[node].machine
     }
 
+    pub fn turns(&self, node: usize) -> u64 {
+        self.0.nodes[node].turns.get()
+    }
+
     /// Every segment takes so long from now on, also those of clients.
     pub fn set_latency(&self, one_way: Duration) {
         let micros = one_way.as_micros().try_into().expect("it is short");

@@ -47,3 +47,24 @@ fn equally_slow_disks_keep_their_leader_and_end_a_lease_on_time() {
     assert!((5 * SECOND..6 * SECOND).contains(&(unix_time() - began)), "{:?}", unix_time() - began);
     assert_eq!(cluster.await_leader(), leader);
 }
+
+#[test]
+fn an_idle_single_node_wakes_once_per_heartbeat_and_keeps_its_times() {
+    let cluster = Cluster::start(1, &[]);
+    let [mut client, mut listener] =
+        [cluster.await_leader(); 2].map(|it| Resp::connect(&cluster, it));
+    client.expect(&[("LEASE GRANT 20 7", ":7"), ("SET lock 1 LEASE 7", "+OK")]);
+    let began = unix_time();
+    listener.send_line("BLPOP jobs 15");
+    sleep(2 * SECOND);
+    let turns = cluster.turns(0);
+    sleep(10 * SECOND);
+    assert!(cluster.turns(0) - turns <= 201, "{}", cluster.turns(0) - turns);
+    listener.hear();
+    let waited = unix_time() - began;
+    assert!((15 * SECOND..15 * SECOND + SECOND / 10).contains(&waited), "{waited:?}");
+    sleep(4 * SECOND);
+    client.expect(&[("EXISTS lock", ":1")]);
+    sleep(2 * SECOND);
+    client.expect(&[("EXISTS lock", ":0")]);
+}
