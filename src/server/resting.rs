@@ -1,5 +1,5 @@
-//! A single node that has nothing to do wakes only once per heartbeat, and then runs the ticks that it has
-//! slept through. Members of a cluster cannot rest, because they measure each other's silence.
+//! A single node that has nothing to do wakes only once per heartbeat, and then runs the ticks that it
+//! has slept through. Members of a cluster cannot rest, because they measure each other's silence.
 
 use crate::raft::Index;
 use crate::replica::Replica;

@@ -10,8 +10,8 @@ use crate::wal::Disk;
 use log::info;
 use std::time::{Duration, Instant};
 
-/// The node ends so long after it has begun to close its connections, whatever its clients do. Kubernetes
-/// and systemd wait longer before they kill a process.
+/// The node ends so long after it has begun to close its connections, whatever its clients do.
+/// Kubernetes and systemd wait longer before they kill a process.
 const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
@@ -130,7 +130,7 @@ impl<D: Disk> Server<D> {
         let are_closed = self.close_between_commands(closes, closing_time / 2);
         let (node, Handlers { redis, etcd, requests, .. }) = (self.replica.node(), &self.handlers);
         let is_settled = redis.held_pops.are_settled(node) && etcd.has_left_all_queues();
-        // Holds and places in queues that cannot be settled are left to the next leader, as after a crash.
+        // What cannot be settled is left to the next leader, as after a crash.
         let is_cut_off = node.raft().leader().is_none() && closes != Closes::Quiet;
         let is_idle = requests.len() == 0 && !node.raft().is_handing_over();
         are_closed && is_idle && (is_settled || is_cut_off)
