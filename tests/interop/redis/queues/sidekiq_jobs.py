@@ -28,6 +28,7 @@ with worker("sidekiq", "-r", JOBS, "-c", "2") as process:
     stop(process)
 assert sorted(map(int, store.lrange("sums", 0, -1))) == [0, 2, 4, 6, 8]
 assert float(store.get("now")) >= due
-stats = ruby("s = Sidekiq::Stats.new; puts s.enqueued, s.scheduled_size, s.retry_size, s.dead_size")
-# Sidekiq 8 first logs its connection.
-assert stats.split()[-4:] == ["0", "0", "0", "1"], stats
+# Sidekiq 8 would log its connection to the same output.
+quiet = "Sidekiq.logger.level = Logger::WARN"
+stats = ruby(f"{quiet}; s = Sidekiq::Stats.new; puts s.enqueued, s.scheduled_size, s.retry_size, s.dead_size")
+assert stats.split() == ["0", "0", "0", "1"], stats
