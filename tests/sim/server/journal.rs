@@ -39,13 +39,17 @@ pub struct Return {
 }
 
 impl Return {
-    /// Follows `ReturnPop` and the envelope in docs/peer-protocol.md.
+    /// Follows `ReturnPop` and both envelopes in docs/peer-protocol.md.
     fn read(place: usize, command: &[u8]) -> Option<Return> {
         fn text(bytes: &mut &[u8]) -> Option<String> {
             let length = u32::from_be_bytes(bytes.split_off(..4)?.try_into().ok()?);
             String::from_utf8(bytes.split_off(..length as usize)?.to_vec()).ok()
         }
-        let command = if command.first() == Some(&29) { command.get(21..)? } else { command };
+        let command = match command.first() {
+            Some(29) => command.get(21..)?,
+            Some(47) => command.get(29..)?,
+            _ => command,
+        };
         let mut rest = command.strip_prefix(&[44])?.get(4 + 32 + 1..)?;
         let key = text(&mut rest)?;
         let [_, 0, _, _, _, _, _, rest @ ..] = rest else { return None };
