@@ -10,7 +10,7 @@ use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
-use crate::kv::{Machine, SnapshotSummary};
+use crate::kv::{Envelope, Machine, SnapshotSummary};
 use crate::raft::{Entry, Index, Position};
 use std::io::{self, Cursor, Read};
 use std::ops::RangeInclusive;
@@ -117,41 +117,47 @@ struct Span {
     until: String,
 }
 
-fn spans_of(catalog: &Catalog) -> Vec<Span> {
+/// The last entry of each piece of the log, and the time of its last write. The time in a piece's name
+/// is that of its archiving, which may be much later.
+type LastWrites = Vec<(Index, u64)>;
+
+fn spans_of(catalog: &Catalog, writes: &LastWrites) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for PartName { state, .. } in catalog.states() {
         if spans.last().is_none_or(|span| !span.indexes.contains(&state.index)) {
             let indexes = state.index..=catalog.reach_from(state.index);
-            let times =
-                catalog.ends().filter(|(index, _)| indexes.contains(index)).map(|(_, ms)| ms);
-            let until = shown(times.max().unwrap_or(0));
+            let writes = writes.iter().filter(|(index, _)| indexes.contains(index));
+            let until = shown(writes.map(|(_, ms)| *ms).fold(state.time_ms, u64::max));
             spans.push(Span { indexes, from: shown(state.time_ms), until });
         }
     }
     spans
 }
 
-fn read_all(archive: &mut Archive) -> Result<(), String> {
+fn read_all(archive: &mut Archive) -> Result<LastWrites, String> {
     for last in archive.catalog.states().collect::<Vec<_>>() {
         archive.read_state::<SnapshotSummary>(last)?;
     }
     let (mut progress, pieces) = (ProgressLine::on_stderr(), archive.catalog.logs.len());
-    let read = (0..).zip(&archive.catalog.logs).try_for_each(|(done, log)| {
+    let read = (0..).zip(&archive.catalog.logs).map(|(done, log)| {
         progress.bar_or_log(done, pieces as u64, |count| format!("{count} pieces"));
-        log.decode(&archive.target.get(&log.to_string())?).map(drop)
+        let entries = log.decode(&archive.target.get(&log.to_string())?)?;
+        let times = entries.iter().filter_map(|entry| Envelope::time_of(&entry.payload));
+        Ok((log.last, times.max().unwrap_or(0)))
     });
+    let writes = read.collect();
     progress.end();
-    read
+    writes
 }
 
 /// Reads every object, with the memory of one. A gap makes the status 1.
 pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
     let mut archive = Archive::open(place).map_err(nothing_done)?;
-    despite_removals(&mut archive, read_all).map_err(nothing_done)?;
+    let writes = despite_removals(&mut archive, read_all).map_err(nothing_done)?;
     let (states, pieces) =
         (archive.catalog.states().collect::<Vec<_>>(), archive.catalog.logs.len());
     let (spans, cluster) =
-        (spans_of(&archive.catalog), format!("{:016x}", states[0].state.cluster));
+        (spans_of(&archive.catalog, &writes), format!("{:016x}", states[0].state.cluster));
     let text = || {
         let head = format!(
             "{}: cluster {cluster}, {} snapshots, {pieces} pieces of log\n",

@@ -138,8 +138,9 @@ pub(super) fn replay(
     applied
 }
 
-fn gap(history: &dyn History, missing: Index) -> String {
-    let next = history.states().into_iter().find(|index| *index >= missing);
+/// The snapshots before the entry `wanted` are of no help: they have been tried.
+fn gap(history: &dyn History, missing: Index, wanted: Index) -> String {
+    let next = history.states().into_iter().find(|index| *index >= wanted);
     let after = next.map_or(String::new(), |it| format!(", and so does --before {}", it + 1));
     format!("the log has a gap at entry {missing}: --before {missing} works{after}")
 }
@@ -152,7 +153,7 @@ fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
     let uncovered = |why: &str| format!("the log does not cover {}: {why}", shown(time_ms));
     while next <= history.last_index() {
         let entries = history.entries(next)?;
-        next = entries.last().ok_or_else(|| uncovered(&gap(history, next)))?.index + 1;
+        next = entries.last().ok_or_else(|| uncovered(&gap(history, next, next)))?.index + 1;
         for entry in entries {
             match Envelope::time_of(&entry.payload) {
                 Some(ms) if ms < time_ms => is_covered = true,
@@ -182,7 +183,7 @@ fn load_base(history: &mut dyn History, end: Index) -> Result<(Position, Machine
     while let Some(base) = bases.next() {
         match history.load(*base) {
             Err(why) if bases.peek().is_some() => {
-                complain(&format!("{why}; an older snapshot is used"))
+                complain(&format!("{why}; an older snapshot is tried"))
             }
             loaded => return loaded,
         }
@@ -223,7 +224,7 @@ fn rebuild(
         }
     })?;
     if position.index + 1 < end {
-        return Err(gap(history, position.index + 1));
+        return Err(gap(history, position.index + 1, end));
     }
     if machine.membership().is_empty() {
         return Err(format!("there was no cluster before entry {end}"));

@@ -187,6 +187,34 @@ fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_prune
 }
 
 #[test]
+fn check_and_restore_promise_only_what_is_there_around_a_gap() {
+    let (cluster, mut client) = single_node(&[&SHORT_LOG[..], &["--undo-time", "0"]].concat());
+    let archive = Archive::beside(&cluster);
+    let follow_to_the_end = || {
+        let archiver = archive.follow(&cluster, &[]);
+        archive.await_complete(&cluster);
+        archiver.terminate();
+    };
+    follow_to_the_end();
+    client.expect(&[("SET archived late EX 9000", "+OK")]);
+    let after_the_write = moment_between_writes();
+    follow_to_the_end();
+    let long = format!("SET long {}", "x".repeat(100_000));
+    (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
+    follow_to_the_end();
+    let (_, said) = archive.run(&cluster, "check", &[]);
+    let first_span = said.lines().find(|line| line.starts_with("restores to")).expect(&said);
+    assert!(first_span.rsplit(' ').next() < Some(&after_the_write), "{after_the_write}: {said}");
+
+    fs::write(objects(&archive, "-state-").last().unwrap(), "damaged").unwrap();
+    let (status, said) = archive.run(&cluster, "restore", &["--replace"]);
+    assert!(status == Some(3) && !said.contains("so does"), "{said}");
+    let advice = said.split("--before ").nth(1).and_then(|it| it.split(' ').next()).expect(&said);
+    archive.succeeds(&cluster, "restore", &["--replace", "--before", advice]);
+    client.expect(&[("MGET archived long", "[late (nil2)]")]);
+}
+
+#[test]
 fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
     let (cluster, mut client) = single_node(&SHORT_LOG);
     let archive = Archive::beside(&cluster);
