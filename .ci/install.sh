@@ -7,7 +7,7 @@ source .ci/tools.sh
 
 step "tools"
 need_debian adduser iproute2 lintian man-db mount python3 systemd util-linux
-need_crate cargo-deb 3.8.0
+bash .ci/install-builds.sh
 PATH=$TOOLS/cargo-deb/bin:$PATH
 
 ROOT=$PWD
@@ -36,19 +36,8 @@ step "the Debian package"
 lintian --allow-root --fail-on error,warning --suppress-tags bogus-mail-host "$dist"/*.deb
 isolated tests/interop/install/deb.sh "$dist"/*.deb "$work/overlay"
 
-# Both of these build what the stages before have built with optimisation, so here that is turned off.
-export CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0
-built=$ROOT/target/installed
-
 step "cargo install --git"
-(cd "$work" && cargo install --debug --locked --git "file://$ROOT" --root git --target-dir "$built")
-isolated "$TRY" programs "$work/git/bin"
+isolated "$TRY" programs "$ROOT/target/installed/git/bin"
 
 step "cargo install of the crate"
-cargo package --locked --no-verify --allow-dirty --target-dir "$work"
-if tar --list --file "$work"/package/raftkv-*.crate | grep -E '^[^/]*/(tests|tools|fuzz|bench)/'; then
-    fail "The crate has files that a user does not need."
-fi
-tar --extract --file "$work"/package/raftkv-*.crate --directory "$work/package"
-(cd "$work" && cargo install --debug --locked --path package/raftkv-*/ --root crate --target-dir "$built")
-isolated "$TRY" programs "$work/crate/bin"
+isolated "$TRY" programs "$ROOT/target/installed/crate/bin"

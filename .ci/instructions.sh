@@ -10,7 +10,7 @@ source scripts/common.sh
 step "tools"
 need_debian python3 valgrind
 
-# After the stage `docker` or `install`, this build is already there.
+# After the stage `docker`, this build is already there.
 step "the release build"
 programs=$(build_static)
 
