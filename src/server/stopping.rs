@@ -145,7 +145,9 @@ impl<D: Disk> Server<D> {
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_sent_bulk = self.net.has_sent_bulk_within(conn, pipeline_gap);
-            let has_more = has_sent_bulk || self.net.has_unread(conn);
+            // A command that `CLIENT PAUSE` holds back would stay unread until the end.
+            let is_held = is_late && self.handlers.access.penalties.holds(conn);
+            let has_more = !is_held && (has_sent_bulk || self.net.has_unread(conn));
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client,
@@ -164,7 +166,7 @@ impl<D: Disk> Server<D> {
             if closes == Closes::All || (!has_more && (is_late || pauses)) {
                 client.leave();
             }
-            // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.
+            // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, so nothing else would close it.
             let is_done = |client: &Handler| client.is_leaving() && !client.owes_answers();
             match self.handlers.all.get(&conn).is_some_and(is_done) {
                 true => self.let_go(conn),

@@ -2,6 +2,7 @@
 
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
+use std::time::{Duration, Instant};
 
 fn one_node() -> (Cluster, Resp, Resp) {
     let cluster = Cluster::start(1, &QUICK);
@@ -149,7 +150,6 @@ fn mistakes_get_the_errors_of_redis() {
     assert!(client.ask("MEMORY MALLOC-STATS").contains("used_memory_rss:"));
 }
 
-/// A node waits for its clients for up to four election timeouts, which is longer than this test does.
 #[test]
 fn neither_the_client_of_shutdown_nor_a_paused_one_delays_the_stop() {
     let mut cluster = Cluster::start(1, &["--election", "60s"]);
@@ -160,6 +160,20 @@ fn neither_the_client_of_shutdown_nor_a_paused_one_delays_the_stop() {
     await_condition("the node has the write", || {
         operator.ask("CLIENT LIST").lines().any(|line| !line.contains(" qbuf=0 "))
     });
+    let begun = Instant::now();
     operator.send_line("SHUTDOWN");
     assert!(operator.is_over() && paused.is_over() && cluster.await_exit(0).success());
+    assert!(begun.elapsed() < Duration::from_secs(18), "the node has waited for its deadline");
+}
+
+#[test]
+fn a_client_that_stalls_inside_a_command_does_not_prevent_the_stop() {
+    let (mut cluster, mut operator, _) = one_node();
+    let mut stalled = Resp::connect(&cluster, 0);
+    stalled.send_line("*3");
+    await_condition("the node has the beginning", || {
+        operator.ask("CLIENT LIST").lines().any(|line| !line.contains(" qbuf=0 "))
+    });
+    operator.send_line("SHUTDOWN");
+    assert!(stalled.is_over() && cluster.await_exit(0).success());
 }
