@@ -142,6 +142,12 @@ pub(crate) fn is_denial(message: &str) -> bool {
     message.contains("NOPERM")
 }
 
+/// Whether a server's message is about the login or its permissions.
+#[cfg(feature = "server")]
+pub(crate) fn is_about_access(message: &str) -> bool {
+    is_denial(message) || message.contains("NOAUTH") || message.contains("WRONGPASS")
+}
+
 /// Whether a leader has refused because the store is full.
 pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
     servers.iter().any(|server| server.reason.contains(STORE_IS_FULL))

@@ -7,7 +7,7 @@ use super::catalog::Catalog;
 use super::format::{LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
 use super::states::{CopiedState, copy_state, prune};
 use super::target::{self, Target};
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, is_denial};
+use crate::client::{Client, ClientConfig, ClientError, ErrorCause, is_about_access};
 use crate::cltraft::command_line::backups::ArchivePlan;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, nothing_done};
@@ -46,7 +46,7 @@ pub(super) fn fetch(
     complete_ms: u64,
 ) -> Result<Option<Fetched>, String> {
     let piece = client.log_piece(first, complete_ms).map_err(|error| match &error {
-        ClientError::NotDone { why: ErrorCause::Rejected(why), .. } if !is_denial(why) => {
+        ClientError::NotDone { why: ErrorCause::Rejected(why), .. } if !is_about_access(why) => {
             format!("all nodes need version 0.5.0 or later ({why})")
         }
         _ => error.to_string(),

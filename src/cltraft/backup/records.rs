@@ -3,7 +3,7 @@
 
 use super::super::commands::CliError;
 use super::load::{Loading, SendStep};
-use crate::client::{Client, ClientError, ErrorCause, is_denial};
+use crate::client::{Client, ClientError, ErrorCause, is_about_access};
 use crate::kv::collections::{Collection, Pair};
 use crate::kv::redis::Db;
 use crate::kv::{
@@ -21,7 +21,9 @@ const PART_BYTES_MIN: usize = 32 * 1024;
 pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), CliError> {
     match client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes()) {
         Ok(_) => Ok(()),
-        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) if !is_denial(&why) => {
+        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. })
+            if !is_about_access(&why) =>
+        {
             Err(CliError::Input(format!(
                 "{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"
             )))

@@ -215,6 +215,18 @@ fn check_and_restore_promise_only_what_is_there_around_a_gap() {
 }
 
 #[test]
+fn an_archiver_without_the_password_does_not_blame_the_version() {
+    let (cluster, mut client) = single_node(&[]);
+    client.expect(&[("ACL SETUSER default >the-right-password", "+OK")]);
+    let mut archive = Archive::beside(&cluster);
+    for why in ["NOAUTH", "WRONGPASS"] {
+        let said = archive.first_complaint(&cluster);
+        assert!(said.contains(why) && !said.contains("version"), "{said}");
+        archive.variables = vec![("RAFTKV_PASSWORD", "wrong".to_owned())];
+    }
+}
+
+#[test]
 fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
     let (cluster, mut client) = single_node(&SHORT_LOG);
     let archive = Archive::beside(&cluster);

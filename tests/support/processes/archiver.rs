@@ -2,6 +2,7 @@
 
 use super::{Cluster, await_condition, run, wait_for_exit};
 use rustix::process::{Pid, Signal, kill_process};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 pub struct Archive {
@@ -30,6 +31,15 @@ impl Archive {
     pub fn follow(&self, cluster: &Cluster, options: &[&str]) -> Archiver {
         let mut command = self.command(cluster, "archive", options);
         Archiver(command.stdin(Stdio::null()).spawn().expect("cltraft starts"))
+    }
+
+    /// The first line that an archiver writes.
+    pub fn first_complaint(&self, cluster: &Cluster) -> String {
+        let mut command = self.command(cluster, "archive", &[]);
+        let mut archiver =
+            Archiver(command.stderr(Stdio::piped()).spawn().expect("cltraft starts"));
+        let stderr = BufReader::new(archiver.0.stderr.take().expect("it is a pipe"));
+        stderr.lines().next().expect("it says something").expect("it is text")
     }
 
     /// Runs a command on the archive. Returns its exit status and all its output.
