@@ -48,7 +48,7 @@ pub const ROWS: &[Row] = &[
         .lowers_to(ReadOp::Lengths)
         .returns(extent::nothing)
         .doc("TOUCH key [key ...]", "how many of the keys exist")
-        .differs("Nothing remembers when a key was read."),
+        .differs("It counts as a read for eviction."),
     command("object|encoding", exactly(1), "readonly no_touch @keyspace @read @slow",
         &[key(0, Metadata)], run!(encoding))
         .reads(LEVEL_7)
