@@ -69,29 +69,37 @@ pub fn send(
     let value = "v".repeat(value_bytes);
     let connections = targets.iter().map(|target| Redis::connect(*target));
     let connections = connections.collect::<Result<Vec<_>, _>>()?;
-    let begun = Instant::now();
+    // A replica answers the question of `WAITAOF` before it has synced, and reports again a second
+    // later. The questions of other clients end that wait early. A lone client has to ask twice.
+    let waits: &[&str] = match (waits, targets.len()) {
+        (false, _) => &[],
+        (true, 1) => &["WAIT 1 0", "WAITAOF 1 1 0"],
+        (true, _) => &["WAITAOF 1 1 0"],
+    };
+    let until = Instant::now() + round;
     let results = std::thread::scope(|scope| {
         let value = value.as_str();
-        let start = |redis| scope.spawn(move || client(redis, depth, waits, value, begun + round));
+        let start = |redis| scope.spawn(move || client(redis, depth, waits, value, until));
         let clients: Vec<_> = connections.into_iter().map(start).collect();
         let results = clients.into_iter().map(|client| client.join().expect("it does not panic"));
         results.collect::<Result<Vec<_>, _>>()
     })?;
     let requests = results.iter().map(|(requests, _)| *requests).sum::<u64>() as f64;
     let waited: Duration = results.iter().map(|(_, waited)| *waited).sum();
-    let per_second = requests / begun.elapsed().as_secs_f64();
+    let per_second = requests / round.as_secs_f64();
     Ok(Sent { requests, per_second, mean_ms: waited.as_secs_f64() * 1e3 / requests })
 }
 
-/// Returns the number of its requests, and the sum of their latencies.
+/// Returns the number of the requests that were answered in time, and the sum of their latencies.
 fn client(
     mut redis: Redis,
     depth: usize,
-    waits: bool,
+    waits: &[&str],
     value: &str,
     until: Instant,
 ) -> Result<(u64, Duration), String> {
-    let (mut stream, wait) = (redis.sender()?, encode(&words("WAITAOF 1 1 0")));
+    let mut stream = redis.sender()?;
+    let wait: Vec<u8> = waits.iter().flat_map(|line| encode(&words(line))).collect();
     let (mut in_flight, mut requests, mut waited) = (VecDeque::new(), 0, Duration::ZERO);
     loop {
         while in_flight.len() < depth && Instant::now() < until {
@@ -100,14 +108,16 @@ fn client(
                 true => write(number, fastrand::u64(..1 << 32), value),
                 false => read(number),
             });
-            if is_write && waits {
+            if is_write {
                 request.extend_from_slice(&wait);
             }
-            in_flight.push_back((Instant::now(), 1 + usize::from(is_write && waits)));
+            in_flight.push_back((Instant::now(), 1 + usize::from(is_write) * waits.len()));
             stream.write_all(&request).map_err(|error| error.to_string())?;
         }
         let Some((sent, replies)) = in_flight.pop_front() else { return Ok((requests, waited)) };
         (0..replies).try_for_each(|_| redis.reply().map(drop))?;
-        (requests, waited) = (requests + 1, waited + sent.elapsed());
+        if Instant::now() < until {
+            (requests, waited) = (requests + 1, waited + sent.elapsed());
+        }
     }
 }
