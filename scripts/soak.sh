@@ -5,7 +5,8 @@
 #
 # Nodes are killed, paused, stopped, cut off, deaf on one side, without room on their disk, and wiped. Other
 # nodes join and leave. The seed chooses all of that; without one, it is drawn and printed. Meanwhile,
-# `cltraft verify` checks that what clients see is linearizable, and the nodes compare their states.
+# `cltraft verify` checks that what clients see is linearizable, tools/all_types.py checks keys of all types,
+# and the nodes compare their states.
 #
 # raft-0 is never restarted, so it shows what grows without end. A line each minute has the memory (MiB), the
 # open files and the disk (MiB) of each node. The exit status is 1 if something was lost, has grown all the
@@ -38,6 +39,7 @@ FROM=() # how clients get to the nodes' network
 CLIENT=()
 FAILURES=()
 VERIFY=
+ALL_TYPES=
 LAST=none
 IS_ROOT=
 # The bridge between the nodes has a namespace of its own, so no rule of this machine's firewall counts.
@@ -258,6 +260,7 @@ check_alive() {
         kill -0 "${PIDS[$node]}" 2>/dev/null || fail "raft-$node has ended by itself: $WORK/raft-$node.log"
     done
     kill -0 "$VERIFY" 2>/dev/null || fail "cltraft verify has ended: $WORK/verify"
+    kill -0 "$ALL_TYPES" 2>/dev/null || fail "all_types.py has ended: $WORK/all-types"
 }
 
 # Adds a line to the samples, and prints it: memory, open files and disk of each node.
@@ -306,6 +309,10 @@ check_verdict() {
     VERIFY=
     cat "$WORK/verify"
     [[ $status == 0 ]] || fail "cltraft verify ended with status $status"
+    kill -TERM "$ALL_TYPES" 2>/dev/null || true
+    wait "$ALL_TYPES" || fail "all_types.py ended with status $?"
+    ALL_TYPES=
+    cat "$WORK/all-types"
     wait_until "$RECOVERY_SECONDS" have_same_state || fail "the states of the nodes differ"
     ! grep -hE ' ERROR |panicked|differs from that of a majority' "$WORK"/raft-*.log ||
         fail "the logs have errors"
@@ -316,6 +323,7 @@ check_verdict() {
 stop_all() {
     local node
     [[ -z $VERIFY ]] || kill -KILL "$VERIFY" 2>/dev/null || true
+    [[ -z $ALL_TYPES ]] || kill -KILL "$ALL_TYPES" 2>/dev/null || true
     for node in "${!PIDS[@]}"; do kill -KILL "${PIDS[$node]}" 2>/dev/null || true; done
     wait 2>/dev/null
     if [[ $(id -u) == 0 ]]; then
@@ -327,6 +335,7 @@ stop_all() {
 
 prepare() {
     local node
+    need_tools python3
     BIN=${RAFTKV_BIN:-$TARGET_DIR/release}
     [[ -n ${RAFTKV_BIN-} ]] || cargo build --release --manifest-path "$ROOT/Cargo.toml"
     WORK=$(mktemp -d "${TMPDIR:-/tmp}/raftkv-soak.XXXXXX")
@@ -346,6 +355,8 @@ prepare() {
     wait_until "$RECOVERY_SECONDS" is_well || die "the cluster does not start" "see $WORK"
     "${CLIENT[@]}" verify --seed "$SEED" >"$WORK/verify" 2>"$WORK/verify.progress" &
     VERIFY=$!
+    "${FROM[@]}" python3 -B "$ROOT/tools/all_types.py" "$(addresses "${FOUNDERS[@]}")" &>"$WORK/all-types" &
+    ALL_TYPES=$!
     # It ends if nobody answers its first question.
     wait_until "$RECOVERY_SECONDS" grep operations "$WORK/verify.progress" >/dev/null ||
         die "cltraft verify does not start" "see $WORK/verify.progress"
