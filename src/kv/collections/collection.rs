@@ -429,6 +429,8 @@ impl Collection {
 
     /// Returns whether the key is new.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> bool {
+        // The hash of a list's order would read up to half of the list for each insertion.
+        debug_assert_ne!(self.layout(), Layout::List, "a list is no map");
         let found = self.search(key).map(|(rank, _)| rank);
         let (Ok(rank) | Err(rank)) = found;
         self.splice(rank, found.is_ok(), Some((key, value)));

@@ -249,6 +249,11 @@ impl Context {
         Built { context: self, collection: Collection::new(layout) }
     }
 
+    /// An empty collection that only sorts values by their keys.
+    pub fn begin_map(&self) -> Built<'_> {
+        self.begin_collection(Layout::SmallHash)
+    }
+
     /// For a collection that the command no longer needs.
     pub fn discard(&self, collection: Collection) {
         self.mailbox.borrow_mut().discarded.push(collection);

@@ -104,7 +104,7 @@ async fn sorted<'a>(
     source: &Collection,
     options: &Options<'_>,
 ) -> Result<Built<'a>, String> {
-    let mut sorted = cx.begin_collection(Layout::List);
+    let mut sorted = cx.begin_map();
     let integers = small_integers(source);
     let len = source.cardinality();
     for rank in if options.keeps_order { limited(options, len) } else { 0..len } {

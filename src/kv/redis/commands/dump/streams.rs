@@ -192,7 +192,7 @@ pub async fn restore(
         }
         build(cx, name.len())?;
         stream.set_group(&name, Group { last_delivered, entries_read });
-        let mut unowned = cx.begin_collection(Layout::List);
+        let mut unowned = cx.begin_map();
         read_group(cx, input, (kind, &name), stream, &mut unowned).await?;
         cx.step(0).await;
     }

@@ -182,7 +182,7 @@ struct Area {
 
 /// The members in the order of the reply. Each key ends with the member's rank in the set.
 async fn find<'a>(cx: &'a Context, set: &Collection, area: Area, query: &Query<'_>) -> Built<'a> {
-    let (mut found, count) = (cx.begin_collection(Layout::List), query.count.unwrap_or(usize::MAX));
+    let (mut found, count) = (cx.begin_map(), query.count.unwrap_or(usize::MAX));
     let wants_nearest = query.count.is_some() && !query.takes_any;
     let is_descending = query.is_descending.or(wants_nearest.then_some(false));
     for scores in area.shape.cover(area.center) {
