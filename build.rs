@@ -11,7 +11,10 @@ fn main() {
         println!("cargo::rustc-env={COMMIT}={commit}");
     }
     let is_static = variable("CARGO_CFG_TARGET_FEATURE").split(',').any(|it| it == "crt-static");
-    if is_static && variable("PROFILE") == "release" && variable("DEBUG") == "false" {
+    // GNU ld needs many gigabytes for the counters of scripts/profile.sh.
+    let is_counting = variable("CARGO_ENCODED_RUSTFLAGS").contains("profile-generate");
+    if is_static && !is_counting && variable("PROFILE") == "release" && variable("DEBUG") == "false"
+    {
         discard_unwind_tables();
     }
 }

@@ -138,7 +138,8 @@ packing_flag() {
     fi
 }
 
-# Builds static binaries of srvraft and cltraft, and prints their folder.
+# build_static [ARGUMENT of cargo...]: builds static binaries of srvraft and cltraft, and prints their folder.
+# shellcheck disable=SC2120 # Most callers have no argument.
 build_static() {
     local target binary
     need_tools cargo
@@ -148,7 +149,7 @@ build_static() {
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
     RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static $(packing_flag "$target") \
 --remap-path-prefix=$ROOT=/raftkv --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
-        cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" >&2 ||
+        cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" "$@" >&2 ||
         die "the build failed" "the compiler's messages are above"
     for binary in srvraft cltraft; do
         ! LC_ALL=C ldd "$TARGET_DIR/$target/static/$binary" 2>/dev/null | grep '=>' >/dev/null ||

@@ -16,13 +16,17 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - name: The tag is the version of Cargo.toml
         run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: cargo install cargo-deb --locked --version 3.8.0
-      - run: scripts/package.sh
+      - run: sudo apt-get update && sudo apt-get install --yes redis-tools nghttp2-client
+      - run: rustup component add llvm-tools
+      - run: |
+          RAFTKV_BIN=$(scripts/profile.sh)
+          RAFTKV_BIN=$RAFTKV_BIN scripts/package.sh
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ runner.arch }}

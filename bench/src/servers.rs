@@ -317,7 +317,11 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.signal_all(Signal::CONT);
-        (0..self.nodes.len()).for_each(|number| self.kill(number));
+        // A build of scripts/profile.sh writes its counts when it ends in order.
+        self.signal_all(if self.kind == Kind::Raftkv { Signal::TERM } else { Signal::KILL });
+        for number in 0..self.nodes.len() {
+            let _ = self.await_exit(number);
+        }
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# Builds static programs with profile-guided optimisation, and prints their directory:
+#
+#   RAFTKV_BIN=$(scripts/profile.sh) scripts/package.sh
+#
+# A first build counts its branches while the benchmark runs, and a second one is optimised for those counts.
+# The counts depend on timing, so two such builds of one commit differ.
+#
+# It needs redis-benchmark, h2load, and the llvm-profdata of rustc's LLVM: `rustup component add llvm-tools`, or
+# name it in LLVM_PROFDATA. RAFTKV_BENCH names a benchmark that is built already.
+
+set -euo pipefail
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+# shellcheck source=scripts/common.sh
+source "$ROOT/scripts/common.sh"
+
+need_tools cargo redis-benchmark h2load
+profdata=${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}
+"$profdata" --version >/dev/null || die "llvm-profdata is missing" "rustup component add llvm-tools"
+
+work=$TARGET_DIR/profiled
+rm -rf "$work/counts" "$work"/*.profdata
+
+# build_in NAME RUSTFLAGS ARGUMENT...: a directory of its own leaves the plain static build as it is.
+build_in() { TARGET_DIR=$work/$1 CARGO_TARGET_DIR=$work/$1 RUSTFLAGS="${RUSTFLAGS-} $2" build_static "${@:3}"; }
+
+counting=$(build_in counting "-C profile-generate" --bin srvraft)
+if [[ -z ${RAFTKV_BENCH-} ]]; then
+    cargo build --release --locked --manifest-path "$ROOT/bench/Cargo.toml" --example bench --target-dir "$work"
+    RAFTKV_BENCH=$work/release/examples/bench
+fi
+
+train() {
+    LLVM_PROFILE_FILE=$work/counts/%p.profraw \
+        "$RAFTKV_BENCH" "$@" --raftkv "$counting/srvraft" --server raftkv --rounds 1 >&2
+}
+# What no load reaches is optimised for size, so these include snapshots, restarts and large collections.
+train table --length 0.5 --only waitaof-,lua-,-set-,-get-,-script,-lpush,-hset,-zadd,-xadd,-multiplexed,-0ms-
+train scale --sizes 200000 --seconds 1
+train collections --elements 50000
+
+# A node that the benchmark has killed leaves an empty file.
+find "$work/counts" -name '*.profraw' -size +0 -exec "$profdata" merge --output "$work/counts/all" {} +
+# Cargo builds again only if the name of the file changes.
+profile=$work/$(sha256sum <"$work/counts/all" | cut -c 1-16).profdata
+mv "$work/counts/all" "$profile"
+build_in optimised "-C profile-use=$profile"
