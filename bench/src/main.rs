@@ -11,8 +11,7 @@
 //!   replying after every 32 entries; followers that apply only when idle.
 //! - CPU: spinning before sleeping; pinning processes to cores; another congestion control, which helps
 //!   Redis as much.
-//! - Memory: huge pages, which cost an idle node megabytes; a hash table for keys, which costs 40 bytes
-//!   a key and the order; chunks of keys in the B-tree; less log in memory; one block for all of a
+//! - Memory: huge pages, which cost an idle node megabytes; less log in memory; one block for all of a
 //!   leader's commands; prefetching the state of connections.
 //! - Scripts: inlining the tokens of `cjson`, whose time goes into mlua's handles.
 //! - Size: `-C force-unwind-tables=no`, which leaves the tables in the linked binary.
