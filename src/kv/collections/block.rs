@@ -143,6 +143,14 @@ impl<'a> StoredElement<'a> {
         }
     }
 
+    #[inline]
+    pub fn value_len(self, names: &FieldNames) -> usize {
+        match self {
+            StoredElement::Record(bytes) => record::value_len(bytes, names),
+            StoredElement::Long(long) => long.bytes.len() - long.key_len,
+        }
+    }
+
     #[inline(always)]
     pub fn pair(self, names: &FieldNames) -> Pair<'a> {
         match self.plain() {

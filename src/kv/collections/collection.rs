@@ -316,6 +316,12 @@ impl Collection {
         Elements { collection: self, ranks, front: Block::default(), back: Block::default() }
     }
 
+    /// The lengths of the values that [`Collection::iter`] gives, without decoding them.
+    pub fn value_lengths(&self, ranks: Range<usize>) -> impl Iterator<Item = usize> {
+        let mut elements = self.iter(ranks);
+        std::iter::from_fn(move || Some(elements.next_stored()?.value_len(self.names())))
+    }
+
     /// The rank of the key with its value, by a linear search that ends soon after `ranks_max` elements.
     #[inline]
     pub(super) fn find(&self, key: &[u8], ranks_max: usize) -> Option<(usize, Bytes<'_>)> {
@@ -512,6 +518,15 @@ impl<'a> Elements<'a> {
     pub fn next_from(&mut self, is_reversed: bool) -> Option<Pair<'a>> {
         if is_reversed { self.next_back() } else { self.next() }
     }
+
+    #[inline]
+    fn next_stored(&mut self) -> Option<StoredElement<'a>> {
+        let rank = self.ranks.next()?;
+        if self.front.sizes.is_empty() {
+            self.front = self.collection.block_from(rank);
+        }
+        self.front.pop_front()
+    }
 }
 
 impl<'a> Iterator for Elements<'a> {
@@ -519,11 +534,7 @@ impl<'a> Iterator for Elements<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Pair<'a>> {
-        let rank = self.ranks.next()?;
-        if self.front.sizes.is_empty() {
-            self.front = self.collection.block_from(rank);
-        }
-        Some(self.front.pop_front()?.pair(self.collection.names()))
+        Some(self.next_stored()?.pair(self.collection.names()))
     }
 }
 

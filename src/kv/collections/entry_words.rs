@@ -106,19 +106,53 @@ pub(super) fn encode(mut resp: &[u8], mut names: Option<&mut FieldNames>) -> Opt
 pub(super) fn decode(words: &[u8], names: &FieldNames) -> Vec<u8> {
     /// The framing of a word, and its share of the longest name.
     const ADDED_BYTES_MAX: usize = 9 + NAME_BYTES_MAX / 2;
-    let (count, mut rest) = (usize::from(words[0]), &words[1..]);
+    let count = usize::from(words[0]);
     let mut resp = Vec::with_capacity(ENTRY_BYTES_MAX.min(words.len() + count * ADDED_BYTES_MAX));
     put_length(&mut resp, b'*', count);
-    while let [first, later @ ..] = rest {
+    for word in each_word(words, names) {
+        put_length(&mut resp, b'$', word.len());
+        resp.extend_from_slice(word);
+        resp.extend_from_slice(b"\r\n");
+    }
+    resp
+}
+
+/// The length of what [`decode`] returns.
+pub(super) fn decoded_len(words: &[u8], names: &FieldNames) -> usize {
+    let line = |length: usize| b"$0\r\n".len() + length.checked_ilog10().unwrap_or(0) as usize;
+    let framed = |word: &[u8]| line(word.len()) + word.len() + b"\r\n".len();
+    line(words[0].into()) + each_word(words, names).map(framed).sum::<usize>()
+}
+
+#[inline]
+fn each_word<'a>(words: &'a [u8], names: &'a FieldNames) -> impl Iterator<Item = &'a [u8]> {
+    let mut rest = &words[1..];
+    std::iter::from_fn(move || {
+        let (first, later) = rest.split_first()?;
         let word;
         (word, rest) = match *first {
             ..LONG_WORD => later.split_at(usize::from(*first)),
             LONG_WORD => later[2..].split_at(usize::from(u16::from_be_bytes([later[0], later[1]]))),
             FIRST_NAME.. => (&names.all()[usize::from(first - FIRST_NAME)][..], later),
         };
-        put_length(&mut resp, b'$', word.len());
-        resp.extend_from_slice(word);
-        resp.extend_from_slice(b"\r\n");
+        Some(word)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_is_known_without_decoding() {
+        for (count, length) in
+            [(2, 0), (2, 9), (2, 10), (4, 99), (2, 100), (2, 300), (10, 1), (100, 2)]
+        {
+            let word = format!("${length}\r\n{}\r\n", "x".repeat(length));
+            let resp = format!("*{count}\r\n{}", word.repeat(count));
+            let mut names = FieldNames::default();
+            let words = encode(resp.as_bytes(), Some(&mut names)).unwrap();
+            assert_eq!(decoded_len(&words, &names), resp.len(), "{count} words of {length}");
+        }
     }
-    resp
 }

@@ -233,6 +233,14 @@ pub(super) fn value<'a>(record: &'a [u8], names: &FieldNames) -> Bytes<'a> {
     }
 }
 
+#[inline]
+pub(super) fn value_len(record: &[u8], names: &FieldNames) -> usize {
+    match record {
+        [STREAM_ENTRY, rest @ ..] => super::entry_words::decoded_len(split_entry(rest)[2], names),
+        _ => value(record, names).len(),
+    }
+}
+
 fn decode_value<'a>(tag: u8, rest: &'a [u8], names: &FieldNames) -> Bytes<'a> {
     match tag {
         LONG_KEY => Bytes::Stored(split_long_key(rest).1),

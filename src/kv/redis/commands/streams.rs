@@ -89,9 +89,9 @@ fn place_in_node(stream: &Collection, entry: usize) -> usize {
 pub fn node_starts(stream: &Collection, entries: Range<usize>) -> impl Iterator<Item = usize> {
     let (first, start) = (stream.entry_ranks().start, entries.start);
     let (place, mut node_bytes) = (place_in_node(stream, start), 0);
-    let found = stream.iter(first + start..first + entries.end).enumerate();
-    found.filter_map(move |(passed, (_, fields))| {
-        let bytes = fields.len().saturating_sub(FRAMING_BYTES);
+    let found = stream.value_lengths(first + start..first + entries.end).enumerate();
+    found.filter_map(move |(passed, length)| {
+        let bytes = length.saturating_sub(FRAMING_BYTES);
         let is_start = passed == 0
             || (place + passed).is_multiple_of(NODE_ENTRIES)
             || node_bytes + bytes > NODE_BYTES;
