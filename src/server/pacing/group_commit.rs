@@ -2,7 +2,8 @@
 //! while nothing else is under way.
 //!
 //! A sync costs the same for one entry as for a hundred. So entries that arrive while others are
-//! being committed wait for that. Then the clients that were just answered get a moment to ask again.
+//! being committed wait for that. Then the clients that were just answered get a moment to ask again,
+//! unless they have just failed to: requests that arrive at their own pace gain nothing by that wait.
 //!
 //! While a leader syncs, it answers nobody. The other disks are a majority without it. So as long as
 //! they keep up, the leader syncs rarely, and then many entries at once.
@@ -23,6 +24,10 @@ const COMMIT_PATIENCE_MAX: Duration = Duration::from_millis(10);
 /// How long they wait for as many as there were before. It is the time that clients take to ask again,
 /// which has nothing to do with the disk or the followers.
 const GATHER_PATIENCE: Duration = Duration::from_millis(1);
+/// After a wait in vain, how long nobody is expected. A large group is worth its wait even so, because
+/// on a busy machine some clients are always late.
+const UNEXPECTANT: Duration = Duration::from_millis(50);
+const LARGE_GROUP_ENTRIES: Index = 16;
 /// A commit of more entries or bytes may be slow because of its size, so it shows no distance.
 const TIMED_ENTRIES_MAX: Index = 128;
 const TIMED_BYTES_MAX: usize = 64 * 1024;
@@ -55,6 +60,9 @@ pub struct GroupCommit {
     in_flight_bytes: usize,
     /// When the oldest entry that was not sent arrived.
     gathering: Option<Instant>,
+    /// They have waited for clients that were just answered.
+    has_expected: bool,
+    expects_nobody_until: Option<Instant>,
     /// What was sent and is not on this disk: since when, and the newest of it at that time.
     lagging: Option<(Instant, Index)>,
     /// At a distance: how soon this disk catches up, if it does not rely on the others.
@@ -106,11 +114,13 @@ impl GroupCommit {
                 false => return false,
             },
             () if commit < self.sent => begun + self.commit_patience(),
-            // A client that wrote before may read now. If as many ask as before, nobody is missing.
-            () if new < self.batch
-                && (last + reads).saturating_sub(self.asked) < self.asked_for_batch =>
-            {
-                begun + GATHER_PATIENCE
+            () if self.misses_clients(new, last + reads, now) => {
+                let until = begun + GATHER_PATIENCE;
+                if self.has_expected && now >= until && new < LARGE_GROUP_ENTRIES {
+                    self.expects_nobody_until = Some(now + UNEXPECTANT);
+                }
+                self.has_expected = true;
+                until
             }
             () => return false,
         };
@@ -118,6 +128,13 @@ impl GroupCommit {
             self.due(until);
         }
         now < until
+    }
+
+    /// A client that wrote before may read now. If as many ask as before, nobody is missing.
+    fn misses_clients(&self, new: Index, asked: u64, now: Instant) -> bool {
+        new < self.batch
+            && asked.saturating_sub(self.asked) < self.asked_for_batch
+            && self.expects_nobody_until.is_none_or(|until| now >= until)
     }
 
     /// The round trip to the followers that commit, if it is long enough for groups to overlap.
@@ -198,7 +215,7 @@ impl GroupCommit {
                 // A leader that is the only voter has committed them already.
                 self.groups.ended(raft.commit_index(), now);
             }
-            self.gathering = None;
+            (self.gathering, self.has_expected) = (None, false);
         }
         if !waits.own_disk {
             self.lagging = None;
@@ -333,6 +350,25 @@ mod tests {
         assert_eq!(leader.turn(0), SENDS, "nobody else came");
         leader.acknowledged_by(2..=3);
         assert_eq!(leader.turn(1), SENDS, "and nobody else is expected");
+    }
+
+    #[test]
+    fn after_a_wait_in_vain_small_groups_do_not_wait_for_a_while() {
+        let waits_after = |leader: &mut Leader, before, writes| {
+            leader.turn(before);
+            leader.acknowledged_by(2..=3);
+            let waits = leader.turn(writes).sending;
+            leader.passes(GATHER_PATIENCE);
+            assert!(!leader.turn(0).sending);
+            leader.acknowledged_by(2..=3);
+            waits
+        };
+        let (mut leader, large) = (Leader::new(), LARGE_GROUP_ENTRIES as usize);
+        assert!(waits_after(&mut leader, 3, 1));
+        assert!(!waits_after(&mut leader, 3, 1));
+        leader.passes(UNEXPECTANT);
+        assert!(waits_after(&mut leader, 2 * large, large));
+        assert!(waits_after(&mut leader, 2 * large, large), "some were only late");
     }
 
     #[test]
