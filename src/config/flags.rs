@@ -397,7 +397,7 @@ pub const FLAGS: &[Flag] = &[
         name: "snapshot-log-bytes",
         value: "SIZE",
         default: "128MiB",
-        help: "log after which a snapshot is taken; a quarter of the state if that is more",
+        help: "log after which a snapshot is taken; up to half of the state if that is more",
         set: set!(snapshot_log_bytes, parse_size),
     },
     Flag {

@@ -8,6 +8,9 @@ use std::collections::VecDeque;
 
 /// A change stays longer than it has to by less than one part of so many.
 const HISTORY_STEPS: u64 = 64;
+/// The history in a snapshot takes at most one part in this many of the disk space that is to spare. The
+/// disk has up to three snapshots, and the log between them grows with the history.
+const SAVED_HISTORY_FRACTION: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Aging {
@@ -17,8 +20,8 @@ pub(super) struct Aging {
     long_ticks_max: u64,
     /// The newest change at these ticks.
     changes: VecDeque<(u64, Index)>,
-    /// The disk space for the history in a snapshot, if the disk tells how much is free.
-    saved_bytes_max: Option<usize>,
+    /// What the disk has beyond the log and the next snapshot, if it tells how much is free.
+    spare_disk_bytes: Option<usize>,
 }
 
 impl Aging {
@@ -41,12 +44,16 @@ impl Node {
         self.aging.long_ticks_max = long_ticks_max;
     }
 
-    pub(crate) fn limit_saved_history(&mut self, bytes_max: u64) {
-        self.aging.saved_bytes_max = usize::try_from(bytes_max).ok();
+    pub(crate) fn note_spare_disk(&mut self, bytes: u64) {
+        self.aging.spare_disk_bytes = usize::try_from(bytes).ok();
+    }
+
+    pub(super) fn spare_disk_bytes(&self) -> Option<usize> {
+        self.aging.spare_disk_bytes
     }
 
     pub(super) fn saved_history_bytes_max(&self) -> usize {
-        self.aging.saved_bytes_max.unwrap_or(usize::MAX)
+        self.aging.spare_disk_bytes.map_or(usize::MAX, |bytes| bytes / SAVED_HISTORY_FRACTION)
     }
 
     /// About how many bytes the history would add to a snapshot.

@@ -38,6 +38,9 @@ const FREED_BYTES_PER_TURN: usize = 64 * 1024 * 1024;
 /// A snapshot is due when the log since the last one has reached the configured size, and also this
 /// fraction of the state. Otherwise snapshots of a large state would cost many times its changes.
 const SNAPSHOT_STATE_FRACTION: usize = 4;
+/// Twice as much log halves that cost, and makes a start slower. The addition takes at most this
+/// fraction of the disk space that is to spare. The disk has it before the newest snapshot, and after.
+const LONGER_LOG_FRACTION: usize = 8;
 /// Like `SNAPSHOT_STATE_FRACTION`, but for the history in a snapshot.
 const SNAPSHOT_HISTORY_FRACTION: usize = 2;
 /// Costly entries count as a longer log, so that a start replays only a few seconds of them.
@@ -295,7 +298,8 @@ impl Node {
     fn snapshot_log_bytes(&self) -> usize {
         let state = self.machine.store().total_bytes() / SNAPSHOT_STATE_FRACTION;
         let history = self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
-        self.config.snapshot_log_bytes.max(state + history)
+        let longer = state.min(self.spare_disk_bytes().unwrap_or(0) / LONGER_LOG_FRACTION);
+        self.config.snapshot_log_bytes.max(state + longer + history)
     }
 
     fn drop_applied_reread(&mut self) {

@@ -15,10 +15,8 @@ const FILL_RESERVE_TURNS: u64 = 64;
 const LOOKS_PER_SEGMENT: u64 = 16;
 /// Checksums add at most one part in this many to the payload of a snapshot.
 const CHECKSUMS_FRACTION: usize = 1024;
-/// The history in a snapshot takes at most one part in this many of the disk space that is to spare. The
-/// disk has up to three snapshots, and the log between them grows with the history.
-const SAVED_HISTORY_FRACTION: u64 = 4;
-/// Files that are only kept for an undo take one part in this many of that space, and one snapshot more.
+/// Files that are only kept for an undo take one part in this many of the disk space that is to spare,
+/// and one snapshot more.
 const UNDO_FRACTION: u64 = 4;
 /// Ticks between two attempts to write a snapshot to a full disk, be it this node's or a leader's. Also
 /// ticks until the node accepts a leader's snapshot again after one that could not be read.
@@ -209,7 +207,7 @@ impl<D: Disk> Replica<D> {
         let more = if self.lacks_room { wanted / 8 } else { 0 };
         self.room = Some(Room { free, needed: wanted + more });
         let spare = free.saturating_sub(wanted + more);
-        self.node.limit_saved_history(spare / SAVED_HISTORY_FRACTION);
+        self.node.note_spare_disk(spare);
         if let Some(time) = self.undo_time {
             let (now, seconds) = (self.node.wall_ms() / 1000, time.as_secs());
             // The margin takes what is written until the next check.

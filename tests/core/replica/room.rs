@@ -206,3 +206,27 @@ fn a_node_looks_at_its_disk_while_it_receives_a_snapshot() {
     };
     assert!(notices(&disk, &mut replica, receives));
 }
+
+/// The writes from the start of one snapshot to that of the next, with 400 keys and so much free space.
+fn writes_between_snapshots(room_bytes: u64) -> usize {
+    let disk = SmallDisk::of(64 << 20);
+    let mut replica = open(disk.clone(), 1);
+    elected(&mut replica);
+    let (mut starts, mut was_taking) = (Vec::new(), true);
+    for number in 0..1500 {
+        disk.leave_room(room_bytes);
+        ask(&mut replica, put(&format!("k{}", number % 400), &[7; 1000]));
+        replica.inputs().tick();
+        let is_taking = replica.storage().is_taking_snapshot;
+        starts.extend((is_taking && !std::mem::replace(&mut was_taking, true)).then_some(number));
+        was_taking = is_taking;
+    }
+    let [.., before, last] = starts[..] else { panic!("snapshots began at {starts:?}") };
+    last - before
+}
+
+#[test]
+fn a_large_state_gets_half_as_many_snapshots_on_a_disk_with_space_to_spare() {
+    let (ample, tight) = (writes_between_snapshots(8 << 20), writes_between_snapshots(600 << 10));
+    assert!((180..=210).contains(&ample) && (90..=125).contains(&tight), "{ample}, {tight}");
+}
