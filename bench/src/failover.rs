@@ -53,13 +53,12 @@ fn trial(cluster: &mut Cluster, loss: Loss) -> Result<Duration, String> {
         (0..addresses.len()).filter(|n| *n != leader).map(|n| addresses[n]).collect();
     match loss {
         Loss::Stopped => cluster.signal(leader, Signal::TERM),
-        Loss::Killed => cluster.kill(leader),
+        Loss::Killed => cluster.signal(leader, Signal::KILL),
         Loss::Paused => cluster.signal(leader, Signal::STOP),
     }
     let took = first_write(cluster.kind, &survivors);
     match loss {
-        Loss::Stopped => cluster.await_exit(leader)?,
-        Loss::Killed => {}
+        Loss::Stopped | Loss::Killed => cluster.await_exit(leader)?,
         Loss::Paused => cluster.signal(leader, Signal::CONT),
     }
     if !matches!(loss, Loss::Paused) {

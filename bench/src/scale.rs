@@ -130,8 +130,9 @@ fn writes_during_snapshot(cluster: &Cluster, work: &Work) -> Result<[f64; 3], St
     let (measured, (begun, took)) = (measured?, snapshot?);
     let (before, during): (Vec<&Timed>, Vec<&Timed>) =
         measured.each.iter().partition(|write| write.begun + write.took < begun);
-    let errors = measured.errors_in_all();
-    eprintln!("  {} writes during the snapshot; {errors} failed", during.len());
+    if let errors @ 1.. = measured.errors_in_all() {
+        return Err(format!("{errors} writes failed"));
+    }
     Ok([took.as_secs_f64(), p999_ms(before)?, p999_ms(during)?])
 }
 

@@ -72,7 +72,7 @@ impl Kind {
 pub struct Setup {
     /// More words for the command line of each node.
     pub flags: &'static [&'static str],
-    /// The delay between the nodes. Clients are not delayed, unless they use [`Cluster::distant`].
+    /// The delay between the nodes. It does not concern clients.
     pub round_trip: Duration,
     /// Instead of [`Kind::nodes`]. The further nodes of Redis are its asynchronous replicas.
     pub nodes: Option<usize>,
@@ -94,7 +94,6 @@ pub enum Safety {
 struct Node {
     child: Option<Child>,
     client: SocketAddr,
-    forwarder: SocketAddr,
     command: Vec<String>,
     log: PathBuf,
 }
@@ -133,7 +132,6 @@ impl Cluster {
             .map(|number| Node {
                 child: None,
                 client: address(number * 3),
-                forwarder: address(number * 3 + FORWARDER_PORT),
                 command: command(kind, number, &ports, &folder, program, setup),
                 log: folder.join(format!("{number}.log")),
             })
@@ -185,11 +183,6 @@ impl Cluster {
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.client).collect()
-    }
-
-    /// The address of a node for those who are a round trip away. The setup must have one.
-    pub fn distant(&self, number: usize) -> SocketAddr {
-        self.nodes[number].forwarder
     }
 
     pub fn signal(&self, number: usize, signal: Signal) {
@@ -283,6 +276,17 @@ impl Cluster {
         await_that("the snapshot ends", || {
             info(leader, "raft_snapshot_in_progress").as_deref() == Some("0")
         })
+    }
+
+    /// Waits until no node takes a snapshot or rewrites its log, as they do after a load.
+    pub fn await_quiet(&self) -> Result<(), String> {
+        let fields: &[&str] = match self.kind {
+            Kind::Raftkv | Kind::Before => &["raft_snapshot_in_progress"],
+            Kind::Redis => &["aof_rewrite_in_progress", "aof_rewrite_scheduled"],
+            Kind::Etcd | Kind::ZooKeeper => &[],
+        };
+        let is_busy = |node| fields.iter().any(|field| info(node, field).as_deref() == Some("1"));
+        await_that("the snapshots end", || !self.addresses().into_iter().any(is_busy))
     }
 
     /// Writes once, over a new connection.

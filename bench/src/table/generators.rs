@@ -1,6 +1,6 @@
 //! Sends the load of a row. Where another project has a generator for it, that one is used.
 
-use super::mixed::{self, Mixed, Placement};
+use super::mixed::{self, Placement};
 use super::rows::{Load, Method, Row, VALUE};
 use crate::Options;
 use crate::load::key;
@@ -24,12 +24,12 @@ const CONNECTIONS_MAX: usize = 16;
 /// The length of one round of h2load. Calls in flight at its end do not count, which would favour the
 /// faster server if there are many. So rounds with many clients are twice as long.
 const GRPC_ROUND: Duration = Duration::from_secs(1);
-const MIXED_ROUND: Duration = Duration::from_secs(2);
+const MIXED_ROUND: Duration = Duration::from_secs(3);
 const MANY_CLIENTS: usize = 256;
 /// A generator that takes longer is stopped, so that one row cannot hold up the table.
 const TIMEOUT_SECONDS: f64 = 60.0;
-/// A successful gRPC call returns at least this much. An error has no message.
-const HEADER_BYTES_MIN: usize = 10;
+/// Answers to the same gRPC call differ by a few bytes, with their revision. An error has no message.
+const ANSWER_SHARE_MIN: f64 = 0.9;
 
 /// What a generator reports about one round.
 pub struct Sent {
@@ -48,17 +48,20 @@ pub fn send(
     let (target, follower) = (nodes[leader], nodes[(leader + 1) % nodes.len()]);
     let scaled = |requests: u64| (requests as f64 * options.length).ceil() as u64;
     match row.load {
-        Load::Mixed(Mixed { clients, depth, placement }) => {
-            let is_redis = cluster.kind == Kind::Redis;
-            let place = |client: usize| match (placement, (leader + 1 + client) % nodes.len()) {
-                (Placement::Zones, node) if is_redis && node != leader => cluster.distant(leader),
-                (Placement::Spread | Placement::Zones, node) if !is_redis => nodes[node],
-                _ => target,
+        Load::Mixed(load) => {
+            let (is_redis, trip) = (cluster.kind == Kind::Redis, row.setup.round_trip);
+            let route = |client: usize| match (load.placement, (leader + 1 + client) % nodes.len())
+            {
+                (Placement::Zones, node) if is_redis && node != leader => (target, trip),
+                (Placement::Spread | Placement::Zones, node) if !is_redis => {
+                    (nodes[node], Duration::ZERO)
+                }
+                _ => (target, Duration::ZERO),
             };
-            let targets: Vec<_> = (0..clients).map(place).collect();
+            let routes: Vec<_> = (0..load.clients).map(route).collect();
             let waits = is_redis && row.setup.safety == Safety::Replicated;
             let round = MIXED_ROUND.mul_f64(options.length);
-            mixed::send(&targets, depth, waits, options.work.value_bytes, round)
+            mixed::send(&routes, load, waits, options.work.value_bytes, round)
         }
         Load::Command { requests, clients, pipeline, words } => {
             let requests = scaled(requests).next_multiple_of(pipeline as u64);
@@ -196,21 +199,25 @@ fn h2load(
     let connections = clients.min(CONNECTIONS_MAX);
     let round = if clients < MANY_CLIENTS { GRPC_ROUND } else { 2 * GRPC_ROUND };
     let milliseconds = round.mul_f64(options.length).as_millis().max(1);
-    let arguments = [
+    let call = |load: &[String]| {
+        let call = [
+            format!("--data={}", body.display()),
+            "--header=content-type: application/grpc".to_owned(),
+            "--header=te: trailers".to_owned(),
+            format!("http://{target}/etcdserverpb.KV/{method:?}"),
+        ];
+        let said = output(Path::new("h2load"), &[load, &call].concat(), options)?;
+        parse_h2load(&said).ok_or("h2load printed no figures".to_owned())
+    };
+    let (_, answer_bytes, _) = call(&["--requests=1".to_owned()])?;
+    let (requests, bytes, mean_ms) = call(&[
         format!("--duration={milliseconds}ms"),
         format!("--clients={connections}"),
         format!("--max-concurrent-streams={}", clients / connections),
-        format!("--data={}", body.display()),
-        "--header=content-type: application/grpc".to_owned(),
-        "--header=te: trailers".to_owned(),
-        format!("http://{target}/etcdserverpb.KV/{method:?}"),
-    ];
-    let said = output(Path::new("h2load"), &arguments, options)?;
-    let (requests, bytes, mean_ms) = parse_h2load(&said).ok_or("h2load printed no figures")?;
+    ])?;
     // h2load counts gRPC's errors as successes, because their HTTP status is 200.
-    let value_bytes = if method == Method::Range { options.work.value_bytes } else { 0 };
-    if requests == 0.0 || bytes < requests * (HEADER_BYTES_MIN + value_bytes) as f64 {
-        return Err(format!("{requests} answers carry only {bytes} bytes"));
+    if requests * answer_bytes == 0.0 || bytes < requests * answer_bytes * ANSWER_SHARE_MIN {
+        return Err(format!("{requests} answers carry {bytes} bytes, and one has {answer_bytes}"));
     }
     Ok(Sent { requests, per_second: requests * 1e3 / milliseconds as f64, mean_ms })
 }

@@ -27,8 +27,14 @@ pub struct Mixed {
     pub clients: usize,
     /// Commands in flight on each connection.
     pub depth: usize,
+    /// They are sent together, so one wait covers all their writes. Otherwise each write has its own.
+    pub is_batched: bool,
     pub placement: Placement,
 }
+
+/// Where a client connects, and the round trip that it adds to each request. It sleeps for that time,
+/// because a forwarder would take CPU time from the servers.
+pub type Route = (SocketAddr, Duration);
 
 /// The commands that create the keys.
 pub fn fill(value_bytes: usize) -> impl Iterator<Item = Words> {
@@ -58,66 +64,82 @@ fn read(number: u64) -> Words {
     })
 }
 
-/// One client for each target. With `waits`, a write counts when Redis and a replica have synced it.
+/// One client for each route. With `waits`, a write counts when Redis and a replica have synced it.
 pub fn send(
-    targets: &[SocketAddr],
-    depth: usize,
+    routes: &[Route],
+    load: Mixed,
     waits: bool,
     value_bytes: usize,
     round: Duration,
 ) -> Result<Sent, String> {
-    let value = "v".repeat(value_bytes);
-    let connections = targets.iter().map(|target| Redis::connect(*target));
-    let connections = connections.collect::<Result<Vec<_>, _>>()?;
-    // A replica answers the question of `WAITAOF` before it has synced, and reports again a second
-    // later. The questions of other clients end that wait early. A lone client has to ask twice.
-    let waits: &[&str] = match (waits, targets.len()) {
+    let connections = routes.iter().map(|(target, trip)| Ok((Redis::connect(*target)?, *trip)));
+    let connections = connections.collect::<Result<Vec<_>, String>>()?;
+    // A replica composes its answer to `WAITAOF` before it syncs, and reports again a second later. The
+    // questions of other clients end that wait early. A lone client has to ask twice.
+    let waits: &[&str] = match (waits, routes.len()) {
         (false, _) => &[],
         (true, 1) => &["WAIT 1 0", "WAITAOF 1 1 0"],
         (true, _) => &["WAITAOF 1 1 0"],
     };
-    let until = Instant::now() + round;
+    let (batch, depth) = if load.is_batched { (load.depth, 1) } else { (1, load.depth) };
+    let (value, until) = ("v".repeat(value_bytes), Instant::now() + round);
+    let plan = &Plan { batch, depth, waits, value, until };
     let results = std::thread::scope(|scope| {
-        let value = value.as_str();
-        let start = |redis| scope.spawn(move || client(redis, depth, waits, value, until));
+        let start = |(redis, trip)| scope.spawn(move || plan.run(redis, trip));
         let clients: Vec<_> = connections.into_iter().map(start).collect();
         let results = clients.into_iter().map(|client| client.join().expect("it does not panic"));
         results.collect::<Result<Vec<_>, _>>()
     })?;
-    let requests = results.iter().map(|(requests, _)| *requests).sum::<u64>() as f64;
+    let batches = results.iter().map(|(batches, _)| *batches).sum::<u64>() as f64;
     let waited: Duration = results.iter().map(|(_, waited)| *waited).sum();
+    let requests = batches * batch as f64;
     let per_second = requests / round.as_secs_f64();
-    Ok(Sent { requests, per_second, mean_ms: waited.as_secs_f64() * 1e3 / requests })
+    Ok(Sent { requests, per_second, mean_ms: waited.as_secs_f64() * 1e3 / batches })
 }
 
-/// Returns the number of the requests that were answered in time, and the sum of their latencies.
-fn client(
-    mut redis: Redis,
+/// What each client does.
+struct Plan {
+    /// Requests that are sent together, and how many such batches are in flight.
+    batch: usize,
     depth: usize,
-    waits: &[&str],
-    value: &str,
+    /// These commands follow a batch that writes.
+    waits: &'static [&'static str],
+    value: String,
     until: Instant,
-) -> Result<(u64, Duration), String> {
-    let mut stream = redis.sender()?;
-    let wait: Vec<u8> = waits.iter().flat_map(|line| encode(&words(line))).collect();
-    let (mut in_flight, mut requests, mut waited) = (VecDeque::new(), 0, Duration::ZERO);
-    loop {
-        while in_flight.len() < depth && Instant::now() < until {
+}
+
+impl Plan {
+    fn next_batch(&self) -> Vec<Words> {
+        let (mut commands, mut has_write) = (Vec::new(), false);
+        for _ in 0..self.batch {
             let (number, is_write) = (fastrand::u64(..KEYS_PER_TYPE * TYPES), fastrand::bool());
-            let mut request = encode(&match is_write {
-                true => write(number, fastrand::u64(..1 << 32), value),
+            has_write |= is_write;
+            commands.push(match is_write {
+                true => write(number, fastrand::u64(..1 << 32), &self.value),
                 false => read(number),
             });
-            if is_write {
-                request.extend_from_slice(&wait);
-            }
-            in_flight.push_back((Instant::now(), 1 + usize::from(is_write) * waits.len()));
-            stream.write_all(&request).map_err(|error| error.to_string())?;
         }
-        let Some((sent, replies)) = in_flight.pop_front() else { return Ok((requests, waited)) };
-        (0..replies).try_for_each(|_| redis.reply().map(drop))?;
-        if Instant::now() < until {
-            (requests, waited) = (requests + 1, waited + sent.elapsed());
+        commands.extend(self.waits.iter().filter(|_| has_write).map(|line| words(line)));
+        commands
+    }
+
+    /// Returns the number of the batches that were answered in time, and the sum of their latencies.
+    fn run(&self, mut redis: Redis, round_trip: Duration) -> Result<(u64, Duration), String> {
+        let mut stream = redis.sender()?;
+        let (mut in_flight, mut batches, mut waited) = (VecDeque::new(), 0, Duration::ZERO);
+        loop {
+            while in_flight.len() < self.depth && Instant::now() < self.until {
+                let commands = self.next_batch();
+                let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
+                in_flight.push_back((Instant::now(), commands.len()));
+                std::thread::sleep(round_trip);
+                stream.write_all(&bytes).map_err(|error| error.to_string())?;
+            }
+            let Some((sent, replies)) = in_flight.pop_front() else { return Ok((batches, waited)) };
+            (0..replies).try_for_each(|_| redis.reply().map(drop))?;
+            if Instant::now() < self.until {
+                (batches, waited) = (batches + 1, waited + sent.elapsed());
+            }
         }
     }
 }

@@ -76,6 +76,7 @@ fn start(kind: Kind, row: &Row, options: &Options) -> Server {
             let one_key = load::Work { keys: 1, ..options.work.clone() };
             load::fill(&[leader], &|| kind.wire(), &one_key)?;
         }
+        cluster.await_quiet()?;
         Ok(cluster)
     });
     started.map_err(|error| refused(row, kind, &error))

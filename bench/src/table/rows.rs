@@ -14,13 +14,14 @@ const SCRIPT: &str = "local n = redis.call('incr', KEYS[1]) \
 const SET: &[&str] = &["SET", KEY, VALUE];
 const GET: &[&str] = &["GET", KEY];
 
-/// Name, clients, commands in flight for each, placement.
-const MIXED: [(&str, usize, usize, Placement); 5] = [
-    ("leader-1", 1, 1, Placement::Leader),
-    ("leader-64", 64, 1, Placement::Leader),
-    ("spread-64", 64, 1, Placement::Spread),
-    ("zones-64", 64, 1, Placement::Zones),
-    ("shared", 1, 100, Placement::Spread),
+/// Name, clients, commands in flight for each, whether those are one batch, placement.
+const MIXED: [(&str, usize, usize, bool, Placement); 6] = [
+    ("leader-1", 1, 1, false, Placement::Leader),
+    ("leader-64", 64, 1, false, Placement::Leader),
+    ("spread-64", 64, 1, false, Placement::Spread),
+    ("zones-64", 64, 1, false, Placement::Zones),
+    ("shared", 1, 100, false, Placement::Spread),
+    ("batches", 1, 100, true, Placement::Spread),
 ];
 
 /// Name, requests in a round, clients, pipeline, command.
@@ -140,9 +141,9 @@ pub struct Row {
 fn deployed() -> Vec<Row> {
     let round_trip = Duration::from_millis(2);
     let rows = |(prefix, safety)| {
-        MIXED.map(|(name, clients, depth, placement)| Row {
+        MIXED.map(|(name, clients, depth, is_batched, placement)| Row {
             name: format!("{prefix}-{name}"),
-            load: Load::Mixed(Mixed { clients, depth, placement }),
+            load: Load::Mixed(Mixed { clients, depth, is_batched, placement }),
             peer: Kind::Redis,
             setup: Setup { round_trip, nodes: Some(3), safety, ..Setup::default() },
         })
