@@ -296,9 +296,12 @@ impl Node {
 
     /// The bytes of log after which a snapshot is due.
     fn snapshot_log_bytes(&self) -> usize {
-        let state = self.machine.store().total_bytes() / SNAPSHOT_STATE_FRACTION;
+        let bytes = self.machine.store().total_bytes();
+        let state = bytes / SNAPSHOT_STATE_FRACTION;
         let history = self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
-        let longer = state.min(self.spare_disk_bytes().unwrap_or(0) / LONGER_LOG_FRACTION);
+        // The space of an older snapshot that was given up must not go to the log.
+        let spare = self.spare_disk_bytes().unwrap_or(0).saturating_sub(bytes);
+        let longer = state.min(spare / LONGER_LOG_FRACTION);
         self.config.snapshot_log_bytes.max(state + longer + history)
     }
 
