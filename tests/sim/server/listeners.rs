@@ -140,6 +140,17 @@ pub async fn work_on_protected_queue(run: &Run) {
         format!("QUEUES PROTECT {}:jobs", if needs_pop { "next-pop" } else { "delivered" });
     let leaves = || !run.is_healed() && fastrand::u8(..20) == 0;
     while !run.connect().await.try_ask(&protect).await.is_ok_and(|reply| !reply.starts_with('-')) {}
+    // A node protects only the pops that it gets after it has learned of the setting.
+    for node in 0..run.cluster.nodes.len() {
+        loop {
+            let mut client = run.cluster.connect(node);
+            client.timeout = SECOND;
+            if client.try_ask("QUEUES LIST").await.is_ok_and(|reply| reply.contains("jobs")) {
+                break;
+            }
+            run.cluster.sleep(10 * MS).await;
+        }
+    }
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
     let work = async || {
         while !is_over.get() {
