@@ -1,6 +1,7 @@
 //! What a key holds, outside a table.
 
 use crate::kv::collections::{Collection, Digests, Type};
+use crate::kv::evacuation::Evacuation;
 use crate::kv::{BUFFER_BYTES_MIN, KeyStat, Stay, Value};
 use crate::raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -12,6 +13,17 @@ pub(crate) enum Data {
 }
 
 impl Data {
+    /// Returns the rank at which a collection goes on, unless it has passed all.
+    pub(super) fn evacuate(&mut self, rank: usize, evacuation: &mut Evacuation) -> Option<usize> {
+        match self {
+            Data::String(value) => {
+                value.evacuate(evacuation);
+                None
+            }
+            Data::Collection(collection) => collection.evacuate(rank, evacuation),
+        }
+    }
+
     /// What a copy of it counts in an entry's allowance. It is the same at every node.
     pub fn bytes(&self) -> usize {
         match self {

@@ -6,6 +6,7 @@
 
 use super::record::{KeyRecord, OwnedRecord};
 use super::{Data, Garbage, KeyBounds, Table};
+use crate::kv::evacuation::Evacuation;
 use crate::kv::{FreeBudget, Key};
 use crate::raft::Index;
 use std::cell::RefCell;
@@ -135,6 +136,23 @@ impl Journal {
             budget.take(self.drop_oldest(&key, epoch, garbage));
         }
         false
+    }
+
+    /// Shows one old record to the evacuation, by its age and from this rank on. Returns the next age
+    /// and rank. Old values lie scattered among freed ones, and each would keep a whole page resident.
+    pub fn evacuate(
+        &mut self,
+        (age, rank): (usize, usize),
+        evacuation: &mut Evacuation,
+    ) -> Option<(usize, usize)> {
+        let (epoch, key) = self.by_age.get(age)?;
+        let version = self.old.get_mut(key).and_then(|versions| {
+            let at = versions.binary_search_by_key(epoch, |(older, _)| *older).ok()?;
+            versions[at].1.as_mut()
+        });
+        evacuation.pass();
+        let next = version.and_then(|record| record.shared_mut()?.evacuate(rank, evacuation));
+        Some(next.map_or((age + 1, 0), |rank| (age, rank)))
     }
 
     /// Drops the oldest record of a key, unless it is newer than `epoch`. Returns its size.

@@ -163,6 +163,7 @@ impl Listed {
 pub(super) enum TablePart {
     /// With the rank within a collection.
     Shared(Place, usize),
+    Journal((usize, usize)),
     Segments(usize),
     Hashes(usize),
     Order(usize),
@@ -571,19 +572,16 @@ impl Table {
         from: TablePart,
         evacuation: &mut Evacuation,
     ) -> Option<TablePart> {
-        use TablePart::{Due, Hashes, Order, Segments, Shared};
+        use TablePart::{Due, Hashes, Journal, Order, Segments, Shared};
         Some(match from {
             Shared(place, rank) => match self.segments.shared_from(place) {
-                Some((place, Data::String(value))) => {
-                    value.evacuate(evacuation);
-                    Shared(place + 1, 0)
-                }
-                Some((place, Data::Collection(collection))) => {
-                    let next = collection.evacuate(rank, evacuation);
+                Some((place, data)) => {
+                    let next = data.evacuate(rank, evacuation);
                     next.map_or(Shared(place + 1, 0), |rank| Shared(place, rank))
                 }
-                None => Segments(0),
+                None => Journal((0, 0)),
             },
+            Journal(from) => self.journal.evacuate(from, evacuation).map_or(Segments(0), Journal),
             Segments(number) => {
                 self.segments.evacuate(number, evacuation).map_or(Hashes(0), Segments)
             }

@@ -55,6 +55,10 @@ impl OwnedRecord {
         KeyRecord::decode(&self.bytes, self.shared.as_deref())
     }
 
+    pub(super) fn shared_mut(&mut self) -> Option<&mut Data> {
+        self.shared.as_deref_mut()
+    }
+
     pub(super) fn into_shared(self) -> Option<Data> {
         self.shared.map(|data| *data)
     }

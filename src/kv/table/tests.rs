@@ -163,6 +163,23 @@ fn a_collection_is_due_with_its_first_field_whether_it_is_packed_or_not() {
 }
 
 #[test]
+fn an_evacuation_moves_the_old_values_that_a_snapshot_keeps() {
+    let (mut table, mut evacuation) = (Table::default(), Evacuation::default());
+    table.put_string(b"k", &[1; 20_000], Meta::new(1, Stay::FOREVER));
+    let pin = table.pin(ALL_KEYS, PinKind::Firm(1));
+    table.put_string(b"k", b"new", Meta::new(2, Stay::FOREVER));
+    let addresses = (0..=crate::kv::evacuation::STRIPES).map(|_| {
+        let old = table.pinned(&pin).next().and_then(|(_, record)| record).unwrap().item().value;
+        assert_eq!(*old, [1; 20_000]);
+        let address = old.as_ptr();
+        drop(old);
+        evacuate_round(&mut table, &mut evacuation);
+        address
+    });
+    assert!(addresses.collect::<BTreeSet<_>>().len() > 1);
+}
+
+#[test]
 fn classes_that_have_nearly_emptied_keep_little_memory() {
     let mut table = Table::default();
     for number in 0..4000_u32 {
