@@ -142,14 +142,12 @@ pub async fn work_on_protected_queue(run: &Run) {
     while !run.connect().await.try_ask(&protect).await.is_ok_and(|reply| !reply.starts_with('-')) {}
     // A node protects only the pops that it gets after it has learned of the setting.
     for node in 0..run.cluster.nodes.len() {
-        loop {
+        let knows = async || {
             let mut client = run.cluster.connect(node);
             client.timeout = SECOND;
-            if client.try_ask("QUEUES LIST").await.is_ok_and(|reply| reply.contains("jobs")) {
-                break;
-            }
-            run.cluster.sleep(10 * MS).await;
-        }
+            client.try_ask("QUEUES LIST").await.is_ok_and(|reply| reply.contains("jobs"))
+        };
+        run.cluster.await_condition("every node knows the protected queue", knows).await;
     }
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
     let work = async || {
