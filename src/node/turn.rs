@@ -299,8 +299,8 @@ impl Node {
         let bytes = self.machine.store().total_bytes();
         let state = bytes / SNAPSHOT_STATE_FRACTION;
         let history = self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
-        // The space of an older snapshot that was given up must not go to the log.
-        let spare = self.spare_disk_bytes().unwrap_or(0).saturating_sub(bytes);
+        // The space of an older snapshot that was given up, and of its log, must not go to this log.
+        let spare = self.spare_disk_bytes().unwrap_or(0).saturating_sub(2 * bytes);
         let longer = state.min(spare / LONGER_LOG_FRACTION);
         self.config.snapshot_log_bytes.max(state + longer + history)
     }

@@ -225,8 +225,10 @@ fn writes_between_snapshots(room_bytes: u64) -> usize {
     last - before
 }
 
+/// A disk of four times the data has 1200 KiB free once it has lost its older snapshot. It needs them to
+/// keep two again.
 #[test]
 fn a_large_state_gets_half_as_many_snapshots_on_a_disk_with_space_to_spare() {
-    let (ample, tight) = (writes_between_snapshots(8 << 20), writes_between_snapshots(880 << 10));
+    let (ample, tight) = (writes_between_snapshots(8 << 20), writes_between_snapshots(1200 << 10));
     assert!((180..=210).contains(&ample) && (90..=125).contains(&tight), "{ample}, {tight}");
 }
