@@ -4,7 +4,7 @@
 //! | resident memory | what happens |
 //! |---|---|
 //! | below 13/16 of the limit | the store grows, and large work borrows what is free |
-//! | from there on | growth is refused, and a running snapshot takes precedence over writes |
+//! | from there on | growth is refused, and what frees memory takes precedence over writes |
 //! | 15/16 | nothing is free: large requests are refused, and connections give memory back |
 //!
 //! The eighth between these two marks holds the reply with the longest value, so a full store drains.
@@ -265,10 +265,12 @@ impl Node {
         }
         let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
         let known_bytes = data_bytes + self.raft.log().bytes_in_memory() + held_bytes;
+        let beyond = resident_bytes.checked_sub(growth_mark(memory.limit_bytes));
         let usage = HeapUsage {
             resident_bytes,
             overhead_bytes: resident_bytes.saturating_sub(known_bytes),
             is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
+            excess: beyond.map(|bytes| bytes / (memory.limit_bytes / 64).max(1)),
         };
         memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
     }
@@ -286,10 +288,21 @@ impl Node {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_running())
     }
 
+    pub(super) fn is_defragmentation_behind(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_behind())
+    }
+
     /// The memory that large work may still take. Without a measurement, nothing limits it.
     #[inline]
     pub(crate) fn free_memory_bytes(&self) -> usize {
         self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
+    }
+
+    /// What is left up to the limit itself.
+    #[inline]
+    pub(super) fn unused_memory_bytes(&self) -> usize {
+        let unused = |it: &Memory| it.limit_bytes.saturating_sub(it.resident_bytes.get());
+        self.capacity.memory.as_ref().map_or(usize::MAX, unused)
     }
 
     /// What connections have to give back, so that something is free again.

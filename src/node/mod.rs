@@ -42,6 +42,7 @@ mod recency;
 mod requests;
 mod snapshot;
 mod start;
+mod throttling;
 mod turn;
 mod users;
 

@@ -13,18 +13,9 @@ use crate::kv::{
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
 
-/// Log bytes applied per turn, so that catching up does not delay heartbeats.
-const APPLY_BYTES_PER_TURN: usize = 4 * 1024 * 1024;
-/// Like `APPLY_BYTES_PER_TURN`, but while a snapshot keeps old values and memory is short. The snapshot
-/// then advances far faster than writes can make it keep more.
-const THROTTLED_BYTES_PER_TURN: usize = 16 * 1024;
 /// Entries applied per turn. The machine's history keeps far more than a turn applies, so a change
 /// stream that was up to date misses nothing.
 pub(super) const APPLY_ENTRIES_PER_TURN: Index = 16_384;
-
-/// Work ([`crate::kv::Needs`]) per turn, some milliseconds, as a few bytes
-/// of log may move megabytes. The last entry may exceed the limit by its own cost.
-const APPLY_WORK_PER_TURN: u64 = 4_000_000;
 
 /// Items whose memory is freed per turn after they were flushed, replaced or deleted. If many wait, a
 /// turn frees a fraction of them, up to a maximum, so that it stays short. The maximum is about what one
@@ -166,14 +157,14 @@ impl Node {
 
     fn apply_committed(&mut self) -> Result<(), Unreadable> {
         let (mut bytes, mut looked_ahead, mut has_members) = (0, 0, false);
-        let bytes_max = self.apply_bytes_max();
+        let (bytes_max, work_max) = self.apply_limits();
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
-        let work_max = self.machine.store().work() + APPLY_WORK_PER_TURN;
+        let work_before = self.machine.store().work();
         // A turn that completes a large entry begins no other. So readers and snapshots get their turn.
         let upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto
             && bytes < bytes_max
-            && self.machine.store().work() < work_max
+            && self.machine.store().work() < work_before + work_max
         {
             let index = self.machine.applied() + 1;
             if index > looked_ahead {
@@ -230,7 +221,7 @@ impl Node {
             self.trace_term(term);
         }
         self.finish_applying(has_members);
-        self.count_costly_entries(work_max - APPLY_WORK_PER_TURN, bytes);
+        self.count_costly_entries(work_before, bytes);
         Ok(())
     }
 
@@ -254,11 +245,6 @@ impl Node {
         self.forget_applied_expiries();
         self.release_early_answers();
         self.drop_applied_reread();
-    }
-
-    #[inline]
-    fn apply_bytes_max(&self) -> usize {
-        if self.hurries_snapshot() { THROTTLED_BYTES_PER_TURN } else { APPLY_BYTES_PER_TURN }
     }
 
     /// `is_long`: the outcome is too long to be sent to another node.

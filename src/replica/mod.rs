@@ -243,7 +243,7 @@ impl<D: Disk> Replica<D> {
 
     /// Whether a flush would only defer `wanted`. Then this defers it, and no flush is needed.
     pub fn leaves_all(&mut self, wanted: Waits) -> bool {
-        let waits = self.node.raft().may_wait(wanted);
+        let waits = self.node.may_wait(wanted);
         let leaves_all = waits.sending && self.held.is_none() && !self.node.has_work(waits);
         if leaves_all {
             self.waits = waits;
@@ -354,7 +354,7 @@ impl<D: Disk> Replica<D> {
                  into its data directory? It is sent the log again"
             );
         }
-        self.waits = self.node.raft().may_wait(wanted);
+        self.waits = self.node.may_wait(wanted);
         let (mut ready, mut messages) = self.node.take_ready(self.waits);
         self.waits.own_disk &= self.node.raft().log().has_unwritten();
         for read in &ready.snapshot_reads {
