@@ -49,6 +49,7 @@ def members(count: int, size: int) -> list[bytes]:
 
 
 SET, SORTED = members(200, 40), [word for member in members(100, 60) for word in (b"1.5", member)]
+RANKED = [word for number, member in enumerate(members(2000, 7)) for word in (b"%d" % (number * 37 % 2000), member)]
 SHAPES = {
     "short strings": strings(150, 190),
     "strings": strings(1000, 800),
@@ -61,6 +62,7 @@ SHAPES = {
     "lists": Shape(lambda key: ("RPUSH", key, *[b"j" * 700] * 30), lambda key: ("LTRIM", key, 10, -1)),
     "sets": Shape(lambda key: ("SADD", key, *SET), lambda key: ("SREM", key, *SET[::3])),
     "sorted sets": Shape(lambda key: ("ZADD", key, *SORTED), lambda key: ("ZPOPMIN", key, 1)),
+    "large sorted sets": Shape(lambda key: ("ZADD", key, *RANKED), lambda key: ("ZREM", key, *RANKED[1::200])),
     "streams": Shape(lambda key: ("XADD", key, "*", "f", b"e" * 2500), lambda key: ("XADD", key, "*", "f", "e")),
 }
 
@@ -164,13 +166,20 @@ def fill(client: Client, shape: Shape, phase: int) -> list[bytes]:
     return [key(number) for number in range(count)]
 
 
-def capacity(client: Client) -> int:
+def is_at_rest(client: Client) -> bool:
+    """The leader also refuses growth for a follower. A read waits until its node has caught up."""
+    client.ask("EXISTS", "none")
+    return "1" not in map(client.info, ["raft_snapshot_in_progress", "active_defrag_running"])
+
+
+def capacity(nodes: list[Node], client: Client) -> int:
     """What the store takes. A running snapshot holds memory for a moment, so a refusal counts once that has ended."""
     filled, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
+    clients = [Client(node.port) for node in nodes]
     for attempt in itertools.count():
-        while "1" in map(client.info, ["raft_snapshot_in_progress", "active_defrag_running"]):
+        while not all(map(is_at_rest, clients)):
             if time.monotonic() > deadline:
-                raise Failure("the leader does not come to rest")
+                raise Failure("the nodes do not come to rest")
             time.sleep(0.1)
         fill(client, SHAPES["strings"], -attempt)
         before, filled = filled, int(client.info("store_bytes"))
@@ -181,7 +190,7 @@ def capacity(client: Client) -> int:
 
 def churn(nodes: list[Node], arguments: argparse.Namespace) -> None:
     rng, client = random.Random(arguments.seed), connect(nodes, arguments.clients)
-    new_bytes, turned_bytes = capacity(client), 0
+    new_bytes, turned_bytes = capacity(nodes, client), 0
     client.ask("FLUSHALL")
     left: list[bytes] = []
     for phase, name in enumerate(itertools.cycle(rng.sample(list(SHAPES), len(SHAPES))), 1):
@@ -209,7 +218,7 @@ def churn(nodes: list[Node], arguments: argparse.Namespace) -> None:
         print(f"{name}: full at {full_bytes // MIB} MiB, peaks {peaks}", flush=True)
         if max(peaks) > arguments.limit:
             raise Failure("a node has passed its limit")
-    share, peak = capacity(client) / new_bytes, max(node.measure() for node in nodes)
+    share, peak = capacity(nodes, client) / new_bytes, max(node.measure() for node in nodes)
     print(f"The peak is {peak} of {arguments.limit} MiB. The store takes {share:.0%} of what it took when new.")
     if share < arguments.share or peak > arguments.limit:
         raise Failure("freed memory does not serve new data")
