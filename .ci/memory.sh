@@ -16,4 +16,4 @@ programs=$(build_static)
 
 # At this limit, the overhead of an aged heap is a larger part than at 256 MiB (docs/sizing.md).
 step "tools/churn.py"
-tools/churn.py "$programs/srvraft" --limit 128 --turnovers 6 --clients 900 --share 0.75
+tools/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --share 0.75

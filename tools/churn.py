@@ -140,7 +140,7 @@ class Node:
 
 
 def connect(nodes: list[Node], idle_clients: int) -> Client:
-    """Waits until every node has caught up, and returns a client of the leader."""
+    """Waits until every node serves, and returns a client of the leader."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         for node in nodes:
@@ -155,7 +155,7 @@ def connect(nodes: list[Node], idle_clients: int) -> Client:
         except ConnectionError:
             pass
         time.sleep(0.1)
-    raise Failure("the nodes have not caught up")
+    raise Failure("the nodes do not serve")
 
 
 def fill(client: Client, shape: Shape, phase: int) -> list[bytes]:
@@ -166,10 +166,11 @@ def fill(client: Client, shape: Shape, phase: int) -> list[bytes]:
     return [key(number) for number in range(count)]
 
 
-def is_at_rest(client: Client) -> bool:
-    """The leader also refuses growth for a follower. A read waits until its node has caught up."""
-    client.ask("EXISTS", "none")
-    return "1" not in map(client.info, ["raft_snapshot_in_progress", "active_defrag_running"])
+def are_at_rest(clients: list[Client]) -> bool:
+    """The leader also refuses growth for a follower, which may be behind."""
+    names = ["raft_snapshot_in_progress", "active_defrag_running"]
+    is_busy = any(client.info(name) == "1" for client in clients for name in names)
+    return not is_busy and len({client.info("raft_last_applied") for client in clients}) == 1
 
 
 def capacity(nodes: list[Node], client: Client) -> int:
@@ -177,7 +178,7 @@ def capacity(nodes: list[Node], client: Client) -> int:
     filled, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
     clients = [Client(node.port) for node in nodes]
     for attempt in itertools.count():
-        while not all(map(is_at_rest, clients)):
+        while not are_at_rest(clients):
             if time.monotonic() > deadline:
                 raise Failure("the nodes do not come to rest")
             time.sleep(0.1)

@@ -3,7 +3,7 @@
 //!
 //! *Overhead* is the resident memory that nothing accounts for. When it has risen, a pass goes through
 //! the heap, a little in each tick. Once memory is scarce, writes pay too, so that the pass frees pages
-//! faster than they take new ones. Their price rises while it does not, and they wait for what they owe.
+//! faster than they take new ones.
 
 use crate::kv::{Machine, STRIPES};
 
@@ -15,16 +15,12 @@ const RISE_BYTES_MIN: usize = 4 * 1024 * 1024;
 const BYTES_PER_TICK: usize = 1024 * 1024;
 const BYTES_PER_WORK: usize = 8;
 const BYTES_PER_TURN_MAX: usize = 8 * 1024 * 1024;
-/// The price of work doubles at most so many times.
-const DOUBLINGS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Defragmentation {
     /// The lowest overhead since the last pass has ended.
     floor_bytes: usize,
     rounds_left: usize,
-    /// What writes have yet to move, because it was too much for their turn.
-    owed_bytes: usize,
     /// The tick and the store's work at the last call.
     tick: u64,
     work: u64,
@@ -35,17 +31,11 @@ pub(super) struct HeapUsage {
     pub resident_bytes: usize,
     pub overhead_bytes: usize,
     pub is_scarce: bool,
-    /// How far it is beyond the mark at which the store must not grow, in 64ths of the limit.
-    pub excess: Option<usize>,
 }
 
 impl Defragmentation {
     pub fn is_running(&self) -> bool {
         self.rounds_left > 0
-    }
-
-    pub fn is_behind(&self) -> bool {
-        self.is_running() && self.owed_bytes > 0
     }
 
     pub fn go_on(&mut self, machine: &mut Machine, usage: &HeapUsage, tick: u64) {
@@ -61,13 +51,9 @@ impl Defragmentation {
         if has_risen && (work > 0 || !self.is_running()) {
             self.rounds_left = STRIPES;
         }
-        let price = BYTES_PER_WORK << usage.excess.unwrap_or(0).min(DOUBLINGS_MAX);
-        let due_bytes = self.owed_bytes + usize::from(is_new_tick) * BYTES_PER_TICK + work * price;
-        let moved_bytes = due_bytes.min(BYTES_PER_TURN_MAX);
-        let must_catch_up = has_risen && usage.excess.is_some();
-        self.owed_bytes = if must_catch_up { due_bytes - moved_bytes } else { 0 };
+        let moved_bytes = usize::from(is_new_tick) * BYTES_PER_TICK + work * BYTES_PER_WORK;
         // A round looks at all blocks, and moves those of one stripe.
-        let mut budget_bytes = moved_bytes * STRIPES;
+        let mut budget_bytes = moved_bytes.min(BYTES_PER_TURN_MAX) * STRIPES;
         while self.is_running() && budget_bytes > 0 && machine.evacuate(&mut budget_bytes) {
             self.rounds_left -= 1;
             if !self.is_running() {
