@@ -184,6 +184,12 @@ impl Machine {
         self.resumer.work_per_turn = work_per_turn;
     }
 
+    /// Lowers that amount while the node has little memory.
+    #[inline]
+    pub(crate) fn set_affordable_work(&mut self, work: u64) {
+        self.resumer.affordable_work = work;
+    }
+
     /// Sets how many bytes of old items running reads may keep beyond the size of the store.
     pub(crate) fn limit_views(&mut self, bytes_max: usize) {
         self.store.limit_views(bytes_max);

@@ -68,11 +68,18 @@ pub(super) struct Resumer {
     /// By the tag of their transaction. Tags rise.
     awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,
     pub work_per_turn: u64,
+    /// The work for which the node has memory in this turn.
+    pub affordable_work: u64,
 }
 
 impl Default for Resumer {
     fn default() -> Self {
-        Resumer { unfinished: None, awaited: BTreeMap::new(), work_per_turn: ENTRY_WORK_PER_TURN }
+        Resumer {
+            unfinished: None,
+            awaited: BTreeMap::new(),
+            work_per_turn: ENTRY_WORK_PER_TURN,
+            affordable_work: u64::MAX,
+        }
     }
 }
 
@@ -114,6 +121,7 @@ impl Resumer {
         let (revision_before, next_expiry_before) = (store.revision(), self.next_expiry(store));
         let mut task = match (self.unfinished.take(), command) {
             (Some(Unfinished { task, revision, .. }), _) => {
+                store.keep_size(false);
                 store.set_revisions(Revisions { newest: revision, ..store.revisions() });
                 task
             }
@@ -125,7 +133,8 @@ impl Resumer {
             (None, Resumable::Redis(_, stamp)) => Task::Redis(Execution::within(stamp.bounds())),
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
         };
-        let slice = &mut Slice::of(self.work_per_turn);
+        let work = self.work_per_turn.min(self.affordable_work);
+        let slice = &mut Slice::of(work);
         // The history need not hold all of a long `MSET` or `DEL`, which would double its memory.
         let is_of_many_keys = matches!(command, Resumable::Redis(Ops::One(step), _)
             if matches!(step.op, Op::SetMany(_) | Op::RemoveMany(_)));
@@ -144,10 +153,11 @@ impl Resumer {
             (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
                 end_leases(store, (ended, at), slice, deleted).ok()
             }
-            (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. })) => execution
-                .resume(store, (ops, EntryMoment { index: at, now_ms }), self.work_per_turn),
+            (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. })) => {
+                execution.resume(store, (ops, EntryMoment { index: at, now_ms }), work)
+            }
             (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {
-                let work_max = store.work().saturating_add(self.work_per_turn);
+                let work_max = store.work().saturating_add(work);
                 let at = EntryMoment { index: at, now_ms };
                 store.remove_all_due(name, at, work_max, keys).then_some(Outcome::Counter(*keys))
             }
@@ -155,6 +165,7 @@ impl Resumer {
         };
         store.history_mut().set_unfinished(outcome.is_none());
         if outcome.is_none() {
+            store.keep_size(true);
             let revision = store.revision();
             store.set_revisions(Revisions { newest: revision_before, ..store.revisions() });
             self.unfinished =

@@ -64,6 +64,8 @@ pub(super) struct Memory {
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
     /// store may grow to that size again.
     largest_store_bytes: usize,
+    /// The resident memory before the present snapshot, or the present freeing of garbage, has begun.
+    quiet_resident_bytes: usize,
     voters_pressure_bytes: usize,
     store_bytes_max: Option<usize>,
     defragmentation: Defragmentation,
@@ -77,6 +79,7 @@ impl Memory {
             lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
             largest_store_bytes: 0,
+            quiet_resident_bytes: 0,
             voters_pressure_bytes: 0,
             store_bytes_max,
             defragmentation: Defragmentation::default(),
@@ -175,6 +178,17 @@ impl UndoneRecords {
     }
 }
 
+/// Besides a transaction, a pop with a count keeps the old version, in case its reply becomes too long.
+fn copies_for_undo(ops: &Ops<'_>) -> bool {
+    match ops {
+        Ops::Transaction(_) => true,
+        Ops::One(Step { op: Op::Command(command), .. }) => {
+            command.scatters() && command.may_be_given_up()
+        }
+        Ops::One(_) => false,
+    }
+}
+
 /// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
 fn adds_expiry_time(op: &Op<'_>, store: &Store) -> bool {
     let (Op::Expire { key, expiry, .. } | Op::Set { key, expiry, .. }) = *op else { return false };
@@ -230,6 +244,7 @@ impl Node {
         if before.is_none_or(|it| it.store_bytes_max.is_none()) {
             largest = largest.max(store_bytes);
         }
+        let busy = before.filter(|_| self.is_reclaiming_memory());
         let of_voters = Some(voters_pressure_bytes).filter(|bytes| *bytes > 0);
         let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
         self.capacity.memory = Some(Memory {
@@ -237,6 +252,7 @@ impl Node {
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
             resident_bytes: Cell::new(resident_bytes),
             largest_store_bytes: largest,
+            quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
             voters_pressure_bytes,
             defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
@@ -260,17 +276,18 @@ impl Node {
         let Some(memory) = &mut self.capacity.memory else { return };
         let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
         // Gaps are not worth any time while nearly all memory is free.
-        if resident_bytes < memory.limit_bytes / 8 && !memory.defragmentation.is_running() {
+        let is_ample = resident_bytes < memory.limit_bytes / 8;
+        // A pass would miss the collections that a running command has taken out of the store.
+        if (is_ample && !memory.defragmentation.is_running()) || self.machine.is_applying() {
             return;
         }
         let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
         let known_bytes = data_bytes + self.raft.log().bytes_in_memory() + held_bytes;
-        let beyond = resident_bytes.checked_sub(growth_mark(memory.limit_bytes));
         let usage = HeapUsage {
             resident_bytes,
+            data_bytes,
             overhead_bytes: resident_bytes.saturating_sub(known_bytes),
             is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
-            excess: beyond.map(|bytes| bytes / (memory.limit_bytes / 64).max(1)),
         };
         memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
     }
@@ -288,8 +305,8 @@ impl Node {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_running())
     }
 
-    pub(super) fn is_defragmentation_behind(&self) -> bool {
-        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_behind())
+    pub(super) fn hurries_defragmentation(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_urgent())
     }
 
     /// The memory that large work may still take. Without a measurement, nothing limits it.
@@ -303,6 +320,15 @@ impl Node {
     pub(super) fn unused_memory_bytes(&self) -> usize {
         let unused = |it: &Memory| it.limit_bytes.saturating_sub(it.resident_bytes.get());
         self.capacity.memory.as_ref().map_or(usize::MAX, unused)
+    }
+
+    /// Whether memory has grown during the present reclaiming, to halfway between the two marks. A node
+    /// that was there before, for example because of its clients, is not in danger.
+    pub(super) fn is_memory_critical(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| {
+            let grown_bytes = memory.quiet_resident_bytes + memory.limit_bytes / 64;
+            memory.resident_bytes.get() > grown_bytes.max(memory.limit_bytes / 16 * 14)
+        })
     }
 
     /// What connections have to give back, so that something is free again.
@@ -399,12 +425,12 @@ impl Node {
         command: &Command<'_>,
         bytes: usize,
     ) -> Result<(), Failure> {
-        // A short transaction can copy most of the store, by removing a long range.
+        // A short request can copy most of the store, by removing a long range.
         let may_copy_much = || {
             let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
             self.machine.store().stored_bytes() > free
                 && matches!(command, Command::Write { op, .. }
-                    if matches!(op.ops(), Ops::Transaction(_)))
+                    if copies_for_undo(&op.ops()))
         };
         let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory() && !may_copy_much();
         if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes) }
@@ -417,7 +443,7 @@ impl Node {
             let ops = op.ops();
             ops.for_each_step(|step| {
                 let store = self.machine.store().database(step.db);
-                if let (Ops::Transaction(_), Some(store)) = (&ops, store) {
+                if let Some(store) = store.filter(|_| copies_for_undo(&ops)) {
                     undone.add_step(store, step);
                 }
                 adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));

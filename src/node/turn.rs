@@ -158,6 +158,7 @@ impl Node {
     fn apply_committed(&mut self) -> Result<(), Unreadable> {
         let (mut bytes, mut looked_ahead, mut has_members) = (0, 0, false);
         let (bytes_max, work_max) = self.apply_limits();
+        self.machine.set_affordable_work(self.affordable_work());
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
         let work_before = self.machine.store().work();
         // A turn that completes a large entry begins no other. So readers and snapshots get their turn.

@@ -333,7 +333,11 @@ fn merge_sparse(children: &mut Vec<BlockTree>, at: usize) -> bool {
 
 /// Trees that are freed one node at a time.
 #[derive(Default)]
-pub(in crate::kv) struct BlockRemains(Vec<Rc<Node>>);
+pub(in crate::kv) struct BlockRemains {
+    trees: Vec<BlockTree>,
+    /// Their memory. It includes lower nodes that may turn out to be shared.
+    bytes: usize,
+}
 
 impl BlockRemains {
     pub fn add(&mut self, collection: super::Collection) {
@@ -345,22 +349,29 @@ impl BlockRemains {
     fn add_tree(&mut self, tree: BlockTree) {
         // A node that another tree shares is not freed here.
         if tree.len > 0 && Rc::strong_count(&tree.node) == 1 {
-            self.0.push(tree.node);
+            self.bytes += tree.heap_bytes();
+            self.trees.push(tree);
         }
     }
 
     pub fn append(&mut self, mut other: Self) {
-        self.0.append(&mut other.0);
+        self.bytes += other.bytes;
+        self.trees.append(&mut other.trees);
     }
 
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.trees.len()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Returns whether there was a node to free.
     pub fn free_node(&mut self, budget: &mut FreeBudget) -> bool {
-        let Some(node) = self.0.pop() else { return false };
-        match Rc::into_inner(node) {
+        let Some(tree) = self.trees.pop() else { return false };
+        self.bytes -= tree.heap_bytes();
+        match Rc::into_inner(tree.node) {
             Some(Node::Leaf(leaf)) => budget.take_several(leaf.len(), leaf.heap_bytes()),
             Some(Node::Inner(children)) => {
                 budget.take_several(0, 0);

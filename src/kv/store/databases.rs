@@ -103,7 +103,8 @@ impl Store {
             |it: &Store| it.strings.totals().stored_bytes + it.collections.totals().stored_bytes;
         let unfinished =
             self.intake.unfinished.as_ref().map_or(0, |slot| slot.collection.heap_bytes());
-        own(self) + self.others.0.iter().map(own).sum::<usize>() + unfinished
+        let bytes = own(self) + self.others.0.iter().map(own).sum::<usize>() + unfinished;
+        bytes.max(self.reclaimed.stored_bytes_min)
     }
 
     pub(crate) fn digests(&self) -> Digests {

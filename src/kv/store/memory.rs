@@ -15,6 +15,11 @@ pub(super) struct Reclaimed {
     evacuated: (usize, TablePart),
     /// The history comes after the tables.
     history_page: Option<i64>,
+    /// The last turn has had more to free than its budget allowed.
+    is_freeing: bool,
+    /// [`Store::stored_bytes`] at the end of that turn, and what [`Store::keep_size`] has made of it.
+    settled_bytes: usize,
+    pub stored_bytes_min: usize,
 }
 
 impl fmt::Debug for Reclaimed {
@@ -67,7 +72,23 @@ impl Store {
         for other in &mut self.others.0 {
             other.free_own(&mut budget);
         }
-        self.history.maintain(self.revisions.oldest, self.stored_bytes());
+        self.reclaimed.is_freeing = !budget.has_some();
+        self.reclaimed.settled_bytes = self.stored_bytes();
+        self.history.maintain(self.revisions.oldest, self.reclaimed.settled_bytes);
+    }
+
+    /// Whether the next turn will free more. Garbage that a reader or a transaction keeps does not
+    /// count.
+    #[inline]
+    pub(crate) fn is_freeing(&self) -> bool {
+        self.reclaimed.is_freeing
+    }
+
+    /// A command takes the collections that it edits out of the store. So between its slices, the store
+    /// is at least as large as it was at the end of the turn before.
+    #[inline]
+    pub(in crate::kv) fn keep_size(&mut self, is_paused: bool) {
+        self.reclaimed.stored_bytes_min = if is_paused { self.reclaimed.settled_bytes } else { 0 };
     }
 
     fn free_own(&mut self, budget: &mut FreeBudget) {
@@ -106,7 +127,11 @@ impl Store {
 
     /// What becomes free without a delete: garbage, and the old versions that readers keep.
     pub(crate) fn reclaimable_bytes(&self) -> usize {
-        self.garbage_bytes() + self.all_tables().map(Table::journal_bytes).sum::<usize>()
+        let of_collections: usize =
+            self.databases().map(|(_, it)| it.garbage.collection_bytes()).sum();
+        self.garbage_bytes()
+            + of_collections
+            + self.all_tables().map(Table::journal_bytes).sum::<usize>()
     }
 
     /// Goes on with the present round of `evacuation.rs`. Returns whether that round has ended.

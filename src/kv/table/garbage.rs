@@ -80,6 +80,10 @@ impl Garbage {
     pub fn bytes(&self) -> usize {
         self.value_bytes
     }
+
+    pub fn collection_bytes(&self) -> usize {
+        self.collections.bytes()
+    }
 }
 
 impl std::fmt::Debug for Garbage {
