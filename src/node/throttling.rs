@@ -172,6 +172,24 @@ mod tests {
     }
 
     #[test]
+    fn the_copies_of_a_removal_from_a_list_follow_its_matches() {
+        let mut node = leader();
+        let part: String = (0..1000).map(|it| format!(" {:0100}", it % 25)).collect();
+        send_many(&mut node, 50, |_| format!("rpush l{part}"));
+        finish(&mut node);
+        let record = node.machine().store().record(b"l").unwrap();
+        let (list, common) = (record.shared_collection().unwrap(), format!("{:0100}", 7));
+        let copied = |count: &str, value: &str| {
+            let words =
+                Invocation::encode_words("lrem", &[b"l", count.as_bytes(), value.as_bytes()]);
+            Invocation::new(row_named("lrem"), &words, u32::MAX).bytes_to_remove(list)
+        };
+        assert!(copied("0", &common) > list.heap_bytes() / 2);
+        assert_eq!(copied("-100", &common), list.bytes_to_remove(100));
+        assert_eq!([copied("1", &common), copied("0", "absent")], [list.bytes_to_remove(1), 0]);
+    }
+
+    #[test]
     fn a_pop_with_a_count_is_refused_if_its_copies_do_not_fit() {
         let mut node = leader();
         let members = |part| (0..1000).map(|it| format!(" {part}:{it:0100}")).collect::<String>();
