@@ -272,9 +272,15 @@ fn a_full_follower_takes_a_snapshot_in_place_of_its_state() {
         (0..300).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
     };
     fill("a");
-    cluster.await_same_applied();
+    let applied = cluster.await_same_applied();
+    // A node starts with its newest snapshot, which could otherwise have only some of the keys.
+    Resp::connect(&cluster, follower).expect(&[("SAVE", "+OK")]);
     cluster.kill(follower);
     ["b", "c"].into_iter().for_each(&mut fill);
+    client.expect(&[("SAVE", "+OK")]);
+    await_condition("the leader to drop the log that the follower needs", || {
+        cluster.info(leader).unwrap()["raft_log_first_index"].parse::<u64>().unwrap() > applied + 1
+    });
     cluster.start_node(follower);
     cluster.await_log(follower, "frees its state before it loads");
     cluster.await_same_applied();
