@@ -67,6 +67,28 @@ impl World {
         }
     }
 
+    /// A run may allow only one short message in flight, so a long log can need more than [`CALM_MAX`].
+    /// It gets that time again if the slowest node gained an entry per round trip in the second half.
+    pub fn await_recovery(&mut self) {
+        let healed = self.now;
+        self.run_until(healed + CALM_MAX / 2, World::is_well);
+        if self.is_well() {
+            return;
+        }
+        let halfway = self.lowest_applied();
+        self.run_until(healed + CALM_MAX, World::is_well);
+        let round_trips = CALM_MAX / 2 / (2 * self.swarm.latency.1);
+        if !self.is_well() && self.lowest_applied() >= halfway + round_trips {
+            self.run_until(healed + 2 * CALM_MAX, World::is_well);
+        }
+        assert!(self.is_well(), "liveness: {}", self.what_is_missing());
+    }
+
+    fn lowest_applied(&self) -> u64 {
+        let processes = self.core.iter().filter_map(|id| self.process_ref(*id));
+        processes.map(|process| process.replica.node().machine().applied()).min().unwrap_or(0)
+    }
+
     /// Whether a leader has answered a write and a read, all nodes of the core vote and have caught up,
     /// and no client waits.
     pub fn is_well(&self) -> bool {
@@ -120,8 +142,8 @@ impl World {
         };
         let states: Vec<String> = self.core.iter().map(|id| state(*id)).collect();
         format!(
-            "{} ms after the last fault, of {} entries: {}; {}",
-            CALM_MAX / MS,
+            "at {} ms, of {} entries: {}; {}",
+            self.now / MS,
             self.judge.committed(),
             states.join("; "),
             self.clients.who_waits()

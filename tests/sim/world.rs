@@ -260,8 +260,7 @@ pub fn run(seed: u64, is_told: bool) -> Report {
         world.run_until(healed + DOOMED_FOR, |_| false);
         0
     } else {
-        world.run_until(healed + CALM_MAX, World::is_well);
-        assert!(world.is_well(), "liveness: {}", world.what_is_missing());
+        world.await_recovery();
         world.now - healed
     };
     let is_decided = world.check_end();
