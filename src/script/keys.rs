@@ -260,9 +260,13 @@ impl<'a> Keys<'a> {
         self.seen_bytes.saturating_sub(self.memory_bytes)
     }
 
-    fn check_memory_with_copies(&self, bytes: usize, copies_bytes: usize) -> Result<(), String> {
+    fn has_memory(&self, bytes: usize, copies_bytes: usize) -> bool {
         let on_top = (self.tree_copies_bytes + copies_bytes).min(self.tree_copies_bytes_max);
-        if self.seen_bytes + bytes + copies_bytes <= self.memory_bytes + on_top {
+        self.seen_bytes + bytes + copies_bytes <= self.memory_bytes + on_top
+    }
+
+    fn check_memory_with_copies(&self, bytes: usize, copies_bytes: usize) -> Result<(), String> {
+        if self.has_memory(bytes, copies_bytes) {
             return Ok(());
         }
         Err(self.exhaust(format!(
@@ -284,10 +288,11 @@ impl<'a> Keys<'a> {
             if let Some(tree) = record.and_then(|it| it.shared_collection()) {
                 let uncopied_bytes =
                     tree.heap_bytes().saturating_sub(self.seen[place].copied_bytes);
-                self.check_memory_with_copies(
-                    0,
-                    command.bytes_to_remove(tree).min(uncopied_bytes),
-                )?;
+                // Counting what a command removes takes time, and mostly the whole tree fits.
+                if !self.has_memory(0, uncopied_bytes) {
+                    let copies_bytes = command.bytes_to_remove(tree).min(uncopied_bytes);
+                    self.check_memory_with_copies(0, copies_bytes)?;
+                }
             }
         }
         Ok(())
