@@ -515,3 +515,58 @@ impl Node {
         self.machine.store().stored_bytes() + MARGIN_BYTES < bytes_max
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::kv::redis::{Invocation, row_named};
+    use crate::node::testing::*;
+
+    /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
+    #[test]
+    fn deleted_collections_count_as_reclaimable_until_they_are_freed() {
+        let mut node = leader();
+        add_sorted_sets(&mut node, 100);
+        let stored_bytes = node.machine().store().stored_bytes();
+        send_many(&mut node, 100, |number| format!("zremrangebyrank z{number} 0 -1"));
+        turn(&mut node);
+        assert!(node.machine().store().reclaimable_bytes() > stored_bytes / 2);
+        while node.machine().store().is_freeing() {
+            turn(&mut node);
+        }
+        assert_eq!(node.machine().store().reclaimable_bytes(), 0);
+    }
+
+    #[test]
+    fn the_copies_of_a_removal_from_a_list_follow_its_matches() {
+        let mut node = leader();
+        let part: String = (0..1000).map(|it| format!(" {:0100}", it % 25)).collect();
+        send_many(&mut node, 50, |_| format!("rpush l{part}"));
+        finish(&mut node);
+        let record = node.machine().store().record(b"l").unwrap();
+        let (list, common) = (record.shared_collection().unwrap(), format!("{:0100}", 7));
+        let copied = |count: &str, value: &str| {
+            let words =
+                Invocation::encode_words("lrem", &[b"l", count.as_bytes(), value.as_bytes()]);
+            Invocation::new(row_named("lrem"), &words, u32::MAX).bytes_to_remove(list)
+        };
+        assert!(copied("0", &common) > list.heap_bytes() / 2);
+        assert_eq!(copied("-100", &common), list.bytes_to_remove(100));
+        assert_eq!([copied("1", &common), copied("0", "absent")], [list.bytes_to_remove(1), 0]);
+    }
+
+    #[test]
+    fn a_pop_with_a_count_is_refused_if_its_copies_do_not_fit() {
+        let mut node = leader();
+        let members = |part| (0..1000).map(|it| format!(" {part}:{it:0100}")).collect::<String>();
+        send_many(&mut node, 80, |part| format!("sadd s{}", members(part)));
+        finish(&mut node);
+        measure(&mut node, 116);
+        let applied = [5000, 500].map(|count| {
+            let before = node.machine().applied();
+            send(&mut node, &format!("spop s {count}"));
+            finish(&mut node);
+            node.machine().applied() - before
+        });
+        assert_eq!(applied, [0, 1]);
+    }
+}

@@ -42,6 +42,8 @@ mod recency;
 mod requests;
 mod snapshot;
 mod start;
+#[cfg(test)]
+pub(crate) mod testing;
 mod throttling;
 mod turn;
 mod users;

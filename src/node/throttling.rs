@@ -60,83 +60,8 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::redis::{Invocation, RedisOp, Writing, row_named};
-    use crate::kv::{Command, Limits, Machine, Request};
-    use crate::node::{MemoryUsage, NodeConfig, Routing};
-    use crate::raft::{Index, RaftConfig, Restored};
-    use std::collections::BTreeMap;
-    use std::time::Duration;
-
-    const MIB: usize = 1024 * 1024;
-
-    fn leader() -> Node {
-        let config = NodeConfig {
-            raft: RaftConfig::new(1, [1], 1),
-            name: "raft-1".to_string(),
-            address: String::new(),
-            initial: BTreeMap::from([(1, "raft-1".to_string())]),
-            auto_members: true,
-            limits: Limits::default(),
-            forward_timeout_ticks: 100,
-            tick: Duration::from_millis(10),
-            snapshot_log_bytes: 1 << 30,
-            snapshot_piece_bytes: 1 << 10,
-        };
-        let mut node = Node::new(config, Restored::default(), Machine::default());
-        for _ in 0..1000 {
-            node.tick();
-            turn(&mut node);
-        }
-        assert!(node.raft().is_leader());
-        node
-    }
-
-    /// Returns how many entries it has applied.
-    fn turn(node: &mut Node) -> Index {
-        let before = node.machine().applied();
-        let (ready, _) = node.take_ready(Waits::default());
-        node.persisted(ready);
-        node.carry_out().unwrap();
-        node.machine().applied() - before
-    }
-
-    fn send(node: &mut Node, line: &str) {
-        let words: Vec<&str> = line.split(' ').collect();
-        let row = row_named(words[0]);
-        let arguments: Vec<&[u8]> = words[1..].iter().map(|word| word.as_bytes()).collect();
-        let words = &Invocation::encode_words(row.signature.name, &arguments);
-        let op = RedisOp::to_write(0, Writing::Command(Invocation::new(row, words, u32::MAX)));
-        let command = Command::Write { request: None, op }.to_bytes().into();
-        node.request(1, Request::Write { command }, Routing::Redirect);
-    }
-
-    fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) {
-        (0..count).for_each(|number| send(node, &line(number)));
-    }
-
-    fn finish(node: &mut Node) {
-        while node.has_work(Waits::default()) {
-            turn(node);
-        }
-    }
-
-    /// The node uses so much of 128 MiB. It is short from 104 on.
-    fn measure(node: &mut Node, resident_mib: usize) {
-        node.set_memory(MemoryUsage {
-            limit_bytes: 128 * MIB,
-            resident_bytes: resident_mib * MIB,
-            voters_limit_bytes: None,
-            voters_pressure_bytes: 0,
-        });
-        node.defragment(0);
-    }
-
-    fn add_sorted_sets(node: &mut Node, count: usize) {
-        let members: String =
-            (0..1000).map(|number| format!(" {number} member:{number}")).collect();
-        send_many(node, count, |number| format!("zadd z{number}{members}"));
-        finish(node);
-    }
+    use crate::node::testing::*;
+    use crate::raft::Index;
 
     fn send_long_writes(node: &mut Node) {
         send_many(node, 20, |number| format!("rpush l{number} {}", "x".repeat(20_000)));
@@ -154,55 +79,6 @@ mod tests {
             measure(&mut node, resident_mib);
             assert_eq!(turn(&mut node), expected, "at {resident_mib} MiB");
         }
-    }
-
-    /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
-    #[test]
-    fn deleted_collections_count_as_reclaimable_until_they_are_freed() {
-        let mut node = leader();
-        add_sorted_sets(&mut node, 100);
-        let stored_bytes = node.machine().store().stored_bytes();
-        send_many(&mut node, 100, |number| format!("zremrangebyrank z{number} 0 -1"));
-        turn(&mut node);
-        assert!(node.machine().store().reclaimable_bytes() > stored_bytes / 2);
-        while node.machine().store().is_freeing() {
-            turn(&mut node);
-        }
-        assert_eq!(node.machine().store().reclaimable_bytes(), 0);
-    }
-
-    #[test]
-    fn the_copies_of_a_removal_from_a_list_follow_its_matches() {
-        let mut node = leader();
-        let part: String = (0..1000).map(|it| format!(" {:0100}", it % 25)).collect();
-        send_many(&mut node, 50, |_| format!("rpush l{part}"));
-        finish(&mut node);
-        let record = node.machine().store().record(b"l").unwrap();
-        let (list, common) = (record.shared_collection().unwrap(), format!("{:0100}", 7));
-        let copied = |count: &str, value: &str| {
-            let words =
-                Invocation::encode_words("lrem", &[b"l", count.as_bytes(), value.as_bytes()]);
-            Invocation::new(row_named("lrem"), &words, u32::MAX).bytes_to_remove(list)
-        };
-        assert!(copied("0", &common) > list.heap_bytes() / 2);
-        assert_eq!(copied("-100", &common), list.bytes_to_remove(100));
-        assert_eq!([copied("1", &common), copied("0", "absent")], [list.bytes_to_remove(1), 0]);
-    }
-
-    #[test]
-    fn a_pop_with_a_count_is_refused_if_its_copies_do_not_fit() {
-        let mut node = leader();
-        let members = |part| (0..1000).map(|it| format!(" {part}:{it:0100}")).collect::<String>();
-        send_many(&mut node, 80, |part| format!("sadd s{}", members(part)));
-        finish(&mut node);
-        measure(&mut node, 116);
-        let applied = [5000, 500].map(|count| {
-            let before = node.machine().applied();
-            send(&mut node, &format!("spop s {count}"));
-            finish(&mut node);
-            node.machine().applied() - before
-        });
-        assert_eq!(applied, [0, 1]);
     }
 
     #[test]

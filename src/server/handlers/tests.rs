@@ -40,17 +40,12 @@ impl Scene {
             Ok(Invocation::Run(config)) => *config,
             other => panic!("{other:?}"),
         };
+        let raft = raft::RaftConfig { voters: BTreeSet::from([1]), ..config.raft(1, 1) };
         let node = node::NodeConfig {
-            raft: raft::RaftConfig { voters: BTreeSet::from([1]), ..config.raft(1, 1) },
             name: config.name.clone(),
-            address: String::new(),
             initial: BTreeMap::from([(1, config.name.clone())]),
-            auto_members: true,
             limits: config.limits,
-            forward_timeout_ticks: 100,
-            tick: std::time::Duration::from_millis(10),
-            snapshot_log_bytes: 1 << 20,
-            snapshot_piece_bytes: 1 << 10,
+            ..node::testing::config(raft)
         };
         let admission = Admission::new(&config);
         let local = SocketAddr::from(([127, 0, 0, 1], 6000));

@@ -3,8 +3,8 @@
 
 use super::Pacing;
 use super::rounds::TIMER_STEP;
-use crate::kv::{Answer, Command, Limits, Machine, Request, WriteOp};
-use crate::node::{Node, NodeConfig, Peer, PeerMessage, Routing, Standing};
+use crate::kv::{Answer, Command, Machine, Request, WriteOp};
+use crate::node::{Node, NodeConfig, Peer, PeerMessage, Routing, Standing, testing};
 use crate::protocol::binary::hello::VERSION_MAX;
 use crate::raft::{Index, NodeId, RaftConfig, Restored, Waits};
 use std::collections::{BTreeMap, VecDeque};
@@ -85,16 +85,10 @@ fn node(id: NodeId, voters: u64) -> Node {
         (raft.election_ticks_min, raft.election_ticks_max) = (20, 20);
     }
     let config = NodeConfig {
-        raft,
-        name: format!("raft-{id}"),
-        address: String::new(),
         initial: BTreeMap::new(),
         auto_members: false,
-        limits: Limits::default(),
-        forward_timeout_ticks: 100,
         tick: TICK,
-        snapshot_log_bytes: 1 << 30,
-        snapshot_piece_bytes: 1 << 10,
+        ..testing::config(raft)
     };
     let mut node = Node::new(config, Restored::default(), Machine::default());
     for id in (1..=voters).filter(|other| *other != id) {

@@ -1,0 +1,84 @@
+//! A node without a disk or sockets, for unit tests.
+
+use super::{MemoryUsage, Node, NodeConfig, Routing};
+use crate::kv::redis::{Invocation, RedisOp, Writing, row_named};
+use crate::kv::{Command, Limits, Machine, Request};
+use crate::raft::{Index, RaftConfig, Restored, Waits};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+pub const MIB: usize = 1024 * 1024;
+
+/// For a node that founds a cluster of its own.
+pub fn config(raft: RaftConfig) -> NodeConfig {
+    let name = format!("raft-{}", raft.id);
+    NodeConfig {
+        initial: BTreeMap::from([(raft.id, name.clone())]),
+        raft,
+        name,
+        address: String::new(),
+        auto_members: true,
+        limits: Limits::default(),
+        forward_timeout_ticks: 100,
+        tick: Duration::from_millis(10),
+        snapshot_log_bytes: 1 << 30,
+        snapshot_piece_bytes: 1 << 10,
+    }
+}
+
+pub fn leader() -> Node {
+    let config = config(RaftConfig::new(1, [1], 1));
+    let mut node = Node::new(config, Restored::default(), Machine::default());
+    for _ in 0..1000 {
+        node.tick();
+        turn(&mut node);
+    }
+    assert!(node.raft().is_leader());
+    node
+}
+
+/// Returns how many entries it has applied.
+pub fn turn(node: &mut Node) -> Index {
+    let before = node.machine().applied();
+    let (ready, _) = node.take_ready(Waits::default());
+    node.persisted(ready);
+    node.carry_out().unwrap();
+    node.machine().applied() - before
+}
+
+pub fn send(node: &mut Node, line: &str) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let row = row_named(words[0]);
+    let arguments: Vec<&[u8]> = words[1..].iter().map(|word| word.as_bytes()).collect();
+    let words = &Invocation::encode_words(row.signature.name, &arguments);
+    let op = RedisOp::to_write(0, Writing::Command(Invocation::new(row, words, u32::MAX)));
+    let command = Command::Write { request: None, op }.to_bytes().into();
+    node.request(1, Request::Write { command }, Routing::Redirect);
+}
+
+pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) {
+    (0..count).for_each(|number| send(node, &line(number)));
+}
+
+pub fn finish(node: &mut Node) {
+    while node.has_work(Waits::default()) {
+        turn(node);
+    }
+}
+
+/// The node uses so much of 128 MiB. It is short from 104 on.
+pub fn measure(node: &mut Node, resident_mib: usize) {
+    node.set_memory(MemoryUsage {
+        limit_bytes: 128 * MIB,
+        resident_bytes: resident_mib * MIB,
+        voters_limit_bytes: None,
+        voters_pressure_bytes: 0,
+    });
+    node.defragment(0);
+}
+
+pub fn add_sorted_sets(node: &mut Node, count: usize) {
+    let members: String = (0..1000).map(|number| format!(" {number} member:{number}")).collect();
+    send_many(node, count, |number| format!("zadd z{number}{members}"));
+    finish(node);
+}
