@@ -14,16 +14,14 @@
 use super::Node;
 use super::defragmentation::{Defragmentation, HeapUsage};
 use super::requests::failure;
-use crate::kv::collections::Type;
-use crate::kv::op::{Op, Ops, Step};
-use crate::kv::redis::{Bounds, Db};
+use super::undo_copies::{UndoneRecords, copies_for_undo};
+use crate::kv::op::Op;
+use crate::kv::redis::Bounds;
 use crate::kv::{
-    Command, Expiry, Failure, FailureCode, ITEM_BYTES, Key, ReadOp, STORE_IS_FULL, Stamp, Stay,
-    Store,
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
 };
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
@@ -36,7 +34,7 @@ const SCRIPT_COPIES: usize = 1;
 /// No shorter write needs more than [`ALLOWANCE_BYTES_MIN`] for what is in it.
 const SHORT_WRITE_BYTES: usize = 32 * 1024;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
-const STEP_BYTES: usize = 400;
+pub(super) const STEP_BYTES: usize = 400;
 
 /// What a node takes without any data.
 const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
@@ -125,67 +123,6 @@ impl Memory {
     #[inline]
     fn free_bytes(&self) -> usize {
         (self.limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
-    }
-}
-
-/// What a transaction copies because the old versions of its keys stay until its end.
-#[derive(Default)]
-struct UndoneRecords {
-    by_key: BTreeMap<(Db, Key), usize>,
-    bytes: usize,
-}
-
-impl UndoneRecords {
-    fn add_step(&mut self, store: &Store, step: &Step<'_>) {
-        match step.op {
-            Op::Command(command) if command.scatters() => {
-                for key in command.keys() {
-                    self.add(store, step, key);
-                }
-            }
-            // A command edits the key in its first argument, or moves something to the second.
-            Op::Command(command) => {
-                for key in command.arguments().take(2) {
-                    self.add(store, step, key);
-                }
-            }
-            Op::Read(..) | Op::Watch { .. } => {}
-            op => op.for_each_key(|used| self.add(store, step, used.key)),
-        }
-    }
-
-    fn add(&mut self, store: &Store, step: &Step<'_>, key: &[u8]) {
-        let Some(record) = store.record(key) else { return };
-        let (more, at_most) = match (record.shared_collection(), step.op) {
-            (Some(tree), Op::Command(command)) => {
-                let arguments = command.argument_count().saturating_sub(1);
-                let named_bytes = tree.bytes_to_edit(arguments, command.grows);
-                (named_bytes + command.bytes_to_remove(tree), tree.heap_bytes())
-            }
-            // A removed record frees as much as its copy takes, but the allocator lags behind.
-            (_, Op::Remove { .. } | Op::RemoveMany(_)) => (usize::MAX, record.encoded_bytes() / 2),
-            // The history has a copy of a string too.
-            _ if record.key_type() == Type::String => (usize::MAX, 2 * record.encoded_bytes()),
-            _ => (usize::MAX, record.encoded_bytes()),
-        };
-        // `STEP_BYTES` has space for a short record.
-        if at_most > STEP_BYTES / 4 {
-            let counted = self.by_key.entry((step.db, key.into())).or_default();
-            let more = more.min(at_most.saturating_sub(*counted));
-            *counted += more;
-            self.bytes += more;
-        }
-    }
-}
-
-/// Besides a transaction, a pop with a count keeps the old version, in case its reply becomes too long.
-fn copies_for_undo(ops: &Ops<'_>) -> bool {
-    match ops {
-        Ops::Transaction(_) => true,
-        Ops::One(Step { op: Op::Command(command), .. }) => {
-            command.scatters() && command.may_be_given_up()
-        }
-        Ops::One(_) => false,
     }
 }
 
@@ -518,7 +455,6 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::kv::redis::{Invocation, row_named};
     use crate::node::testing::*;
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
@@ -534,39 +470,5 @@ mod tests {
             turn(&mut node);
         }
         assert_eq!(node.machine().store().reclaimable_bytes(), 0);
-    }
-
-    #[test]
-    fn the_copies_of_a_removal_from_a_list_follow_its_matches() {
-        let mut node = leader();
-        let part: String = (0..1000).map(|it| format!(" {:0100}", it % 25)).collect();
-        send_many(&mut node, 50, |_| format!("rpush l{part}"));
-        finish(&mut node);
-        let record = node.machine().store().record(b"l").unwrap();
-        let (list, common) = (record.shared_collection().unwrap(), format!("{:0100}", 7));
-        let copied = |count: &str, value: &str| {
-            let words =
-                Invocation::encode_words("lrem", &[b"l", count.as_bytes(), value.as_bytes()]);
-            Invocation::new(row_named("lrem"), &words, u32::MAX).bytes_to_remove(list)
-        };
-        assert!(copied("0", &common) > list.heap_bytes() / 2);
-        assert_eq!(copied("-100", &common), list.bytes_to_remove(100));
-        assert_eq!([copied("1", &common), copied("0", "absent")], [list.bytes_to_remove(1), 0]);
-    }
-
-    #[test]
-    fn a_pop_with_a_count_is_refused_if_its_copies_do_not_fit() {
-        let mut node = leader();
-        let members = |part| (0..1000).map(|it| format!(" {part}:{it:0100}")).collect::<String>();
-        send_many(&mut node, 80, |part| format!("sadd s{}", members(part)));
-        finish(&mut node);
-        measure(&mut node, 116);
-        let applied = [5000, 500].map(|count| {
-            let before = node.machine().applied();
-            send(&mut node, &format!("spop s {count}"));
-            finish(&mut node);
-            node.machine().applied() - before
-        });
-        assert_eq!(applied, [0, 1]);
     }
 }

@@ -46,6 +46,7 @@ mod start;
 pub(crate) mod testing;
 mod throttling;
 mod turn;
+mod undo_copies;
 mod users;
 
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
