@@ -1,8 +1,8 @@
 //! What a connection can make this node hold before it has logged in.
 //!
-//! A long request is refused at its head, with the error that a short one would get. A login takes
-//! effect before the next request is read, so a long write may follow it in the same pipeline. A
-//! connection that piles up replies or calls is closed, as in Redis.
+//! A long request is refused at its head. A login takes effect before the next request is read, so a long
+//! write may follow it in the same pipeline. As in Redis, a connection is closed if it sends a long
+//! command in RESP, or piles up replies or calls.
 //!
 //! The sizes are compared first, so that other requests do not pay for a look at the users.
 
@@ -23,10 +23,10 @@ impl Context<'_> {
     /// The last reply to a client that has not logged in, if its incomplete command announces more than
     /// any login needs. The command has at least so many bytes.
     pub fn refuse_head(&self, login: &Login, bytes: usize) -> Option<&'static str> {
-        let error = if bytes > UNAUTHENTICATED_REQUEST_BYTES_MAX {
-            "NOAUTH Authentication required. Protocol error: unauthenticated bulk length"
-        } else if resp::announced_words(self.unread)? > UNAUTHENTICATED_WORDS_MAX {
+        let error = if resp::announced_words(self.unread) > Some(UNAUTHENTICATED_WORDS_MAX) {
             "NOAUTH Authentication required. Protocol error: unauthenticated multibulk length"
+        } else if bytes > UNAUTHENTICATED_REQUEST_BYTES_MAX {
+            "NOAUTH Authentication required. Protocol error: unauthenticated bulk length"
         } else {
             return None;
         };

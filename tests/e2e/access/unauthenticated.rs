@@ -24,13 +24,22 @@ fn a_long_command_is_refused_at_its_beginning_but_may_follow_auth_in_a_pipeline(
     let value =
         format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${LONG_BYTES}\r\n{}\r\n", "v".repeat(LONG_BYTES));
     let words = format!("*30001\r\n$4\r\nMSET\r\n{}", "$1\r\nb\r\n".repeat(30_000));
-    for command in [value, words] {
+    let send = |text: &str| {
         let mut stream = cluster.connect(0);
-        let mut client = Resp::over(stream.try_clone().unwrap());
-        let (beginning, rest) = command.split_at(BEGINNING_BYTES);
-        stream.write_all(beginning.as_bytes()).unwrap();
-        assert_eq!(client.hear(), format!("-{NO_AUTH}"));
-        stream.write_all(format!("{rest}AUTH {PASSWORD}\r\n{command}").as_bytes()).unwrap();
+        stream.write_all(text.as_bytes()).unwrap();
+        Resp::over(stream)
+    };
+    for (command, what) in [(value, "bulk"), (words, "multibulk")] {
+        // The reply must not depend on how much of the command has arrived.
+        for bytes in [100, BEGINNING_BYTES] {
+            let mut client = send(&command[..bytes]);
+            assert_eq!(
+                client.hear(),
+                format!("-{NO_AUTH} Protocol error: unauthenticated {what} length")
+            );
+            assert!(client.is_over());
+        }
+        let mut client = send(&format!("AUTH {PASSWORD}\r\n{command}"));
         assert_eq!([client.hear(), client.hear()], ["+OK", "+OK"]);
     }
 }

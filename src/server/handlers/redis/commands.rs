@@ -97,12 +97,12 @@ impl RedisHandler {
                 Ok(())
             }
             TextStep::Oversized { error, consumed, skip } => {
+                if let Some(error) = context.refuse_head(&self.info.login, usize::MAX) {
+                    return context.last_words(self, error);
+                }
                 context.consume(consumed);
                 self.skip = Some(skip);
                 self.collected.fail();
-                if context.is_unauthenticated(&self.info.login) {
-                    return context.say_error(self, NOT_LOGGED_IN);
-                }
                 let lacks_memory = error.contains(" arguments, ")
                     || (affordable < configured && error.starts_with("ERR command of"));
                 context.say_error(self, if lacks_memory { NO_MEMORY } else { &error })
