@@ -166,7 +166,8 @@ pub(crate) fn check_data_fit(
         [whole_bytes, needed_bytes, limit_bytes].map(|bytes| bytes.div_ceil(1 << 20));
     Err(format!(
         "the data do not fit into memory: they take about {whole} MiB or more, for which a node needs \
-         {needed} MiB, and --memory-limit is {limit} MiB. Nothing was lost; start with more memory"
+         {needed} MiB or more, and --memory-limit is {limit} MiB. Nothing was lost; start with more \
+         memory"
     ))
 }
 
@@ -379,10 +380,10 @@ impl Node {
         if let Command::Write { op, .. } = command {
             let ops = op.ops();
             ops.for_each_step(|step| {
-                let store = self.machine.store().database(step.db);
-                if let Some(store) = store.filter(|_| copies_for_undo(&ops)) {
-                    undone.add_step(store, step);
+                if copies_for_undo(&ops) {
+                    undone.add_step(self.machine.store(), step);
                 }
+                let store = self.machine.store().database(step.db);
                 adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
                 if let Op::Command(command) = step.op {
                     adds_bookkeeping |= command.adds_bookkeeping();

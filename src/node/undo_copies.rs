@@ -3,8 +3,8 @@
 use super::memory::STEP_BYTES;
 use crate::kv::collections::Type;
 use crate::kv::op::{Op, Ops, Step};
-use crate::kv::redis::Db;
-use crate::kv::{Key, Store};
+use crate::kv::redis::{DATABASES, Db, Invocation};
+use crate::kv::{Key, KeyRecord, Store};
 use std::collections::BTreeMap;
 
 /// What a transaction copies because the old versions of its keys stay until its end.
@@ -12,9 +12,14 @@ use std::collections::BTreeMap;
 pub(super) struct UndoneRecords {
     by_key: BTreeMap<(Db, Key), usize>,
     pub bytes: usize,
+    /// The first name of each key that a step has renamed or copied.
+    origins: BTreeMap<Key, Key>,
+    /// A step may have taken a key to another database.
+    has_moved: bool,
 }
 
 impl UndoneRecords {
+    /// `store` has all databases, as they are before the first step.
     pub fn add_step(&mut self, store: &Store, step: &Step<'_>) {
         match step.op {
             Op::Command(command) if command.scatters() => {
@@ -27,15 +32,41 @@ impl UndoneRecords {
                 for key in command.arguments().take(2) {
                     self.add(store, step, key);
                 }
+                self.note_move(&command);
             }
             Op::Read(..) | Op::Watch { .. } => {}
             op => op.for_each_key(|used| self.add(store, step, used.key)),
         }
     }
 
+    fn note_move(&mut self, command: &Invocation<'_>) {
+        let name = command.row.signature.name;
+        self.has_moved |=
+            matches!(name, "move" | "swapdb") || (name == "copy" && command.argument_count() > 3);
+        let mut keys = command.arguments();
+        if matches!(name, "rename" | "renamenx" | "copy")
+            && let (Some(old), Some(new)) = (keys.next(), keys.next())
+        {
+            let origin = self.origins.get(old).cloned().unwrap_or_else(|| old.into());
+            self.origins.insert(new.into(), origin);
+        }
+    }
+
+    /// Counts each record that may have this name by now.
     fn add(&mut self, store: &Store, step: &Step<'_>, key: &[u8]) {
-        let Some(record) = store.record(key) else { return };
-        let (more, at_most) = match (record.shared_collection(), step.op) {
+        let origin = self.origins.get(key).filter(|origin| ***origin != *key).cloned();
+        let databases = if self.has_moved { 0..DATABASES as Db } else { step.db..step.db + 1 };
+        for db in databases {
+            for key in origin.as_deref().into_iter().chain([key]) {
+                if let Some(record) = store.database(db).and_then(|it| it.record(key)) {
+                    self.add_record(db, record, step.op);
+                }
+            }
+        }
+    }
+
+    fn add_record(&mut self, db: Db, record: KeyRecord<'_>, op: Op<'_>) {
+        let (more, at_most) = match (record.shared_collection(), op) {
             (Some(tree), Op::Command(command)) => {
                 let arguments = command.argument_count().saturating_sub(1);
                 let named_bytes = tree.bytes_to_edit(arguments, command.grows);
@@ -49,7 +80,7 @@ impl UndoneRecords {
         };
         // `STEP_BYTES` has space for a short record.
         if at_most > STEP_BYTES / 4 {
-            let counted = self.by_key.entry((step.db, key.into())).or_default();
+            let counted = self.by_key.entry((db, record.key.into())).or_default();
             let more = more.min(at_most.saturating_sub(*counted));
             *counted += more;
             self.bytes += more;
@@ -89,6 +120,19 @@ mod tests {
         assert!(copied("0", &common) > list.heap_bytes() / 2);
         assert_eq!(copied("-100", &common), list.bytes_to_remove(100));
         assert_eq!([copied("1", &common), copied("0", "absent")], [list.bytes_to_remove(1), 0]);
+    }
+
+    #[test]
+    fn the_matches_in_a_list_of_equal_batches_are_found() {
+        let mut node = leader();
+        let batch: String = (0..200).map(|it| if it == 100 { " dead" } else { " job" }).collect();
+        send_many(&mut node, 640, |_| format!("rpush l{batch}"));
+        finish(&mut node);
+        let record = node.machine().store().record(b"l").unwrap();
+        let words = Invocation::encode_words("lrem", &[b"l", b"0", b"dead"]);
+        let command = Invocation::new(row_named("lrem"), &words, u32::MAX);
+        let list = record.shared_collection().unwrap();
+        assert!(command.bytes_to_remove(list) >= list.bytes_to_remove(320));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The work of a command between two looks at the clock.
 const SLICE_WORK: u64 = 250_000;
-/// A command allocates about one byte for so much work.
+/// A command allocates at most about one byte for so much work.
 const WORK_PER_BYTE: u64 = 8;
 /// The step of a command has so many bytes besides its words, unless it is the one held pop.
 const STEP_HEAD_BYTES: usize = 36;
@@ -93,6 +93,8 @@ struct Used {
     copied: usize,
     /// What commands have allocated in collections, roughly.
     built: usize,
+    /// The work of the commands that write, which includes their searches.
+    worked: usize,
     /// What apply counts for the commands that write: their replies, and what they build.
     replied: usize,
 }
@@ -162,7 +164,7 @@ impl<'a> Scratch<'a> {
         let missing = std::mem::take(&mut self.keys.missing);
         let Keys { has_searched, needs_applied_log, needs_replay, tree_copies_bytes, .. } =
             self.keys;
-        let built_bytes = self.used.built + self.used.written + self.used.copied;
+        let Used { written: step_bytes, copied, built, worked, replied } = self.used;
         let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written, growth_bytes) = self.keys.finish(&|| self.clock.keep_pulse(self.pulse));
         Effects {
@@ -170,8 +172,8 @@ impl<'a> Scratch<'a> {
             written,
             steps: self.steps,
             published: self.published,
-            built_bytes,
-            is_certain: built_bytes + self.used.replied <= CERTAIN_BYTES,
+            built_bytes: step_bytes + copied + built,
+            is_certain: step_bytes + copied + worked + replied <= CERTAIN_BYTES,
             needs_replay,
             growth_bytes,
             tree_copies_bytes,
@@ -308,7 +310,9 @@ impl<'a> Scratch<'a> {
             match (reply, run.excess()) {
                 (Some(reply), None) => {
                     if !is_read {
-                        self.used.built += (run.used().work / WORK_PER_BYTE) as usize;
+                        let bytes = (run.used().work / WORK_PER_BYTE) as usize;
+                        self.used.worked += bytes;
+                        self.used.built += bytes.min(command.1.new_bytes_max().unwrap_or(bytes));
                         self.used.replied += reply.len() + run.used().built_bytes;
                     }
                     return Ok(reply);

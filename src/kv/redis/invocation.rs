@@ -164,6 +164,15 @@ impl<'a> Invocation<'a> {
         if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
     }
 
+    /// The most that it allocates for new elements, if that does not depend on the store.
+    pub fn new_bytes_max(&self) -> Option<usize> {
+        match self.row.growth {
+            Growth::None => Some(0),
+            Growth::Request => Some(2 * self.words.len() + self.element_bytes()),
+            _ => None,
+        }
+    }
+
     /// Whether it may remove many members that it does not name from one of its keys.
     #[inline]
     pub fn scatters(&self) -> bool {

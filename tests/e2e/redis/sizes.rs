@@ -628,6 +628,19 @@ fn longer_names_do_not_take_a_full_store_past_its_limit() {
 }
 
 #[test]
+fn the_elements_that_the_writes_of_a_script_search_take_no_memory() {
+    let (_cluster, mut client) = single(&["--memory-limit", "128MiB", "--script-timeout", "60s"]);
+    let numbers: String = (0..10_000).map(|number| format!(" {number}")).collect();
+    client.expect(&[(&format!("RPUSH q{numbers}"), ":10000")]);
+    for command in ["'lrem', 'q', 0, n", "'linsert', 'q', 'after', 9999, n"] {
+        let script = format!("for n = 0, 199 do redis.call({command}) end return 1");
+        client.send(&["EVAL", &script, "1", "q"]);
+        assert_eq!(client.hear(), ":1", "{command}");
+    }
+    client.expect(&[("LLEN q", ":10000"), ("LINDEX q 0", "200"), ("LINDEX q -1", "0")]);
+}
+
+#[test]
 fn a_script_removes_a_tenth_of_a_sorted_set_that_fills_half_of_the_store() {
     let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
     for batch in 0..700 {
@@ -652,6 +665,16 @@ fn a_range_that_leaves_a_sorted_set_in_a_transaction_or_script_needs_memory_for_
     let trim = format!("ZREMRANGEBYRANK z 0 {}", members / 4);
     let script = format!("EVAL return(redis.call('zremrangebyrank','z',0,{})) 0", members / 4);
     for reply in [transaction(&mut client, [trim.clone()]), client.ask(&script)] {
+        assert!(reply.starts_with("-OOM"), "{reply}");
+    }
+    let moves = [
+        (&["RENAME z x", "RENAME x y"][..], " y "),
+        (&["MOVE z 3", "SELECT 3"], " z "),
+        (&["SWAPDB 0 3", "SELECT 3"], " z "),
+    ];
+    for (steps, key) in moves {
+        let steps = steps.iter().map(|step| step.to_string()).chain([trim.replace(" z ", key)]);
+        let reply = transaction(&mut Resp::connect(&cluster, 0), steps);
         assert!(reply.starts_with("-OOM"), "{reply}");
     }
     assert_eq!(transaction(&mut client, ["ZREMRANGEBYRANK z 0 99".to_owned()]), "[:100]");

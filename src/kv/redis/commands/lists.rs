@@ -3,6 +3,7 @@
 use super::keys;
 use super::pops::End;
 use super::prelude::*;
+use xxhash_rust::xxh3::xxh3_64;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -173,8 +174,11 @@ fn count_matches(command: &Invocation<'_>, list: &Collection) -> Option<usize> {
         return Some(count);
     }
     let stride = list.len().div_ceil(RUNS).max(RUN_ELEMENTS);
-    let runs =
-        (0..list.len()).step_by(stride).map(|from| from..list.len().min(from + RUN_ELEMENTS));
+    // Runs at equal distances could miss all matches of a list that is made of equal batches.
+    let shifted =
+        |from: usize| from + xxh3_64(&from.to_le_bytes()) as usize % (stride - RUN_ELEMENTS + 1);
+    let starts = (0..list.len()).step_by(stride).map(shifted).filter(|from| *from < list.len());
+    let runs = starts.map(|from| from..list.len().min(from + RUN_ELEMENTS));
     let sampled =
         runs.flat_map(|ranks| list.iter(ranks)).filter(|(_, other)| *other == value).count();
     let matches = sampled * stride / RUN_ELEMENTS;
