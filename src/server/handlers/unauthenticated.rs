@@ -1,7 +1,7 @@
 //! What a connection can make this node hold before it has logged in.
 //!
-//! A long request is refused at its head. A login takes effect before the next request is read, so a long
-//! write may follow it in the same pipeline. As in Redis, a connection is closed if it sends a long
+//! A long request is refused at its head. A login takes effect before the next request is read, so a
+//! long write may follow it in the same pipeline. As in Redis, a connection is closed if it sends a long
 //! command in RESP, or piles up replies or calls.
 //!
 //! The sizes are compared first, so that other requests do not pay for a look at the users.
