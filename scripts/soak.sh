@@ -269,7 +269,9 @@ sample() {
     for node in "${FOUNDERS[@]}"; do
         pid=${PIDS[$node]}
         line+="  $(awk '/^VmRSS/ { print int($2 / 1024) }' "/proc/$pid/status")"
-        line+=" $(find "/proc/$pid/fd" -mindepth 1 | wc -l) $(du -sm "$(folder_of "$node")/data" | cut -f 1)"
+        line+=" $(find "/proc/$pid/fd" -mindepth 1 | wc -l)"
+        # Files that are kept for an undo grow by design, up to their share of the disk.
+        line+=" $(du -sm --exclude 'undo-*' "$(folder_of "$node")/data" | cut -f 1)"
     done
     printf '%s\n' "$line" >>"$WORK/samples"
     say "$line   $(tail -c 120 "$WORK/verify.progress" | tr '\r' '\n' | tail -n 1 | cut -c 1-60)  $LAST"
