@@ -43,10 +43,8 @@ impl UndoneRecords {
         let name = command.row.signature.name;
         self.has_moved |=
             matches!(name, "move" | "swapdb") || (name == "copy" && command.argument_count() > 3);
-        let mut keys = command.arguments();
-        if matches!(name, "rename" | "renamenx" | "copy")
-            && let (Some(old), Some(new)) = (keys.next(), keys.next())
-        {
+        // The lease of a key goes wherever its value goes.
+        if let Some((old, new)) = command.passes_lease() {
             let origin = self.origins.get(old).cloned().unwrap_or_else(|| old.into());
             self.origins.insert(new.into(), origin);
         }
