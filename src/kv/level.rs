@@ -22,11 +22,13 @@ pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
 pub(crate) const LEVEL_8: FeatureLevel = 8;
 /// The level of release 0.5.0. Like level 8, it is in force only by the members' agreement.
 pub(crate) const LEVEL_9: FeatureLevel = 9;
+/// The level of release 0.6.0, which also needs the members' agreement.
+pub(crate) const LEVEL_10: FeatureLevel = 10;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_9;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_10;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 7] =
-    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9];
+pub(crate) const LEVELS: [FeatureLevel; 8] =
+    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10];
 
 /// Whether this program knows the level on which the members have agreed.
 pub fn check_members(membership: &Membership) -> Result<(), Malformed> {

@@ -99,7 +99,7 @@ pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
 pub use integer::parse_integer;
 pub use key::Key;
-pub(crate) use level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVELS};
+pub(crate) use level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVELS};
 pub use level::{
     FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
     check_members,

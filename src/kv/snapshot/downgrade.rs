@@ -6,7 +6,7 @@
 //! becomes part of the applied index. A state whose users, leases or functions would be lost is not
 //! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
-//! For a program of feature level 7 or 8 only the level of the members changes.
+//! For a program of feature level 7 to 9 only the level of the members changes.
 
 use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
@@ -15,7 +15,7 @@ use super::{
 use crate::kv::following::FollowState;
 use crate::kv::level::members_count_versions;
 use crate::kv::{
-    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, Sessions, USERS_LEVEL,
+    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_10, Sessions, USERS_LEVEL,
 };
 use crate::payload::put_membership;
 use crate::raft::{Index, Membership};
@@ -68,7 +68,7 @@ fn without_import(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < LEVEL_9
+        protocol < LEVEL_10
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
