@@ -52,6 +52,12 @@ impl Machine {
         self.clock.get()
     }
 
+    /// Puts an empty disk into a machine on which no process runs.
+    pub fn replace_disk(&self) {
+        self.timed_operations.set(0);
+        self.disk.replace(SimDisk::new(fastrand::u64(..)));
+    }
+
     /// The process does nothing before this time.
     pub fn rest_until(&self, time: Micros) {
         self.clock.set(self.now().max(time));
