@@ -229,7 +229,7 @@ impl Machine {
         self.store.history_mut().start_after(index - u64::from(has_revisions));
     }
 
-    fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
+    pub(crate) fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.set_agreed_level(membership.level);
         if membership.level < super::LEVEL_9 {
             self.queues.forget_copies();
