@@ -16,6 +16,7 @@ mod answers;
 pub mod binary;
 pub mod by_connection;
 pub mod change_streams;
+mod client_ids;
 mod command_stats;
 pub mod context;
 pub mod counts;
@@ -43,6 +44,7 @@ use crate::raft::NodeId;
 use crate::server::admission::{Admission, Load, Owed, Pause, Step};
 use binary::BinaryClient;
 use change_streams::queue::StreamQueue;
+use client_ids::ClientIds;
 use context::Context;
 use counts::ClientCounts;
 use etcd::{EtcdCalls, EtcdClient, EtcdState};
@@ -99,8 +101,7 @@ pub struct Handlers {
     local_address: SocketAddr,
     /// The node listens on every address, and nobody has said which one is its own.
     pub is_address_guessed: bool,
-    /// Redis connections since the start.
-    redis_clients: u64,
+    client_ids: ClientIds,
     /// An empty buffer for the next replies.
     pub scratch: Vec<u8>,
 }
@@ -273,7 +274,7 @@ impl Handlers {
             counts: ClientCounts::default(),
             local_address,
             is_address_guessed: false,
-            redis_clients: 0,
+            client_ids: ClientIds::new(config.number),
             scratch: Vec::new(),
         }
     }
@@ -306,8 +307,7 @@ impl Handlers {
     }
 
     fn new_client_info(&mut self, remote: SocketAddr, now: Instant) -> ClientInfo {
-        self.redis_clients += 1;
-        ClientInfo::new(self.redis_clients, remote, now)
+        ClientInfo::new(self.client_ids.issue(), remote, now)
     }
 
     /// Whether there is nothing to publish and no connection to close.

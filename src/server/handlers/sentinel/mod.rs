@@ -69,10 +69,10 @@ impl SentinelClient {
             return Err(Pause::Refused(refused));
         }
         context.has_spoken = true;
+        let mut info = context.shared.new_client_info(context.remote, context.now);
+        info.port = context.port;
         let state = &mut context.shared.sentinel;
         state.connections += 1;
-        let mut info = ClientInfo::new(state.connections, context.remote, context.now);
-        info.port = context.port;
         Ok(SentinelClient {
             info,
             is_authenticated: !state.password.is_required(),
