@@ -49,5 +49,5 @@ pub fn restart(cluster: &mut Cluster, victim: usize) -> Result<Duration, String>
 /// Whether the node itself knows that it votes.
 fn is_voter(cluster: &Cluster, node: usize) -> bool {
     let field = |name: &str| info(cluster.addresses()[node], name).unwrap_or_default();
-    field("raft_role") == "follower" && field(&format!("member_raft-{node}")).starts_with("voter,")
+    field("raft_role") == "follower" && field(&format!("member_raft-{node}")).contains("voter,")
 }

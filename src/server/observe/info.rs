@@ -29,7 +29,13 @@ pub type Section = (&'static str, Vec<(String, String)>);
 pub type Sections = Vec<Section>;
 
 impl View<'_> {
+    /// The fields of the binary status. Released programs expect a member's role without a name there.
     pub fn sections(&self) -> Sections {
+        self.sections_with("")
+    }
+
+    /// `role_label` stands before the role of each member.
+    fn sections_with(&self, role_label: &str) -> Sections {
         let is_cluster = self.handlers.redis.is_cluster_at(self.port);
         vec![
             ("Server", self.server_section()),
@@ -43,7 +49,7 @@ impl View<'_> {
             ("Keyspace", self.keyspace_section()),
             ("Queues", self.queues_section()),
             ("Raft", self.raft_section()),
-            ("Members", self.members_section()),
+            ("Members", self.members_section(role_label)),
             ("Peers", self.peers_section()),
             ("Health", self.health_section()),
         ]
@@ -52,7 +58,10 @@ impl View<'_> {
     /// Like `sections`, but for `INFO` with these arguments. Three sections are long, and come only on
     /// request.
     pub fn sections_for(&self, wanted: &[String]) -> Sections {
-        let (mut sections, stats) = (self.sections(), &self.handlers.counts.commands);
+        let (mut sections, stats) = (self.sections_with("role="), &self.handlers.counts.commands);
+        if self.port.is_standalone() {
+            separate_store_section(&mut sections);
+        }
         let is_asked =
             |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
         sections.extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
@@ -281,12 +290,12 @@ impl View<'_> {
 
     /// Every member, this node included: whether it votes, and its address. The leader also lists
     /// nodes that wait to join.
-    fn members_section(&self) -> Vec<(String, String)> {
+    fn members_section(&self, role_label: &str) -> Vec<(String, String)> {
         let membership = self.node.raft().membership();
         let member = |(id, member): (&NodeId, &Member)| {
             let counts = if member.is_voter { "voter" } else { "learner" };
             let place = place(*id, &self.address_for_client(*id, &member.address));
-            (format!("member_{}", member.name), format!("{counts},{place}"))
+            (format!("member_{}", member.name), format!("{role_label}{counts},{place}"))
         };
         let applicants = self.node.applicants();
         let waiting = applicants.filter(|applicant| !membership.contains(applicant.id));
@@ -434,6 +443,15 @@ impl View<'_> {
     }
 }
 
+/// Leaves only the databases in `Keyspace`, as in Redis. Tools take each line of that section for a
+/// database, and also each field whose name begins with `db`.
+fn separate_store_section(sections: &mut Sections) {
+    let Some((_, keyspace)) = sections.iter_mut().find(|it| it.0 == "Keyspace") else { return };
+    keyspace.retain(|(name, _)| name != "db0_strings");
+    let store = keyspace.split_off(keyspace.partition_point(|(name, _)| name.starts_with("db")));
+    sections.push(("Store", store));
+}
+
 /// What only grows, by how much it did in the last second.
 #[derive(Debug, Default)]
 pub struct Lately {
@@ -496,11 +514,20 @@ pub fn text(sections: &Sections, wanted: &[String]) -> String {
         }
         text.push_str(&format!("# {title}\r\n"));
         for (name, value) in fields {
-            // Strangers choose names and reasons; a line of theirs is no field.
-            text.push_str(&format!("{}:{}\r\n", clean(name), clean(value)));
+            text.push_str(&field_line(name, value));
         }
     }
     text
+}
+
+/// A field in Redis's grammar, whatever names and free texts contain. A name ends at the first colon. A
+/// value with a comma and an equals sign is a list of `name=value`, and parsers fail at any other item.
+fn field_line(name: &str, value: &str) -> String {
+    let mut value = clean(value);
+    if value.contains(',') && value.split(',').any(|item| item.matches('=').count() != 1) {
+        value = value.replace('=', "\\x3d");
+    }
+    format!("{}:{value}\r\n", clean(name).replace(':', "_"))
 }
 
 /// A section in one line, for the log.

@@ -395,7 +395,7 @@ fn a_data_folder_of_a_cluster_founded_separately_is_refused_and_both_say_why() {
     }
     ours.client().put(b"a", b"1").expect("the others go on");
     let fields = info(&ours, 0);
-    assert!(fields["member_raft-2"].starts_with("voter,"), "nobody took its place");
+    assert!(fields["member_raft-2"].starts_with("role=voter,"), "nobody took its place");
 }
 
 /// Starts the fourth node with its own folder, and with the name of the third.
@@ -504,7 +504,7 @@ fn a_node_that_stays_a_learner_reads_and_votes_only_when_somebody_promotes_it() 
     await_field(&cluster, 3, "raft_role", "learner");
     cluster.start_node(4);
     await_condition("the other one to vote", || {
-        field(&cluster, 0, "member_raft-4").starts_with("voter,")
+        field(&cluster, 0, "member_raft-4").starts_with("role=voter,")
     });
     for number in 0..50 {
         assert_eq!(cluster.nc(0, &format!("SET a {number}\n")), "+OK\r\n");

@@ -6,6 +6,7 @@ use crate::support::processes::{
 };
 use crate::support::resp::Resp;
 use raftkv::net::tls::TlsStream;
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
@@ -360,4 +361,49 @@ fn a_node_does_not_start_with_ports_that_cannot_work() {
         let (code, _, log) = run(cluster.command(0).args(flags));
         assert!(code == Some(status) && log.contains(error), "{flags:?}: {code:?} {log}");
     }
+}
+
+#[test]
+fn a_client_id_names_one_connection_among_all_ports_nodes_and_restarts() {
+    let mut nodes = Nodes::start(2, &STEADY);
+    let mut ids = BTreeSet::new();
+    for is_restarted in [false, true] {
+        if is_restarted {
+            nodes.cluster.kill(1);
+            nodes.start_command(1, nodes.command(1));
+        }
+        nodes.cluster.await_voters(&[0, 1]);
+        for node in [0, 1].repeat(50) {
+            let main = Resp::connect(&nodes.cluster, node);
+            for mut client in [main, nodes.standalone(node), nodes.sentinel(node)] {
+                let id: u64 = client.ask("CLIENT ID")[1..].parse().expect("a number");
+                assert!((1..1 << 53).contains(&id) && ids.insert(id), "{id}");
+            }
+        }
+    }
+}
+
+#[test]
+fn info_keeps_to_the_grammar_of_redis_whatever_its_texts_contain() {
+    let nodes = Nodes::start(1, &STEADY);
+    let mut main = Resp::connect(&nodes.cluster, nodes.cluster.await_leader());
+    main.expect(&[("SET a 1", "+OK")]);
+    main.expect(&[("QUEUES PROTECT delivered:a,b=c", ":1")]);
+    main.ask("EVAL return{err='A:b,c'} 0");
+    for client in [&mut main, &mut nodes.standalone(0), &mut nodes.sentinel(0)] {
+        let info = client.ask("INFO everything");
+        for line in info.lines().filter(|line| line.contains(',') && line.contains('=')) {
+            let (_, value) = line.split_once(':').expect("a field");
+            assert!(value.split(',').all(|item| item.contains('=')), "{line}");
+        }
+    }
+    assert!(main.ask("INFO queues").contains("a,b\\x3dc"));
+    assert!(main.ask("INFO errorstats").lines().all(|line| line.matches(':').count() <= 1));
+    assert!(main.ask("INFO members").contains("member_raft-0:role=voter,incarnation="));
+    let mut standalone = nodes.standalone(0);
+    standalone.expect(&[("INFO keyspace", "# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n")]);
+    assert!(standalone.ask("INFO store").contains("\r\nkeys:1\r\n"));
+    // Released versions of cltraft read this form.
+    let status = nodes.cluster.client().leader_status().expect("the node leads");
+    assert!(status.iter().any(|it| it.0 == "member_raft-0" && it.1.starts_with("voter,inc")));
 }

@@ -180,7 +180,7 @@ states_are_equal() {
 voters_are() {
     local node listed
     for node in "$@"; do
-        listed=$(info "$node" | sed -n 's/^member_\(raft-[0-9]*\):voter,.*/\1/p' | sort | xargs)
+        listed=$(info "$node" | sed -n 's/^member_\(raft-[0-9]*\):role=voter,.*/\1/p' | sort | xargs)
         [[ $listed == "$*" ]] || return 1
     done
 }

@@ -1,10 +1,11 @@
 //! redis-py against a real cluster, with RESP2 and RESP3, with and without hiredis, while a leader dies.
 //!
 //! It needs python3 with the packages `redis` and `hiredis`, which `cargo test` does not. `PYTHON`
-//! names another interpreter.
+//! names another interpreter, and `OLD_REDIS_PYTHON` one with the packages of `old/requirements.txt`.
 
 use crate::support::processes::redis::{killing_the_leader, sentinel_client_survives_the_leader};
-use crate::support::processes::{Cluster, QUICK, STEADY, run};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, free_ports, run};
+use crate::support::resp::Resp;
 use crate::support::valkey::Valkey;
 use std::process::Command;
 
@@ -114,4 +115,32 @@ fn transactions_and_scripts_take_every_command_that_redis_takes_there() {
     let mut client = python_with("nesting.py");
     let (status, report, errors) = run(client.args([cluster.address(follower), redis.address()]));
     assert_eq!(status, Some(0), "{report}{errors}");
+}
+
+#[test]
+#[ignore = "needs python3 with redis 3"]
+fn version_3_reads_info_at_every_port_of_healthy_and_unhealthy_nodes() {
+    let mut cluster = Cluster::stopped(2, &STEADY);
+    let ports: Vec<String> = free_ports(4).iter().map(u16::to_string).collect();
+    for node in 0..2 {
+        let mut command = cluster.command(node);
+        command.args(["--standalone-port", &ports[node], "--sentinel-port", &ports[2 + node]]);
+        cluster.start_command(node, command);
+    }
+    let read_info = |cluster: &Cluster, node: usize| {
+        let mut client =
+            Command::new(std::env::var("OLD_REDIS_PYTHON").unwrap_or("python3".into()));
+        client.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/redis/old/info.py"));
+        let (status, _, errors) =
+            run(client.args([&cluster.port(node), &ports[node], &ports[2 + node]]));
+        assert_eq!(status, Some(0), "node {node}: {errors}");
+    };
+    cluster.await_voters(&[0, 1]);
+    for node in 0..2 {
+        Resp::connect(&cluster, node).expect(&[("SET a 1", "+OK"), ("GET a", "1")]);
+        read_info(&cluster, node);
+    }
+    cluster.kill(1);
+    await_condition("a problem", || cluster.info(0).is_some_and(|it| it.contains_key("problem_0")));
+    read_info(&cluster, 0);
 }

@@ -70,9 +70,8 @@ impl Cluster {
             voters.iter().all(|node| {
                 let Some(info) = self.info(*node) else { return false };
                 let listed = info.keys().filter(|key| key.starts_with("member_")).count();
-                let votes = |name: &String| {
-                    info.get(name).is_some_and(|member| member.starts_with("voter,"))
-                };
+                let votes =
+                    |name: &String| info.get(name).is_some_and(|member| member.contains("voter,"));
                 let role = info["raft_role"].as_str();
                 listed == names.len()
                     && names.iter().all(votes)
