@@ -299,6 +299,11 @@ impl Failure {
         self.code == FailureCode::NotPossible && self.message.starts_with("NOPERM ")
     }
 
+    /// Whether the client's login has ended meanwhile. The message is a whole error of Redis.
+    pub(crate) fn needs_login(&self) -> bool {
+        self.code == FailureCode::NotPossible && self.message.starts_with("NOAUTH ")
+    }
+
     /// Whether the node that the client asked is behind with the users.
     pub fn is_about_users(&self) -> bool {
         self.code == FailureCode::Overloaded && self.message.starts_with(USERS_HAVE_CHANGED)

@@ -128,6 +128,7 @@ impl Node {
         fresh.capacity = self.capacity.with_empty_disk();
         fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.cache = std::mem::take(&mut self.cache);
+        fresh.acl_check = self.acl_check;
         fresh.ids = self.ids;
         fresh.order.epoch = self.order.epoch + 1;
         fresh.aging = self.aging.restarted();

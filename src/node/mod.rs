@@ -119,7 +119,8 @@ pub enum PeerMessage {
     Forward {
         id: u64,
         request: Request,
-        /// The version of the users that allowed the request ([`crate::kv::Users::version`]).
+        /// The version of the users that allowed the request ([`crate::kv::Users::version`]). From
+        /// version 10 of the protocol on, it may name the user instead.
         users: Index,
     },
     ForwardReply {
@@ -270,6 +271,7 @@ pub struct Node {
     newer: NewerEntries,
     /// Entries up to this one may change users.
     users_known_at: Index,
+    acl_check: users::AclCheck,
     /// `None` once it is applied.
     start_backlog: Option<start::StartBacklog>,
     /// When the present snapshot is on disk, the log after this position stays.
@@ -295,7 +297,7 @@ pub struct Tally {
 
 #[derive(Debug, Clone, Copy)]
 enum Origin {
-    /// `users`: the version of the users that allowed the request.
+    /// `users`: the grant, or the version of the users, that allowed the request (`users.rs`).
     Client { ticket: Ticket, users: Index },
     /// `bytes`: its share of [`Node::forwarded_bytes`] until it is answered.
     /// `term`: the request may enter the log only in this term, and in an envelope.
@@ -365,6 +367,7 @@ impl Node {
             reread: Vec::new(),
             newer: NewerEntries::default(),
             users_known_at: 0,
+            acl_check: |user, _| user.may_do_everything(),
             keeps_log_after: Position::default(),
             led_term: None,
             tally: Tally::default(),

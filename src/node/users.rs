@@ -1,16 +1,41 @@
 //! Which requests a change of users concerns.
 //!
-//! The node that a client is connected to checks its requests, and may be behind: it has just started,
-//! or lost its state. So each request carries the version of the users that allowed it, and the leader
-//! refuses those of an older version than its own. Thus a change holds for every request that comes
-//! after its answer, at any node.
+//! The node that a client is connected to checks its requests, and may be behind. So each request
+//! carries a [`Grant`], which names its user and that user's permissions. If the leader knows other
+//! permissions of that user, it checks the request itself. Thus a change holds for every request that
+//! comes after its answer, at any node, and fails only the requests that it forbids.
+//!
+//! A node that has not caught up since its start may have accepted a replaced password, and older nodes
+//! know no grants. Their requests carry the version of the users, and the leader refuses an older one
+//! than its own.
 
+use super::requests::{failure, users_have_changed};
 use super::snapshot::entry_at;
-use super::{Node, Origin};
-use crate::kv::{Command, Envelope, Request};
-use crate::raft::Index;
+use super::{Node, Origin, Routing, Ticket};
+use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, LEVEL_10, Request, User};
+use crate::raft::{Index, NodeId};
+
+/// Whether a user may send a request. Only the protocols know what rules mean.
+pub(super) type AclCheck = fn(&User, &Request) -> bool;
 
 impl Node {
+    pub(crate) fn set_acl_check(&mut self, check: AclCheck) {
+        self.acl_check = check;
+    }
+
+    /// As [`Node::request`]. `users` is the encoded grant, or the version of the users, that has allowed
+    /// the request.
+    #[inline]
+    pub(crate) fn request_as(
+        &mut self,
+        users: Index,
+        ticket: Ticket,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
+        self.handle_request(Origin::Client { ticket, users }, request, routing)
+    }
+
     /// Finds the last entry that this node has yet to apply, and that may change users. What is only on
     /// disk may do so.
     pub(super) fn look_for_users(&mut self) {
@@ -52,10 +77,45 @@ impl Node {
         self.term_in_charge().is_some() && self.raft.read_index().is_some_and(is_applied)
     }
 
-    /// At the leader: whether the users that allowed a request are not older than the present ones. A
-    /// node that is behind may always ask how far it is.
+    /// Whether the present users allow a request. A node that is behind may always ask how far it is.
+    #[inline]
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {
         let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
-        users >= self.machine.users().version() || *request == Request::barrier()
+        self.allows(users, request) || *request == Request::barrier()
+    }
+
+    #[inline]
+    fn allows(&self, users: Index, request: &Request) -> bool {
+        let present = self.machine.users();
+        let Some(grant) = Grant::decode(users) else { return users >= present.version() };
+        present.honour(grant)
+            || present.holder_of(grant).is_some_and(|user| (self.acl_check)(user, request))
+    }
+
+    /// The answer to a request that is not [allowed still](Node::is_allowed_still).
+    pub(super) fn refusal_by_users(&self, origin: Origin) -> Failure {
+        let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
+        let error = match Grant::decode(users).map(|it| self.machine.users().holder_of(it)) {
+            None => return users_have_changed(),
+            Some(None) => "NOAUTH Authentication required; nothing was done",
+            Some(Some(_)) => {
+                "NOPERM The user has just lost a permission for this; nothing was done"
+            }
+        };
+        failure(FailureCode::NotPossible, error.to_owned())
+    }
+
+    /// What a request carries to this leader. An older one would take any grant for a new version.
+    #[inline]
+    pub(super) fn users_for(&self, leader: NodeId, users: Index, request: &Request) -> Index {
+        if self.peers.get(leader).is_some_and(|it| it.version >= LEVEL_10)
+            || Grant::decode(users).is_none()
+        {
+            users
+        } else if self.allows(users, request) {
+            self.machine.users().version()
+        } else {
+            0
+        }
     }
 }

@@ -162,6 +162,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().limit_below_level_8(config.modest_limits());
+        replica.inputs().set_acl_check(crate::protocol::acl::readmit_request);
         replica.inputs().enable_scripts();
         replica.inputs().date_entries();
         if config.lease_reads {

@@ -11,12 +11,14 @@
 
 mod auth;
 mod change;
+mod grant;
 mod role;
 mod rule;
 mod user;
 
 pub use auth::{AuthAction, AuthChange};
 pub use change::{UsersChange, is_user_name};
+pub(crate) use grant::Grant;
 pub use role::{Permission, UserRole};
 pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
 pub(crate) use rule::{rule_words, selector_rules};
@@ -49,6 +51,8 @@ pub struct Users {
     /// the initial ones.
     digest: u64,
     encoded_bytes: usize,
+    /// The result of [`Users::list_grants`], in which the leader looks up every request.
+    grants: Vec<Grant>,
 }
 
 /// Why a change of users has had no effect.
@@ -83,7 +87,9 @@ pub enum UserError {
 impl Default for Users {
     fn default() -> Self {
         let by_name = BTreeMap::from([(DEFAULT_USER.into(), User::initial_default())]);
-        Users { by_name, roles: BTreeMap::new(), changed_at: 0, digest: 0, encoded_bytes: 0 }
+        let (roles, grants) = Default::default();
+        let users = Users { by_name, roles, changed_at: 0, digest: 0, encoded_bytes: 0, grants };
+        Users { grants: users.list_grants(), ..users }
     }
 }
 
@@ -162,6 +168,8 @@ impl Users {
     }
 
     fn changed(&mut self, at: Index) {
+        self.by_name.values_mut().for_each(User::hash_permissions);
+        self.grants = self.list_grants();
         // A snapshot of the initial users may leave them out, and with them the index of their change.
         (self.changed_at, self.digest, self.encoded_bytes) = (0, 0, 0);
         let is_initial = self.get(DEFAULT_USER) == Some(&User::initial_default());

@@ -8,6 +8,7 @@ use crate::raft::Index;
 use std::collections::BTreeMap;
 use std::iter;
 use std::rc::Rc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The pattern that fits everything.
 const ALL: &[u8] = b"*";
@@ -44,6 +45,8 @@ pub struct User {
     by_roles: Option<Box<User>>,
     /// Only of such another user: its keys, besides those of `keys`.
     ranges: Vec<Rc<UserRole>>,
+    /// Covers all that the user may do, but not its passwords.
+    permissions_hash: u64,
 }
 
 impl User {
@@ -61,6 +64,7 @@ impl User {
             roles: BTreeMap::new(),
             by_roles: None,
             ranges: Vec::new(),
+            permissions_hash: 0,
         }
     }
 
@@ -73,7 +77,23 @@ impl User {
 
     /// `default` before anybody has changed it.
     pub(super) fn initial_default() -> Self {
-        User::with_rules(OPEN)
+        let mut user = User::with_rules(OPEN);
+        user.hash_permissions();
+        user
+    }
+
+    pub(super) fn hash_permissions(&mut self) {
+        let of_rules =
+            self.rule_sets().fold(0, |seed, it| xxh3_64_with_seed(&it.permissions(), seed));
+        self.permissions_hash = self
+            .roles
+            .values()
+            .fold(of_rules, |seed, role| xxh3_64_with_seed(role.as_bytes(), seed));
+    }
+
+    #[inline]
+    pub(crate) fn permissions_hash(&self) -> u64 {
+        self.permissions_hash
     }
 
     pub fn created_at(&self) -> Index {

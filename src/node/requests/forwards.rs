@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub(in crate::node) struct Forwarded {
     pub(super) ticket: Ticket,
     pub client: u64,
-    /// The version of the users that allowed it.
+    /// What has allowed it (`node/users.rs`).
     pub(super) users: Index,
     /// The leader that it was forwarded to, and the term.
     pub to: (NodeId, Term),
@@ -139,6 +139,7 @@ impl Node {
         self.forwards.by_id.insert(id, forwarded);
         self.own_reads.placed.note_write(client, id);
         self.tally.forwards += 1;
+        let users = self.users_for(leader, users, &request);
         let users = if is_traced { TermTag::of(self.raft.term()).pack(users) } else { users };
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }

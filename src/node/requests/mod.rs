@@ -266,7 +266,7 @@ impl Node {
         match request {
             _ if self.has_client_left(origin) => self.fail_abandoned(origin),
             _ if !self.is_allowed_still(origin, &request) => {
-                self.answer(origin, Answer::Failed(users_have_changed()));
+                self.answer(origin, Answer::Failed(self.refusal_by_users(origin)));
             }
             Request::Write { command } if is_call => self.accept_script(origin, command, routing),
             Request::Write { .. } => self.take_write(origin, request, routing, checked),

@@ -16,9 +16,9 @@
 //! If a read meets a key that is due by this node's clock, the node asks once more, with a read of that
 //! key. The leader removes the key first if its own clock agrees (`node/expiry.rs`).
 
-use crate::kv::{Answer, Failure, FailureCode, Found, Request};
+use crate::kv::{Answer, Failure, FailureCode, Found, Grant, Request};
 use crate::node::requests::placed_reads::PlacedReads;
-use crate::node::requests::{failure, overloaded, users_have_changed};
+use crate::node::requests::{failure, overloaded};
 use crate::node::{DueKeys, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
 use std::collections::btree_map::Entry;
@@ -57,7 +57,7 @@ pub(in crate::node) struct OwnReads {
 pub(in crate::node) struct OwnRead {
     pub id: u64,
     pub ticket: Ticket,
-    /// The version of the users that allowed it.
+    /// What has allowed it (`node/users.rs`).
     users: Index,
     pub client: u64,
     pub request: Request,
@@ -188,7 +188,7 @@ impl Node {
         let unremoved = self.own_reads.checked().map(|read| &read.request);
         let request =
             self.find_due_keys(unremoved).map_or_else(Request::barrier, DueKeys::into_read);
-        let users = self.machine.users().version();
+        let users = Grant::UNCONDITIONAL.encode();
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }
 
@@ -375,7 +375,7 @@ impl Node {
         let OwnRead { ticket, users, request, .. } = read;
         let origin = Origin::Client { ticket, users };
         if !self.is_allowed_still(origin, &request) {
-            return self.answer(origin, Answer::Failed(users_have_changed()));
+            return self.answer(origin, Answer::Failed(self.refusal_by_users(origin)));
         }
         if !self.has_state() {
             let what = "the state has changed meanwhile".to_string();

@@ -244,7 +244,7 @@ pub(super) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Res
     subject(name, subcommand).check(user)
 }
 
-fn check_name(user: &User, name: &str) -> Result<(), Denial> {
+pub(super) fn check_name(user: &User, name: &str) -> Result<(), Denial> {
     check_subcommand(user, name, "")
 }
 
@@ -258,7 +258,7 @@ fn check<'a>(
     check_keys(user, keys, access)
 }
 
-fn check_keys<'a>(
+pub(super) fn check_keys<'a>(
     user: &User,
     keys: impl IntoIterator<Item = &'a [u8]>,
     access: KeyAccess,
@@ -364,7 +364,7 @@ pub(super) fn name_of(op: &Op<'_>) -> &'static str {
     }
 }
 
-fn check_step(user: &User, step: &Step<'_>) -> Result<(), Denial> {
+pub(super) fn check_step(user: &User, step: &Step<'_>) -> Result<(), Denial> {
     match step.op {
         Op::Publish { channel, .. } => {
             check_name(user, name_of(&step.op))?;

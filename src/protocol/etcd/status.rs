@@ -258,6 +258,7 @@ pub fn status_of_failure(failure: &Failure) -> RpcStatus {
         FailureCode::Overloaded => RpcStatus::TOO_MANY_REQUESTS,
         FailureCode::ShuttingDown => RpcStatus::STOPPED,
         FailureCode::NotPossible if failure.is_denial() => RpcStatus::PERMISSION_DENIED,
+        FailureCode::NotPossible if failure.needs_login() => RpcStatus::NO_USER,
         FailureCode::NotPossible => described(Code::FailedPrecondition),
         FailureCode::Compacted => RpcStatus::COMPACTED,
         FailureCode::OutcomeUnknown | FailureCode::TimedOut => RpcStatus::TIMED_OUT,

@@ -448,7 +448,11 @@ fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
             format!("OOM command not allowed when used memory > 'maxmemory'. {}", failure.message);
         return put_error(out, &error);
     }
-    if failure.is_denial() || failure.is_wrong_type() || failure.is_read_only() {
+    if failure.is_denial()
+        || failure.needs_login()
+        || failure.is_wrong_type()
+        || failure.is_read_only()
+    {
         return put_error(out, &failure.message);
     }
     let word = match failure.code {

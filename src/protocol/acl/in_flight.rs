@@ -1,0 +1,114 @@
+//! Checks a request again whose user's permissions have changed since its node allowed it.
+//!
+//! A typed operation does not tell which command has made it. So it counts as the command that does the
+//! same in the binary protocol, or as a synonym that the user's rules allow by name.
+
+use super::permissions::{Denial, Subject, admit_call, check_sets};
+use super::requests::{admit_request, check_keys, check_name, check_step, name_of};
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::{Invocation, Reading};
+use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
+use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
+use crate::protocol::binary::scripts::{self, Body, Part};
+use crate::protocol::redis::{Call, Row};
+use crate::util::codec::Reader;
+
+/// The other commands that may have made the operation of this name.
+fn synonyms(name: &str) -> &'static str {
+    match name {
+        "set" => "setex psetex setnx getset",
+        "del" => "unlink",
+        "mset" => "msetnx",
+        "incrby" => "incr decr decrby",
+        "expire" => "pexpire expireat pexpireat persist",
+        "flushall" => "flushdb",
+        "mget" => "get getex getrange",
+        "exists" => "strlen touch type",
+        "ttl" => "pttl expiretime pexpiretime",
+        "scan" => "keys",
+        "digest" => "dbsize",
+        _ => "",
+    }
+}
+
+pub(crate) fn readmit_request(user: &User, request: &Request) -> bool {
+    let admit = || check_sets(user, |rules| admit_request(rules, request)).is_ok();
+    match request {
+        Request::Read(op) => readmit_step(user, &op.step()),
+        Request::Write { command }
+            if matches!(command.first(), Some(&(SCRIPT_CALL | NEWER_SCRIPT_CALL))) =>
+        {
+            scripts::Call::decode(command).is_ok_and(|call| match &call.body {
+                Body::Script(script) => readmit_script(user, &script.keys),
+                Body::Transaction { parts, .. } => parts.iter().all(|it| readmit_part(user, it)),
+            })
+        }
+        Request::Write { command } => match Command::decode(command) {
+            Ok(Command::Write { op, .. }) => readmit_ops(user, &op.ops()),
+            _ => admit(),
+        },
+        _ => admit(),
+    }
+}
+
+/// Whether the user may run the command at all.
+pub(crate) fn readmit_row(user: &User, row: &Row) -> bool {
+    check_sets(user, |rules| Subject::of(row).check(rules)).is_ok()
+}
+
+pub(crate) fn readmit_ops(user: &User, ops: &Ops<'_>) -> bool {
+    let mut are_allowed = true;
+    ops.for_each_step(|step| are_allowed &= readmit_step(user, step));
+    are_allowed
+}
+
+/// The leader checks each command of a script when it runs.
+fn readmit_script(user: &User, keys: &[&[u8]]) -> bool {
+    let names = ["eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"];
+    user.rule_sets().any(|rules| {
+        names.iter().any(|name| check_name(rules, name).is_ok())
+            && check_keys(rules, keys.iter().copied(), KeyAccess::NONE).is_ok()
+    })
+}
+
+fn readmit_part(user: &User, part: &Part<'_>) -> bool {
+    match *part {
+        Part::Script(ref script) => readmit_script(user, &script.keys),
+        Part::Step(bytes) => TransactionStep::read(&mut Reader::new(bytes))
+            .is_ok_and(|step| readmit_ops(user, &step.ops())),
+        Part::Publish { channel, message } => readmit_step(
+            user,
+            &Step { db: 0, names_db: true, op: Op::Publish { channel, message } },
+        ),
+    }
+}
+
+fn readmit_step(user: &User, step: &Step<'_>) -> bool {
+    user.rule_sets().any(|rules| match step.op {
+        Op::Command(command) => allows_command(rules, &command),
+        Op::ReadCommand(bytes) => allows_command(rules, &Reading::invocation(bytes)),
+        // `DBSIZE` makes this read, and has other categories than `DIGEST`.
+        Op::Read(ReadOp::Digest, _) if check_name(rules, "dbsize").is_ok() => true,
+        op => match check_step(rules, &Step { names_db: false, ..*step }) {
+            Err(Denial::Command(_)) => {
+                allows_synonym(rules, name_of(&op))
+                    && op.try_for_each_key(|it| check_keys(rules, [it.key], it.access)).is_ok()
+            }
+            checked => checked.is_ok(),
+        },
+    })
+}
+
+fn allows_command(rules: &User, command: &Invocation<'_>) -> bool {
+    let name = command.row.signature.name.as_bytes();
+    let words: Vec<&[u8]> = [name].into_iter().chain(command.arguments()).collect();
+    Call::new(&words).is_ok_and(|call| admit_call(rules, &call).is_ok())
+}
+
+fn allows_synonym(rules: &User, name: &str) -> bool {
+    let text = rules.command_rules();
+    let mut named = text.split(' ').filter_map(|rule| rule.strip_prefix('+'));
+    named.any(|it| {
+        synonyms(name).split(' ').any(|synonym| synonym == it) && check_name(rules, it).is_ok()
+    })
+}
