@@ -109,3 +109,35 @@ fn a_cluster_that_begins_with_a_backup_takes_the_configured_password() {
     }
     assert!(Resp::connect(&cluster, 0).ask("AUTH old").starts_with("-WRONGPASS"));
 }
+
+#[test]
+fn the_first_password_keeps_the_clients_that_have_given_it() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let connect = |login: &str| {
+        let mut client = Resp::connect(&cluster, (leader + 1) % 3);
+        client.ask(login);
+        client
+    };
+    let mut right = ["AUTH default first", "HELLO 3 AUTH default first", "AUTH first"].map(connect);
+    let mut wrong = ["AUTH default other", "AUTH other", "AUTH sentinel any", "PING"].map(connect);
+    let [mut subscriber, mut worker] = ["AUTH default first"; 2].map(connect);
+    subscriber.ask("SUBSCRIBE news");
+    let mut operator = Resp::connect(&cluster, leader);
+    for password in ["first", "second"] {
+        worker.send_line("BLPOP jobs 0");
+        await_condition("the worker to wait", || {
+            right[0].ask("INFO clients").contains("blocked_clients:1")
+        });
+        assert_eq!(operator.ask(&format!("CONFIG SET requirepass {password}")), "+OK");
+        operator.pipeline(&["PUBLISH news hello", "RPUSH jobs a"]);
+        assert_eq!(subscriber.hear(), "[message news hello]");
+        assert_eq!(worker.hear(), "[jobs a]");
+        for client in &mut right {
+            client.expect(&[("SET a 1", "+OK"), ("EVAL return(redis.call('GET','a')) 0", "1")]);
+        }
+        for client in &mut wrong {
+            client.expect(&[("GET a", NO_AUTH)]);
+        }
+    }
+}

@@ -68,6 +68,8 @@ pub struct Login {
     unrestricted_at: Option<Index>,
     /// The start of the hash of the password with which it has logged in.
     password: Option<[u8; 8]>,
+    /// The password was given while `default` needed none. It is checked once that user has one.
+    is_password_unchecked: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -141,6 +143,7 @@ impl Login {
     pub fn keep(&mut self, users: &Users) {
         if let Some(user) = self.user(users) {
             self.named = Some(NamedUser::new(self.name(), user));
+            self.is_password_unchecked = false;
         }
     }
 
@@ -165,6 +168,7 @@ impl Login {
         }
         let user = users.get(self.name()).filter(|user| user.is_on())?;
         let is_same = match &self.named {
+            Some(_) if self.is_password_unchecked && self.has_lost_password(user) => false,
             Some(named) => user.created_at() == named.created_at,
             None => user.needs_no_password(),
         };
@@ -212,18 +216,32 @@ impl Login {
         };
         let user = user.filter(|user| user.is_on()).ok_or(WRONG_PASSWORD)?;
         if wanted.name.is_none() && user.needs_no_password() {
+            // Some libraries only warn of this error, and go on.
+            if self.named.is_none() {
+                self.set_user(name, user, wanted);
+            }
             return Err(NO_PASSWORD);
         }
         if !user.needs_no_password() && !user.has_password(&wanted.password) {
             return Err(WRONG_PASSWORD);
         }
-        // A client that is `default` without a password must log in once that has one.
-        let is_open = user.needs_no_password() && users.get(DEFAULT_USER) == Some(user);
-        let named = NamedUser::new(name, user);
-        let certified = self.certified.take();
-        *self = Login { named: (!is_open).then_some(named), certified, ..Login::default() };
-        self.password = wanted.password.first_chunk().copied();
+        *self = Login { certified: self.certified.take(), ..Login::default() };
+        self.set_user(if users.get(name).is_some() { name } else { DEFAULT_USER }, user, wanted);
         Ok(())
+    }
+
+    fn set_user(&mut self, name: &str, user: &User, given: &Credentials) {
+        self.named = Some(NamedUser::new(name, user));
+        self.password = given.password.first_chunk().copied();
+        self.is_password_unchecked = name == DEFAULT_USER && user.needs_no_password();
+    }
+
+    /// A login whose password has turned out right outlasts that password, like any other login.
+    fn confirm_password(&mut self, users: &Users) {
+        if self.is_password_unchecked && self.user(users).is_some_and(|it| !it.needs_no_password())
+        {
+            self.is_password_unchecked = false;
+        }
     }
 
     /// Whether the password of its login would be refused now.

@@ -19,6 +19,13 @@ impl Handlers {
         if users.version() == std::mem::replace(&mut self.access.users_version, users.version()) {
             return;
         }
+        for conn in self.all.keys() {
+            match self.all.get_mut(&conn) {
+                Some(Handler::Redis(client)) => client.info.login.confirm_password(users),
+                Some(Handler::Binary(client)) => client.login.confirm_password(users),
+                _ => {}
+            }
+        }
         let lost = self.all.iter().filter_map(|(conn, handler)| {
             let (login, is_listening) = match handler {
                 Handler::Redis(client) => (
