@@ -1,13 +1,14 @@
 //! `cltraft certs`: a CA, and certificates for nodes and clients.
 
-use super::Exit;
 use super::command_line::tls::CertsPlan;
 use super::commands::CliError;
-use crate::net::tls::tidy_pem;
+use super::{Exit, complain};
+use crate::net::tls::{IssuedCertificate, tidy_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -19,32 +20,59 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const VALID_BEFORE_NOW: Duration = DAY;
 const NODE_DAYS: u32 = 365;
 const CA_DAYS: u32 = 3650;
+const CA_NAME: &str = "raftkv CA";
 
-/// What a certificate is good for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
-    /// Nodes accept connections and dial each other.
-    Node,
-    Client,
-}
+/// The hosts of certificates, by name. A client's certificate has none.
+type HostsByName = BTreeMap<String, Vec<String>>;
 
 pub fn make(plan: &CertsPlan, out: &mut dyn Write) -> Result<Exit, CliError> {
     let folder = &plan.folder;
     fs::create_dir_all(folder).map_err(|error| trouble(folder, &error))?;
     let ca = open_ca(folder, out)?;
-    for (names, purpose) in [(&plan.nodes, Purpose::Node), (&plan.clients, Purpose::Client)] {
-        for name in names {
-            let params =
-                params(name, purpose, &plan.hosts).map_err(|error| refused(name, &error))?;
-            let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
-                .map_err(|error| refused(name, &error))?;
-            let certificate = params.signed_by(&key, &ca).map_err(|error| refused(name, &error))?;
-            // A node that looks between the two writes finds that they do not fit, and looks again.
-            write(folder, &format!("{name}-key.pem"), &key.serialize_pem(), 0o600, out)?;
-            write(folder, &format!("{name}.pem"), &certificate.pem(), 0o644, out)?;
-        }
+    for (name, hosts) in wanted(plan, &issued(folder)?) {
+        let params = params(&name, hosts).map_err(|error| refused(&name, &error))?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .map_err(|error| refused(&name, &error))?;
+        let certificate = params.signed_by(&key, &ca).map_err(|error| refused(&name, &error))?;
+        // A node that looks between the two writes finds that they do not fit, and looks again.
+        write(folder, &format!("{name}-key.pem"), &key.serialize_pem(), 0o600, out)?;
+        write(folder, &format!("{name}.pem"), &certificate.pem(), 0o644, out)?;
     }
     Ok(Exit::Done)
+}
+
+/// The certificates that earlier runs have written into the directory.
+fn issued(folder: &Path) -> Result<HostsByName, CliError> {
+    let read = |entry: io::Result<fs::DirEntry>| {
+        let file = entry.ok()?.file_name();
+        let name = file.to_str()?.strip_suffix(".pem")?;
+        let found = IssuedCertificate::read(&fs::read(folder.join(&file)).ok()?)?;
+        (found.issuer == CA_NAME && found.name == name).then_some((found.name, found.hosts))
+    };
+    Ok(fs::read_dir(folder).map_err(|error| trouble(folder, &error))?.filter_map(read).collect())
+}
+
+/// The name and the hosts of each certificate to write.
+fn wanted(plan: &CertsPlan, issued: &HostsByName) -> Vec<(String, Vec<String>)> {
+    let mut wanted = Vec::new();
+    for name in &plan.nodes {
+        let mut hosts = [name, "localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
+        hosts.extend_from_slice(&plan.hosts);
+        let mut earlier = issued.get(name).cloned().unwrap_or_default();
+        earlier.retain(|host| !hosts.contains(host));
+        if plan.hosts.is_empty() {
+            hosts.extend(earlier);
+        } else if !earlier.is_empty() {
+            complain(&format!("note: {name}.pem is no longer for {}", earlier.join(", ")));
+        }
+        wanted.push((name.clone(), hosts));
+    }
+    wanted.extend(plan.clients.iter().map(|name| (name.clone(), Vec::new())));
+    if plan.is_default() {
+        let is_named = |name: &String| plan.nodes.contains(name) || plan.clients.contains(name);
+        wanted.extend(issued.clone().into_iter().filter(|(name, _)| !is_named(name)));
+    }
+    wanted
 }
 
 /// The CA of the folder, or a new one.
@@ -79,29 +107,21 @@ fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair
 
 fn ca_params() -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, "raftkv CA");
+    params.distinguished_name.push(DnType::CommonName, CA_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     be_valid_for(&mut params, CA_DAYS);
     params
 }
 
-fn params(
-    name: &str,
-    purpose: Purpose,
-    hosts: &[String],
-) -> Result<CertificateParams, rcgen::Error> {
-    let mut names = Vec::new();
-    if purpose == Purpose::Node {
-        names.extend([name, "localhost", "127.0.0.1", "::1"].map(str::to_owned));
-        names.extend(hosts.iter().cloned());
-    }
-    let mut params = CertificateParams::new(names)?;
+fn params(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
+    let is_node = !hosts.is_empty();
+    let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if purpose == Purpose::Node {
+    if is_node {
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
     params.use_authority_key_identifier_extension = true;

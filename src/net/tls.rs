@@ -7,6 +7,8 @@
 mod credentials;
 mod der;
 mod expiry;
+#[cfg(feature = "server")]
+mod issued;
 mod names;
 #[cfg(feature = "server")]
 mod other_stores;
@@ -16,6 +18,8 @@ mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};
 pub(crate) use expiry::ChainEnd;
+#[cfg(feature = "server")]
+pub(crate) use issued::IssuedCertificate;
 #[cfg(feature = "server")]
 pub(crate) use other_stores::{StoreTls, StoreTrust, Verification};
 pub(crate) use pem_files::tidy_pem;

@@ -44,6 +44,18 @@ pub(super) fn tls_files(
     }
 }
 
+const DEFAULT_NODES: &str = "raft-0,raft-1,raft-2";
+const DEFAULT_CLIENTS: &str = "client";
+
+impl CertsPlan {
+    /// Whether it is the plan of a command without options.
+    pub(crate) fn is_default(&self) -> bool {
+        self.nodes.join(",") == DEFAULT_NODES
+            && self.clients == [DEFAULT_CLIENTS]
+            && self.hosts.is_empty()
+    }
+}
+
 pub(super) fn certs(folder: &[u8], given: &Given) -> Result<CertsPlan, String> {
     let names = |option: &str, default: &str| -> Result<Vec<String>, String> {
         let names = given.text(option).unwrap_or(default).split(',').map(str::trim);
@@ -56,8 +68,8 @@ pub(super) fn certs(folder: &[u8], given: &Given) -> Result<CertsPlan, String> {
     };
     Ok(CertsPlan {
         folder: OsString::from_vec(folder.to_vec()).into(),
-        nodes: names("nodes", "raft-0,raft-1,raft-2")?,
+        nodes: names("nodes", DEFAULT_NODES)?,
         hosts: names("hosts", "")?,
-        clients: names("clients", "client")?,
+        clients: names("clients", DEFAULT_CLIENTS)?,
     })
 }

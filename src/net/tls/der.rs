@@ -20,6 +20,8 @@ pub(super) struct CertificateFields<'a> {
     /// Since the Unix epoch.
     pub not_after: Duration,
     pub has_extended_key_usage: bool,
+    #[cfg_attr(not(feature = "server"), allow(dead_code))]
+    pub extensions: &'a [u8],
 }
 
 impl<'a> CertificateFields<'a> {
@@ -32,13 +34,19 @@ impl<'a> CertificateFields<'a> {
         let (_, subject) = fields.next()?;
         let extensions = fields.find(|(tag, _)| *tag == EXTENSIONS);
         let extensions = extensions.and_then(|(_, list)| next_of(list, SEQUENCE));
-        let has_extended_key_usage = elements(extensions.unwrap_or_default().0)
-            .filter_map(|(_, extension)| next_of(extension, OBJECT_IDENTIFIER))
-            .any(|(kind, _)| kind == EXTENDED_KEY_USAGE);
+        let (extensions, _) = extensions.unwrap_or_default();
+        let has_extended_key_usage = extension(extensions, EXTENDED_KEY_USAGE).is_some();
         let (tag, not_after) = elements(validity).nth(1)?;
         let not_after = unix_time(tag, not_after)?;
-        Some(CertificateFields { issuer, subject, not_after, has_extended_key_usage })
+        Some(CertificateFields { issuer, subject, not_after, has_extended_key_usage, extensions })
     }
+}
+
+/// What follows the identifier of this extension: perhaps a mark that it is critical, and its value.
+pub(super) fn extension<'a>(extensions: &'a [u8], wanted: &[u8]) -> Option<&'a [u8]> {
+    elements(extensions)
+        .filter_map(|(_, extension)| next_of(extension, OBJECT_IDENTIFIER))
+        .find_map(|(kind, rest)| (kind == wanted).then_some(rest))
 }
 
 /// `YYMMDDHHMMSSZ`, or the same with four digits for the year (RFC 5280, 4.1.2.5).
@@ -62,7 +70,7 @@ fn unix_time(tag: u8, text: &[u8]) -> Option<Duration> {
 }
 
 /// The tag and content of each element, up to the first that is malformed.
-fn elements(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+pub(super) fn elements(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (tag, content, rest) = next(bytes)?;
         bytes = rest;

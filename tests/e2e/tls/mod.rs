@@ -1,6 +1,7 @@
 //! Real processes that speak TLS with each other and with clients.
 
 mod older_clients;
+mod renewal;
 mod unusual;
 
 use crate::support::certificates::Certificates;
