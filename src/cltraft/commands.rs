@@ -1,6 +1,6 @@
 //! Commands that are one request, or a few. Their answers go to standard output.
 
-use super::status::{self, ServerReport};
+use super::status::{self, Survey};
 use super::{Exit, colour, complain, locks, members, scan, streams, why};
 use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
 use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
@@ -249,23 +249,22 @@ fn change_members(
     Ok(Exit::Done)
 }
 
-fn ask_all(client: &mut Client, args: &Options) -> Vec<ServerReport> {
-    let report =
-        |server: &String| ServerReport { server: server.clone(), answer: client.status(server) };
-    let reports = args.servers.iter().map(report).collect();
-    if args.are_servers_guessed { status::without_unused_ports(reports) } else { reports }
+fn ask_all(client: &mut Client, args: &Options) -> Survey {
+    Survey::take(client, &args.servers, args.are_servers_guessed)
 }
 
-fn why_all(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, CliError> {
+fn why_all(survey: &Survey, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let reports = &survey.reports;
     to.say(|| why::text(reports), || why::json(reports))?;
     if reports.iter().all(|report| report.answer.is_err()) {
         return Ok(Exit::NotDone);
     }
-    Ok(if why::is_well(reports) { Exit::Done } else { Exit::No })
+    Ok(if why::is_well(survey.judged()) { Exit::Done } else { Exit::No })
 }
 
-fn status(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, CliError> {
-    let (warnings, notes) = (status::warnings(reports), status::notes(reports));
+fn status(survey: &Survey, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let reports = &survey.reports;
+    let (warnings, notes) = (status::warnings(survey.judged()), status::notes(survey.judged()));
     to.say(
         || {
             let table = status::table(reports);

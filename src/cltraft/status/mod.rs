@@ -1,5 +1,6 @@
 //! `cltraft status`: a table of what each server says, and what is wrong with all of it together.
 
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -9,6 +10,7 @@ use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
 use crate::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
+pub(super) use survey::Survey;
 
 // Names and paths of earlier releases.
 pub use self::ServerReport as Report;
@@ -110,7 +112,7 @@ impl<'a> StatusFields<'a> {
 
 /// Leaves out the servers that do not answer and whose port no member has. The default addresses are
 /// those of three nodes on one machine, of which a single node has only the first.
-pub(super) fn without_unused_ports(mut reports: Vec<ServerReport>) -> Vec<ServerReport> {
+fn without_unused_ports(mut reports: Vec<ServerReport>) -> Vec<ServerReport> {
     let port = |address: &str| address.rsplit(':').next().map(str::to_owned);
     let answered: Vec<StatusFields<'_>> = reports.iter().filter_map(StatusFields::of).collect();
     let members = answered.iter().flat_map(StatusFields::members);
@@ -124,7 +126,9 @@ pub(super) fn without_unused_ports(mut reports: Vec<ServerReport>) -> Vec<Server
 /// The table, with a line for each server, in the order of the addresses.
 pub fn table(reports: &[ServerReport]) -> String {
     let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];
-    rows.extend(reports.iter().map(|report| row(report).to_vec()));
+    let answered: Vec<StatusFields<'_>> = reports.iter().filter_map(StatusFields::of).collect();
+    let members: Vec<_> = freshest(&answered).into_iter().flat_map(StatusFields::members).collect();
+    rows.extend(reports.iter().map(|report| row(report, &members).to_vec()));
     aligned(&rows)
 }
 
@@ -144,11 +148,13 @@ pub(super) fn without_status(reason: &str) -> &'static str {
     }
 }
 
-fn row(report: &ServerReport) -> [String; COLUMNS.len()] {
+fn row(report: &ServerReport, members: &[Listed<'_>]) -> [String; COLUMNS.len()] {
     let mut cells = [MISSING; COLUMNS.len()].map(str::to_owned);
-    cells[1].clone_from(&report.server);
+    cells[1] = line(&report.server);
     let Some(fields) = StatusFields::of(report) else {
         let reason = report.answer.as_ref().err().map_or("", String::as_str);
+        let member = members.iter().find(|it| survey::stands_for(&report.server, it.address));
+        cells[0] = cell(member.map_or(MISSING, |member| member.name));
         cells[9] = cell(&format!("{}: {reason}", without_status(reason)));
         return cells;
     };
@@ -301,7 +307,7 @@ pub fn notes(reports: &[ServerReport]) -> Vec<String> {
                      {name}"
                 ),
                 false => {
-                    format!("{name} is a member too, at {address}; no server that was asked is it")
+                    format!("{name} is a member too, at {address}; it was not reached from here")
                 }
             });
         }

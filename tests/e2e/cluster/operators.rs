@@ -219,10 +219,19 @@ fn status_names_members_that_it_was_not_told_of() {
         cluster.start_node(node);
     }
     cluster.await_voters(&[0, 1, 2, 3, 4]);
+    let assert_a_line_each = |cluster: &Cluster| {
+        let (_, table, _) = run(&mut cltraft(cluster, &[0, 1, 2], &["status"]));
+        let names: Vec<_> = table.lines().filter_map(|line| line.split(' ').next()).collect();
+        assert_eq!(names, ["NODE", "raft-0", "raft-1", "raft-2", "raft-3", "raft-4"], "{table}");
+        let (_, why, _) = run(&mut cltraft(cluster, &[0], &["why"]));
+        assert_eq!(why.lines().filter(|line| !line.starts_with(' ')).count(), 5, "{why}");
+    };
+    assert_a_line_each(&cluster);
     // Kubernetes asks the pods to stop, and they do.
     for node in [3, 4] {
         assert!(cluster.terminate(node).success());
     }
+    assert_a_line_each(&cluster);
     for known in [&[0, 1, 2][..], &[0], &[1], &[2]] {
         await_condition("status to name both", || {
             let (status, _, said) = run(&mut cltraft(&cluster, known, &["status"]));

@@ -8,14 +8,14 @@ pub const STATUS: CommandRow = CommandRow {
     forms: &[("", "a table of all servers, one line each")],
     options: &[],
     about: "\
-Asks every server, and prints a table: node, role, term, commit and applied index, size of the
-log on disk, leader, uptime, and the connections to its peers. For a server that does not
-answer, the table has the reason.
+Asks every server, and every other member that they list. Prints a table: node, role, term,
+commit and applied index, size of the log on disk, leader, uptime, and the connections to its
+peers. For a node that does not answer, the table has the reason.
 
 Warnings follow on standard error, such as no majority, no leader, a node that waits or is
 refused, or a lost disk. Then the exit status is 1. It is 3 if no server answers. Notes do not
-change the exit status: they name members that were not asked, and nodes that were refused in
-the last minute.
+change the exit status: they name members that were not reached, and nodes that were refused
+in the last minute.
 
 Roles: leader; follower; candidate and pre-candidate, which ask for votes; learner, a member
 without a vote; waiting, a node that belongs to no cluster yet; removed.
@@ -29,7 +29,7 @@ pub const WHY: CommandRow = CommandRow {
     forms: &[("", "why there is no leader, or what else is wrong, in words")],
     options: &[],
     about: "\
-Asks every server what is wrong, and prints each answer: who leads, or why nobody does, which
+Asks every member what is wrong, and prints each answer: who leads, or why nobody does, which
 nodes it cannot reach and since when, and what is damaged or lags behind. The exit status is 1
 if anything is wrong anywhere, and 3 if no server answers.
 ",
@@ -246,9 +246,10 @@ Makes the files that TLS needs: ca.pem and ca-key.pem, and for
 each node and client NAME.pem and NAME-key.pem. A node's certificate is for its name,
 localhost, 127.0.0.1, ::1, and --hosts. Certificates are valid for a year, the CA for ten.
 
-Run it again with the same DIR to get new certificates from the same CA. It replaces those
-of the given names, and running nodes use them within 10 s. Whoever has ca-key.pem can act as
-any node, so keep it off the nodes.
+Run it again with the same DIR to get new certificates from the same CA. Without options, it
+renews all in DIR. A node's certificate keeps its hosts, unless --hosts names others. Running
+nodes use the new files within 10 s. Whoever has ca-key.pem can act as any node, so keep it off
+the nodes.
 ",
     examples: &[
         "cltraft certs tls",
