@@ -38,7 +38,7 @@ pub const MAX_NAME_BYTES: usize = 255;
 pub const LEAVE_FILE: &str = "leave";
 const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
-/// The server keeps the hashes of earlier passwords in it.
+/// The server keeps the hashes of its last `--requirepass` in it.
 pub(crate) const PASSWORDS_FILE: &str = "passwords";
 /// That file for a node that has had no `--requirepass` yet, and so takes any as a new one.
 pub(crate) const NO_EARLIER_PASSWORDS: &str = "raftkv passwords 1\nsetting\nseen\n";

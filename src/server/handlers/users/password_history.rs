@@ -1,15 +1,16 @@
-//! Tells a new `--requirepass` from one that the cluster has replaced.
+//! Tells a `--requirepass` that the operator has changed from one that was left behind.
 //!
-//! The state has only the present passwords of `default`. So each node keeps the earlier ones that it
-//! has seen, and its own last setting, in a file of its data directory. That works at every feature
-//! level, and no backup or restore touches it. Without the file, the setting counts as an old one,
-//! unless the log shows that the cluster has never had it.
+//! Each node keeps its last setting in a file of its data directory. That works at every feature level,
+//! and no backup or restore touches it. Without the file, the setting counts as unchanged, unless the log
+//! shows that the cluster has never had it.
 //!
 //! ```text
 //! raftkv passwords 1
 //! setting #HASH #HASH
-//! seen #HASH #HASH #HASH
+//! seen
 //! ```
+//!
+//! Version 0.5.0 needs the last line, and lists earlier passwords there.
 
 use crate::kv::{PasswordHash, Rule, hex};
 use log::warn;
@@ -20,16 +21,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 const TITLE: &str = "raftkv passwords 1";
-/// Beyond this number, the oldest are forgotten.
-const SEEN_PASSWORDS_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct PasswordHistory {
     path: PathBuf,
     /// The last setting that this node has acted on.
     setting: Vec<PasswordHash>,
-    /// Oldest first.
-    seen: Vec<PasswordHash>,
+    /// The file was read, or this process has tried to write it.
+    has_file: bool,
 }
 
 impl PasswordHistory {
@@ -41,14 +40,12 @@ impl PasswordHistory {
         logged: Option<BTreeSet<PasswordHash>>,
     ) -> Self {
         let text = fs::read_to_string(&path).ok();
-        if let Some([setting, seen]) = text.as_deref().filter(|_| has_data).and_then(parse) {
-            return PasswordHistory { path, setting, seen };
+        if let Some(setting) = text.as_deref().filter(|_| has_data).and_then(parse) {
+            return PasswordHistory { path, setting, has_file: true };
         }
-        let mut history =
-            PasswordHistory { path, setting: setting.to_vec(), seen: setting.to_vec() };
+        let mut history = PasswordHistory { path, setting: setting.to_vec(), has_file: false };
         if let Some(logged) = logged.filter(|_| has_data) {
             history.setting.retain(|hash| logged.contains(hash));
-            history.seen = logged.into_iter().collect();
         } else if has_data {
             // The releases without this file took only one password, so a second line is new.
             history.setting.truncate(1);
@@ -59,11 +56,9 @@ impl PasswordHistory {
         history
     }
 
-    pub(super) fn note_seen(&mut self, present: &[PasswordHash]) {
-        let new = without(present, &self.seen);
-        if !new.is_empty() {
-            self.seen.extend(new);
-            self.seen.drain(..self.seen.len().saturating_sub(SEEN_PASSWORDS_MAX));
+    /// Records even an empty setting, so that the first `--requirepass` counts as a change.
+    pub(super) fn create_file(&mut self) {
+        if !self.has_file {
             self.save();
         }
     }
@@ -75,31 +70,33 @@ impl PasswordHistory {
         }
     }
 
-    /// The passwords that `default` shall have in place of the `present` ones. `is_alone`: the cluster
-    /// has no other member, so a setting that goes back to an earlier password is not one that was left
-    /// behind.
+    /// The passwords that `default` shall have in place of the `present` ones.
     pub(super) fn wanted(
         &self,
         setting: &[PasswordHash],
         present: &[PasswordHash],
-        is_alone: bool,
     ) -> Vec<PasswordHash> {
-        let (added, invalid) = (without(setting, &self.setting), without(setting, present));
-        let valid = without(setting, &invalid);
-        // Whoever adds a line beside a valid one knows the present password, and wants an overlap.
-        let begins_overlap = valid.iter().any(|hash| self.setting.contains(hash));
-        let new = without(&added, if is_alone || begins_overlap { present } else { &self.seen });
-        if !new.is_empty() {
-            return [valid, new].concat();
+        let (added, removed) = (without(setting, &self.setting), without(&self.setting, setting));
+        if added.is_empty() && removed.is_empty() {
+            return present.to_vec();
         }
-        if added.is_empty() && !valid.is_empty() {
+        let valid = without(setting, &without(setting, present));
+        let new = without(&added, present);
+        if valid.is_empty() {
+            setting.to_vec()
+        } else if !new.is_empty() {
+            [valid, new].concat()
+        } else if added.is_empty() {
             // A line that has left the file ends its overlap.
-            return without(present, &without(&self.setting, setting));
+            without(present, &removed)
+        } else {
+            // Another node has made this change already, and may be a step further in the rotation.
+            present.to_vec()
         }
-        present.to_vec()
     }
 
-    fn save(&self) {
+    fn save(&mut self) {
+        self.has_file = true;
         if let Err(error) = self.write() {
             let path = self.path.display();
             warn!(
@@ -109,10 +106,9 @@ impl PasswordHistory {
     }
 
     fn write(&self) -> io::Result<()> {
-        let words = |all: &[PasswordHash]| -> String {
-            all.iter().flat_map(|hash| [" #".to_owned(), hex(hash)]).collect()
-        };
-        let text = format!("{TITLE}\nsetting{}\nseen{}\n", words(&self.setting), words(&self.seen));
+        let words: String =
+            self.setting.iter().flat_map(|hash| [" #".to_owned(), hex(hash)]).collect();
+        let text = format!("{TITLE}\nsetting{words}\nseen\n");
         let unfinished = self.path.with_extension("tmp");
         let mut file = File::options()
             .write(true)
@@ -127,14 +123,13 @@ impl PasswordHistory {
     }
 }
 
-fn parse(text: &str) -> Option<[Vec<PasswordHash>; 2]> {
-    let [TITLE, setting, seen] = text.lines().collect::<Vec<_>>()[..] else { return None };
+fn parse(text: &str) -> Option<Vec<PasswordHash>> {
+    let [TITLE, setting, _] = text.lines().collect::<Vec<_>>()[..] else { return None };
     let hash = |word: &str| match Rule::parse(word.as_bytes())? {
         Rule::AddPassword(hash) => Some(hash),
         _ => None,
     };
-    let hashes = |line: &str| line.split_whitespace().map(hash).collect::<Option<_>>();
-    Some([hashes(setting.strip_prefix("setting")?)?, hashes(seen.strip_prefix("seen")?)?])
+    setting.strip_prefix("setting")?.split_whitespace().map(hash).collect()
 }
 
 fn without(all: &[PasswordHash], others: &[PasswordHash]) -> Vec<PasswordHash> {
@@ -151,31 +146,23 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_password_or_a_removed_line_changes_the_cluster() {
-        for [before, seen, present, setting, wanted, wanted_alone] in [
-            ["a", "ab", "b", "a", "b", "b"],
-            ["a", "ab", "b", "c", "c", "c"],
-            ["b", "ab", "b", "a", "b", "a"],
-            ["a", "abc", "c", "b", "c", "b"],
-            ["a", "a", "a", "ab", "ab", "ab"],
-            ["a", "ab", "b", "ab", "b", "b"],
-            ["a", "ab", "ab", "b", "ab", "ab"],
-            ["ab", "ab", "ab", "b", "b", "b"],
-            ["ab", "ab", "b", "a", "b", "b"],
-            ["", "a", "a", "b", "b", "b"],
+    fn only_a_changed_setting_changes_the_cluster() {
+        for [before, present, setting, wanted] in [
+            ["a", "b", "a", "b"],
+            ["ab", "c", "ba", "c"],
+            ["a", "b", "c", "c"],
+            ["b", "b", "a", "a"],
+            ["a", "a", "ab", "ab"],
+            ["a", "b", "ab", "b"],
+            ["a", "ab", "b", "ab"],
+            ["ab", "ab", "b", "b"],
+            ["ab", "b", "a", "a"],
+            ["", "a", "b", "b"],
         ] {
-            let history = PasswordHistory {
-                path: PathBuf::new(),
-                setting: hashes(before),
-                seen: hashes(seen),
-            };
-            let found =
-                [false, true].map(|it| history.wanted(&hashes(setting), &hashes(present), it));
-            assert_eq!(
-                found,
-                [wanted, wanted_alone].map(hashes),
-                "{before} to {setting}: {present}"
-            );
+            let history =
+                PasswordHistory { path: PathBuf::new(), setting: hashes(before), has_file: true };
+            let found = history.wanted(&hashes(setting), &hashes(present));
+            assert_eq!(found, hashes(wanted), "{before} to {setting}: {present}");
         }
     }
 
@@ -183,7 +170,7 @@ mod tests {
     fn version_1_of_the_file_is_read_and_a_cut_one_is_not() {
         let (a, b) = ("61".repeat(32), "62".repeat(32));
         let text = format!("raftkv passwords 1\nsetting #{a}\nseen #{a} #{b}\n");
-        assert_eq!(parse(&text), Some([hashes("a"), hashes("ab")]));
-        assert_eq!(parse(&text[..text.len() - 9]), None);
+        assert_eq!(parse(&text), Some(hashes("a")));
+        assert_eq!(parse(&text[..40]), None);
     }
 }

@@ -1,5 +1,5 @@
 //! `--requirepass`: after its start, and when the file of `--requirepass-file` changes, a node gives the
-//! user `default` these passwords, through the log. It leaves out those that the cluster has replaced
+//! user `default` these passwords, through the log. An unchanged setting replaces no password
 //! ([`super::password_history`]).
 //!
 //! Until that entry is applied, `default` may still be open to everybody. So the node holds its clients
@@ -76,8 +76,7 @@ impl RequiredPassword {
         if default.needs_no_password() {
             return Some(setting);
         }
-        let is_alone = node.raft().membership().members.len() == 1;
-        let wanted = self.history.wanted(&setting, default.password_hashes(), is_alone);
+        let wanted = self.history.wanted(&setting, default.password_hashes());
         if setting.iter().any(|hash| !wanted.contains(hash)) {
             warn!(
                 "a password of --requirepass is ignored, because the cluster has another one by now: \
@@ -89,7 +88,7 @@ impl RequiredPassword {
 }
 
 impl Access {
-    /// `history`: the file in which this node remembers earlier passwords. `logged`: all that the
+    /// `history`: the file in which this node remembers its last setting. `logged`: all that the
     /// cluster has had, if the log still tells.
     pub fn require_password(
         &mut self,
@@ -131,9 +130,9 @@ impl Access {
         let Some(required) = &mut self.required else { return Vec::new() };
         let users = node.machine().users();
         if std::mem::replace(&mut required.users_version, users.version()) != users.version()
-            && let Some(default) = users.get(DEFAULT_USER)
+            && users.get(DEFAULT_USER).is_some_and(|it| !it.needs_no_password())
         {
-            required.history.note_seen(default.password_hashes());
+            required.history.create_file();
         }
         required.look_at_file(now);
         match required.stage {
