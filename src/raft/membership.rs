@@ -352,6 +352,30 @@ impl Raft {
 
     /// At the leader: applies the change to the newest membership, and proposes the result.
     pub fn propose_change(&mut self, change: &MembershipChange) -> Result<Position, ChangeError> {
+        self.check_ready_for_change()?;
+        let after = self.membership().changed(change)?;
+        if let MembershipChange::Promote { id } = change
+            && !self.has_caught_up(*id)
+        {
+            return Err(ChangeError::NotCaughtUp);
+        }
+        self.propose_membership(after)
+    }
+
+    /// At the leader: proposes the same members, of which these have new addresses.
+    pub(crate) fn propose_addresses(
+        &mut self,
+        moved: Vec<(NodeId, String)>,
+    ) -> Result<Position, ChangeError> {
+        self.check_ready_for_change()?;
+        let mut after = Membership::clone(self.membership());
+        for (id, address) in moved {
+            after.members.get_mut(&id).ok_or(ChangeError::NotAMember)?.address = address;
+        }
+        self.propose_membership(after)
+    }
+
+    fn check_ready_for_change(&self) -> Result<(), ChangeError> {
         let RoleState::Leader(leadership) = &self.role else { return Err(ChangeError::NotLeader) };
         if leadership.handover.is_some() {
             return Err(ChangeError::HandingOver);
@@ -362,12 +386,10 @@ impl Raft {
         if !self.membership_is_committed() {
             return Err(ChangeError::UnderWay);
         }
-        let after = self.membership().changed(change)?;
-        if let MembershipChange::Promote { id } = change
-            && !self.has_caught_up(*id)
-        {
-            return Err(ChangeError::NotCaughtUp);
-        }
+        Ok(())
+    }
+
+    fn propose_membership(&mut self, after: Membership) -> Result<Position, ChangeError> {
         let answering = after.voters().filter(|id| self.was_heard_lately(*id)).count();
         if answering < super::quorum::majority(after.voter_count()) {
             return Err(ChangeError::WouldLoseQuorum);

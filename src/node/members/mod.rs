@@ -1,8 +1,9 @@
-//! Who belongs to the cluster: how it begins ([`bootstrap`]), how nodes join ([`applicants`]) and leave
-//! ([`departure`]), and how leadership moves on request ([`transfer`]).
+//! Who belongs to the cluster: how it begins ([`bootstrap`]), how nodes join ([`applicants`]), move
+//! ([`addresses`]) and leave ([`departure`]), and how leadership moves on request ([`transfer`]).
 //!
 //! Each part keeps its own state, and sees the rest of the node only through a [`Cluster`].
 
+mod addresses;
 mod applicants;
 mod bootstrap;
 mod departure;
@@ -116,6 +117,7 @@ impl Node {
         let users = self.machine.users().version();
         let (members, mut cluster) = self.members_and_cluster();
         members.departure.tick(users, &mut cluster);
+        addresses::record_moves(&mut cluster);
     }
 
     pub(super) fn transfer_if_disk_is_low(&mut self) {

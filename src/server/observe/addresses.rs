@@ -21,7 +21,7 @@ impl View<'_> {
                 let main_port = self.net.local_addr().port();
                 SocketAddr::new(reached.ip().to_canonical(), main_port).to_string()
             }
-            // The list has the address of the first start, which may have had other flags.
+            // Just after a start, the list still has the address of the start before.
             None if raft.membership().members.len() == 1 => self.config.advertise.clone(),
             None => listed.to_owned(),
         }

@@ -213,6 +213,9 @@ impl LogLines {
                     None => format!("{name} is taken in as a learner, at {}", member.address),
                 },
                 Some(was) if !was.is_voter && member.is_voter => format!("{name} is a voter now"),
+                Some(was) if was.address != member.address => {
+                    format!("{name} has moved to {}", member.address)
+                }
                 Some(_) => continue,
             };
             self.tell(EventKind::Members, what);

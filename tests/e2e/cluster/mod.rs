@@ -10,6 +10,7 @@ mod leaving;
 mod lines;
 mod members;
 mod memory;
+mod moves;
 mod operators;
 mod secret;
 mod signals;

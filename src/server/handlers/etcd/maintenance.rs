@@ -192,8 +192,8 @@ fn check_new_address(context: &Context<'_>, message: &[u8]) -> Result<(), RpcSta
         return Ok(());
     }
     Err(RpcStatus::refused(format!(
-        "{name} stays at {address}: nothing was done. To move it, let the name lead elsewhere, or \
-             remove the member and start it there with an empty directory"
+        "{name} stays at {address}: nothing was done. To move it, restart it with its data and \
+             the new address in --peers or --advertise; the list of members follows"
     )))
 }
 
