@@ -54,6 +54,27 @@ pub fn read_payload(
 /// began before the members went back.
 const LEVEL_MARK: NodeId = 0xffff << 48;
 
+/// The members for a program that refuses any level above `level`. Their real level stays as a second
+/// mark, which that program takes for a removed node.
+pub(crate) fn hide_level_above(level: u16, membership: &Membership) -> Membership {
+    let mut shown = membership.clone();
+    if membership.level > level {
+        shown.removed.push_back(LEVEL_MARK | u64::from(membership.level));
+        shown.level = level;
+    }
+    shown
+}
+
+/// Moves the last mark from the removed members to the level. This also undoes [`hide_level_above`].
+pub(crate) fn take_level_mark(membership: &mut Membership) {
+    if let Some(last) = membership.removed.back()
+        && let Ok(level @ 1..) = u16::try_from(last ^ LEVEL_MARK)
+    {
+        membership.level = level;
+        membership.removed.pop_back();
+    }
+}
+
 /// Cluster id 8, members (number 4; for each: id 8, is a voter 1, name, address), removed (number 4,
 /// ids).
 pub fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
@@ -101,12 +122,7 @@ pub fn read_membership(reader: &mut Reader<'_>) -> Result<Membership, Malformed>
     membership.removed = (0..count)
         .map(|_| reader.u64("removed member's id"))
         .collect::<Result<VecDeque<_>, _>>()?;
-    if let Some(last) = membership.removed.back()
-        && let Ok(level @ 1..) = u16::try_from(last ^ LEVEL_MARK)
-    {
-        membership.level = level;
-        membership.removed.pop_back();
-    }
+    take_level_mark(&mut membership);
     Ok(membership)
 }
 

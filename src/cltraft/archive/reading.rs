@@ -10,8 +10,9 @@ use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
-use crate::kv::{Envelope, Machine, SnapshotSummary};
-use crate::raft::{Entry, Index, Position};
+use crate::kv::{Envelope, Machine, SnapshotSummary, check_members};
+use crate::payload::take_level_mark;
+use crate::raft::{Entry, Index, Membership, Position};
 use std::io::{self, Cursor, Read};
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -81,7 +82,16 @@ impl History for Archive {
 
     fn load(&mut self, index: Index) -> Result<(Position, Machine), String> {
         let last = self.catalog.states().rfind(|it| it.state.index == index);
-        self.read_state(last.expect("the caller has this index from `states`"))
+        let last = last.expect("the caller has this index from `states`");
+        let (position, mut machine) = self.read_state::<Machine>(last)?;
+        // An older archiver was shown a lower level than the one at which the nodes applied the log.
+        let mut members = Membership::clone(machine.membership());
+        take_level_mark(&mut members);
+        if members.level != machine.membership().level {
+            check_members(&members).map_err(|why| format!("{last}: {why}"))?;
+            machine.set_membership(machine.applied_revision(), members.into());
+        }
+        Ok((position, machine))
     }
 
     fn entries(&mut self, first: Index) -> Result<Vec<Entry>, String> {

@@ -7,6 +7,9 @@
 //! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
 //! For a program of feature level 7 to 9 only the level of the members changes.
+//!
+//! From level 9 on, the reader may be `cltraft archive`. A restore applies the log to its snapshot,
+//! which therefore keeps the real level and the state of an import.
 
 use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
@@ -15,9 +18,9 @@ use super::{
 use crate::kv::following::FollowState;
 use crate::kv::level::members_count_versions;
 use crate::kv::{
-    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_10, Sessions, USERS_LEVEL,
+    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, Sessions, USERS_LEVEL,
 };
-use crate::payload::put_membership;
+use crate::payload::{hide_level_above, put_membership};
 use crate::raft::{Index, Membership};
 use crate::util::codec::{Reader, put_sized};
 
@@ -111,7 +114,7 @@ impl Downgrade {
             match read_head(&mut reader) {
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
-                    if head.figures.loads.import.is_some() {
+                    if self.protocol < LEVEL_9 && head.figures.loads.import.is_some() {
                         let (head, shorter) = without_import(head, bytes);
                         self.source_bytes =
                             self.source_bytes.saturating_sub(FollowState::ENCODED_BYTES as u64);
@@ -204,15 +207,16 @@ impl Downgrade {
 
     /// Copies the `bytes` of a head, with the reader's level for the members.
     fn lower_level(&mut self, head: &Head, bytes: &[u8], out: &mut Vec<u8>) {
-        let level = head.membership.level.min(self.protocol);
-        let membership = Membership { level, ..Membership::clone(&head.membership) };
+        let membership = hide_level_above(self.protocol, &head.membership);
+        let mut after_members = Reader::new(&bytes[BEFORE_MEMBERS_BYTES..]);
+        after_members.blob("members").expect("the head was read from these bytes");
         let before = out.len();
         out.extend_from_slice(&bytes[..BEFORE_MEMBERS_BYTES]);
         put_sized(out, |out| put_membership(out, &membership));
-        // The level does not change the length of the members.
-        out.extend_from_slice(&bytes[out.len() - before..]);
+        out.extend_from_slice(after_members.rest());
         self.missing = self.source_bytes.saturating_sub(bytes.len() as u64);
-        self.outline = Some(Outline { index: head.figures.applied, bytes: self.source_bytes });
+        let bytes = (out.len() - before) as u64 + self.missing;
+        self.outline = Some(Outline { index: head.figures.applied, bytes });
     }
 
     /// Returns the beginning of a length whose end is in the next piece.

@@ -66,7 +66,7 @@ impl BinaryClient {
     pub fn as_understood(&mut self, mut answer: Answer, machine: &Machine) -> Answer {
         // An older program compares the digest with that of a backup, which ignores the order of lists.
         if let Answer::Digest { digest, keys, index, .. } = &mut answer
-            && self.older_backup.is_some()
+            && self.older_backup.as_ref().is_some_and(OlderBackup::needs_old_digest)
             && !machine.is_applying()
         {
             *digest = machine.store().digests().old;

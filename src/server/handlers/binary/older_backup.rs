@@ -3,9 +3,10 @@
 //! The client asks as usual: *find* until the snapshot is there, and then for one *piece* after the
 //! other. Each of these requests reads the next piece of the file instead, which [`Downgrade`] converts.
 //! The length of the result follows from the head, so *find* is answered with "not yet" until that was
-//! read.
+//! read. An archiver asks for pieces of the log in between, and gets those unchanged.
 
-use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode};
+use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode, LEVEL_9};
+use crate::node::LOG_TERM;
 use crate::raft::{Index, NodeId, Term};
 use crate::server::admission::memory::{Charge, Total};
 
@@ -39,6 +40,11 @@ impl OlderBackup {
         Downgrade::is_needed(protocol).then_some(OlderBackup { protocol, transfer: None, held })
     }
 
+    /// Whether the client knows only the digest that ignores the order of lists.
+    pub fn needs_old_digest(&self) -> bool {
+        self.protocol < LEVEL_9
+    }
+
     /// The memory that it holds, in bytes.
     pub fn held_bytes(&self) -> usize {
         self.held.bytes()
@@ -47,6 +53,10 @@ impl OlderBackup {
     /// Returns the request for the node, or the answer if that needs none.
     pub fn request(&mut self, request: BackupRequest) -> Result<BackupRequest, Answer> {
         match (request, &mut self.transfer) {
+            (
+                BackupRequest::Piece { term: LOG_TERM, .. },
+                None | Some(Transfer { is_reading: false, .. }),
+            ) => Ok(request),
             (BackupRequest::Begin, _) | (BackupRequest::Find { .. }, None) => {
                 self.transfer = None;
                 self.held.set(0);
@@ -87,7 +97,7 @@ impl OlderBackup {
                 };
                 self.transfer.insert(transfer).answer()
             }
-            (Answer::Backup { part: BackupPart::Piece(piece), .. }, Some(it)) => {
+            (Answer::Backup { part: BackupPart::Piece(piece), .. }, Some(it)) if it.is_reading => {
                 it.is_reading = false;
                 it.read += piece.len() as u64;
                 it.piece_bytes = it.piece_bytes.max(piece.len());
