@@ -173,7 +173,8 @@ fn earlier_connections_stay_only_if_they_lead_to_members() {
     await_serving(&cluster, &[0, 1], "admin strong");
     assert_eq!(disconnects(&cluster), before);
     for speaker in speakers {
-        for version in [VERSION_MAX - 1, VERSION_MAX] {
+        // Version 8 is the last one without credentials.
+        for version in [8, VERSION_MAX] {
             let (_, reply) = Forger::connect_up_to(version, &cluster, 0, speaker.clone());
             assert!(matches!(reply, HelloReply::Refused(_)), "{reply:?}");
         }
