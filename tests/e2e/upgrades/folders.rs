@@ -2,7 +2,7 @@
 //! goes on.
 
 use super::packed::{pack, unpack};
-use super::{ALL, COLLECTIONS_LEVEL, LEVEL_8, RELEASES, Release, Version, etcd_call};
+use super::{ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, RELEASES, Release, Version, etcd_call};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
@@ -190,6 +190,43 @@ fn check_level_8(release: Release, cluster: &Cluster, numbers: &[u8]) {
     }
 }
 
+/// Writes messages, a long string in parts, a job with RQ's record, and a pop for a waiting client.
+fn write_level_9(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_9 {
+        return;
+    }
+    let follower = (cluster.await_leader() + 1) % 3;
+    let [mut client, mut waiter, mut subscriber] =
+        [follower; 3].map(|node| Resp::connect(cluster, node));
+    succeed(&mut subscriber, "SUBSCRIBE news");
+    waiter.send_line(&format!("BLPOP awaited{n} 0"));
+    await_condition("the client to wait", || client.ask("INFO").contains("blocked_clients:1\r"));
+    let lines = "PUBLISH news plain; EVAL return(redis.call('publish','news','scripted')) 0; \
+        SETRANGE rope@ 9000 end; MULTI; SETBIT rope@ 1 1; GETRANGE rope@ 0 0; EXEC; \
+        QUEUES PROTECT rq; RPUSH rq:queue:@ a b; LPOP rq:queue:@; ZADD rq:wip:@ 1 a; QUEUES UNPARK *; \
+        RPUSH awaited@ a b";
+    for line in lines.split("; ") {
+        succeed(&mut client, &line.replace('@', &n.to_string()));
+    }
+    assert_eq!(waiter.hear(), format!("[awaited{n} a]"));
+    assert_eq!(subscriber.hear(), "[message news plain]");
+}
+
+fn check_level_9(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_9 {
+        return;
+    }
+    for n in numbers {
+        Resp::connect(cluster, 0).expect(&[
+            (&format!("GETRANGE rope{n} 9000 -1"), "end"),
+            (&format!("GETBIT rope{n} 1"), ":1"),
+            (&format!("LRANGE rq:queue:{n} 0 -1"), "[b]"),
+            (&format!("LRANGE awaited{n} 0 -1"), "[b]"),
+        ]);
+    }
+    assert_eq!(cluster.info(0).expect("it answers")["held_elements"], "0");
+}
+
 fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     let mut cluster = opened(release, "stopped");
     for node in ALL {
@@ -204,6 +241,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     }
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
     // It was carried out by the previous release.
@@ -228,6 +266,7 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     check_level_4(release, &cluster, 0);
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
@@ -245,6 +284,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     check_contents(&mut Resp::connect(&cluster, 0));
     check_level_7(release, &cluster, &[SAVED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT]);
+    check_level_9(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -281,6 +321,7 @@ fn write_fixtures(release: Release) {
         write_level_7(&cluster, SAVED);
     }
     write_level_8(release, &cluster, IN_SNAPSHOT);
+    write_level_9(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -299,6 +340,7 @@ fn write_fixtures(release: Release) {
         write_level_7(&cluster, LOGGED);
     }
     write_level_8(release, &cluster, IN_LOG);
+    write_level_9(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");

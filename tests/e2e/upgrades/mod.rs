@@ -3,6 +3,9 @@
 //! `fixtures/COMMIT/` was written by the programs of that release. The tests of `mixed.rs` run those
 //! programs, which `scripts/releases.sh` builds. `interfaces/COMMIT.txt` has what scripts can see of the
 //! release, and `.ci/upgrade.sh` checks it.
+//!
+//! For each change, CI builds the two newest releases, and runs the tests with their `release_COMMIT` in
+//! the name.
 
 /// Makes a module for each release, in which each of these functions is a test.
 macro_rules! for_each_release {
@@ -12,6 +15,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_5b691a0, RELEASE_5B691A0, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_a6c336ad, RELEASE_A6C336AD, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_2287239b, RELEASE_2287239B, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_54a2f5e4, RELEASE_54A2F5E4, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -47,6 +51,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// The library does not export these levels.
 const COLLECTIONS_LEVEL: FeatureLevel = 7;
 const LEVEL_8: FeatureLevel = 8;
+const LEVEL_9: FeatureLevel = 9;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -60,8 +65,15 @@ const RELEASE_3D80ABB: Release = Release { commit: "3d80abb", level: USERS_LEVEL
 const RELEASE_5B691A0: Release = Release { commit: "5b691a0", level: LARGE_LEVEL };
 const RELEASE_A6C336AD: Release = Release { commit: "a6c336ad", level: COLLECTIONS_LEVEL };
 const RELEASE_2287239B: Release = Release { commit: "2287239b", level: LEVEL_8 };
-const RELEASES: [Release; 5] =
-    [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_A6C336AD, RELEASE_2287239B];
+const RELEASE_54A2F5E4: Release = Release { commit: "54a2f5e4", level: LEVEL_9 };
+const RELEASES: [Release; 6] = [
+    RELEASE_CC96E85,
+    RELEASE_3D80ABB,
+    RELEASE_5B691A0,
+    RELEASE_A6C336AD,
+    RELEASE_2287239B,
+    RELEASE_54A2F5E4,
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {

@@ -1,8 +1,10 @@
 //! The `cltraft` of a release against a new cluster of this version.
 
 use super::{COLLECTIONS_LEVEL, RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
+use crate::support::processes::archiver::{Archive, Archiver};
 use crate::support::processes::{Cluster, STEADY, run};
 use crate::support::resp::Resp;
+use raftkv::kv::NEWEST_LEVEL;
 
 for_each_release!(
     #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
@@ -79,4 +81,41 @@ fn a_restore_by_release_2287239b_brings_no_password_back() {
         assert!(status == Some(4) && errors.contains("keeps its own users"), "{errors}");
         client.expect(&[("AUTH new", "+OK"), ("GET a", "1")]);
     }
+}
+
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn release_54a2f5e4_archives_a_cluster_of_the_newest_level() {
+    let (source, older) = (started(), Version::Released(super::RELEASE_54A2F5E4));
+    let succeeds = |version: Version, cluster: &Cluster, words: &[&str]| {
+        let (status, output, errors) = run(&mut version.cltraft(cluster, words));
+        assert_eq!(status, Some(0), "{version:?} {words:?}: {errors}");
+        output
+    };
+    let mut client = Resp::connect(&source, 0);
+    client.expect(&[("RPUSH list in snapshot", ":2"), ("SETRANGE pieces 900000 x", ":900001")]);
+    let archive = Archive::beside(&source);
+    let archiver = older.cltraft(&source, &["archive", &archive.place]).spawn();
+    let archiver = Archiver(archiver.expect("cltraft starts"));
+    archive.await_complete(&source);
+    client.expect(&[("RPUSH list in log", ":4"), ("SET a 1 EX 1000", "+OK"), ("SET b 2", "+OK")]);
+    archive.await_complete(&source);
+    archiver.terminate();
+
+    let digest = source.client().digest().expect("a digest").digest;
+    assert!(succeeds(older, &source, &["digest"]).contains(&format!("{digest:016x}")));
+    for version in [older, Version::Current] {
+        let cluster = started();
+        succeeds(version, &cluster, &["check", &archive.place]);
+        succeeds(version, &cluster, &["restore", &archive.place]);
+        assert_eq!(cluster.client().digest().expect("a digest").digest, digest, "{version:?}");
+    }
+
+    // A new data directory shows the level at which the log was applied.
+    let mut cluster = Cluster::stopped(1, &STEADY);
+    let directory = cluster.data_dir(0).display().to_string();
+    archive.succeeds(&cluster, "restore", &["--data-dir", &directory, "--name", "raft-0"]);
+    cluster.start_node(0);
+    cluster.await_leader();
+    assert_eq!(cluster.info(0).expect("it answers")["feature_level"], NEWEST_LEVEL.to_string());
 }

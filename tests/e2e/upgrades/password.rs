@@ -6,7 +6,7 @@ use crate::support::processes::Cluster;
 
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
-fn it_is_upgraded_and_goes_back_node_by_node_and_lost_disks_heal() {
+fn release_2287239b_is_upgraded_and_goes_back_node_by_node_and_lost_disks_heal() {
     let older = Version::Released(RELEASE_2287239B);
     let mut cluster = Cluster::with_joiners(4, 3, &["--election", "1s", "--requirepass", "secret"]);
     ALL.iter().for_each(|node| older.start(&mut cluster, *node));

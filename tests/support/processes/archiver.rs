@@ -11,7 +11,7 @@ pub struct Archive {
 }
 
 /// The process ends with this value.
-pub struct Archiver(Child);
+pub struct Archiver(pub Child);
 
 impl Archive {
     pub fn beside(cluster: &Cluster) -> Self {

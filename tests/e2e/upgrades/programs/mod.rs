@@ -5,6 +5,8 @@
 mod release_2287239b;
 #[path = "3d80abb.rs"]
 mod release_3d80abb;
+#[path = "54a2f5e4.rs"]
+mod release_54a2f5e4;
 #[path = "5b691a0.rs"]
 mod release_5b691a0;
 #[path = "a6c336ad.rs"]
@@ -42,4 +44,10 @@ fn a_program_for_a6c336ad_works() {
 fn a_program_for_2287239b_works() {
     let cluster = Cluster::start(1, &[]);
     release_2287239b::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_54a2f5e4_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_54a2f5e4::run(&cluster.address(cluster.await_leader()));
 }
