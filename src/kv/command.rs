@@ -265,6 +265,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::SettleHolds
             | Opcode::ReturnPop
             | Opcode::ReleaseHolds
+            | Opcode::SettleDeliveries
             | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })

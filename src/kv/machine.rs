@@ -234,6 +234,9 @@ impl Machine {
         if membership.level < super::LEVEL_9 {
             self.queues.forget_copies();
         }
+        if membership.level < super::LEVEL_10 {
+            self.queues.drop_deliveries();
+        }
         // Older nodes could not read how the last import has ended.
         if membership.level < super::LEVEL_9 && !self.is_following() {
             self.forget_import();
@@ -377,8 +380,14 @@ impl Machine {
 
     #[inline]
     fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
+        let delivery = op.delivery();
+        if let Some((db, pop)) = delivery.filter(|_| !self.is_applying()) {
+            self.queues.deliveries.begin_pop(db, pop, &self.store);
+        }
         let outcome = self.execute_on_keys(index, op);
-        if let Some(outcome) = outcome.as_ref().filter(|_| !self.queues.is_empty()) {
+        if let Some(outcome) =
+            outcome.as_ref().filter(|_| delivery.is_some() || !self.queues.is_empty())
+        {
             let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
             self.queues.note_write(&op.ops(), outcome, index, &mut self.store, at);
         }
@@ -524,7 +533,7 @@ impl Machine {
         self.store.settle_hashes();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);
-        self.snapshot_holds = self.queues.holds().cloned().collect();
+        self.snapshot_holds = self.queues.saved_holds();
         self.store.freeze(self.applied_revision());
     }
 

@@ -4,7 +4,8 @@
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
 use super::{
-    COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, USERS_LEVEL,
+    COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10,
+    USERS_LEVEL,
 };
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
@@ -83,6 +84,8 @@ opcodes! {
         ReleaseHolds = 45,
         /// Puts parked elements back into their queues.
         Unpark = 46,
+        /// Confirms or returns what pops for waiting clients have taken.
+        SettleDeliveries = 56,
     }
 }
 
@@ -213,6 +216,7 @@ impl Opcode {
             Opcode::ReturnPop | Opcode::ReleaseHolds | Opcode::Unpark => {
                 (Family::Queues, LEVEL_9, Other, ByLength)
             }
+            Opcode::SettleDeliveries => (Family::Queues, LEVEL_10, Other, ByLength),
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
             Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),

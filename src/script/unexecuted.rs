@@ -57,8 +57,11 @@ impl Unexecuted {
             return !matches!(entry.payload, Payload::Members(_));
         }
         if QueuesChange::is_one(command) {
-            return matches!(QueuesChange::decode(command),
-                Ok(QueuesChange::Settle { returned, .. }) if returned.is_empty());
+            return match QueuesChange::decode(command) {
+                Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
+                Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),
+                _ => false,
+            };
         }
         let mut names_all = true;
         let mut visit = |key: UsedKey<'_>| match key {

@@ -129,7 +129,9 @@ impl<D: Disk> Server<D> {
         };
         let are_closed = self.close_between_commands(closes, closing_time / 2);
         let (node, Handlers { redis, etcd, requests, .. }) = (self.replica.node(), &self.handlers);
-        let is_settled = redis.held_pops.are_settled(node) && etcd.has_left_all_queues();
+        let is_settled = redis.held_pops.are_settled(node)
+            && redis.blocking.are_pops_settled()
+            && etcd.has_left_all_queues();
         // What cannot be settled is left to the next leader, as after a crash.
         let is_cut_off = node.raft().leader().is_none() && closes != Closes::Quiet;
         let is_idle = requests.len() == 0 && !node.raft().is_handing_over();

@@ -29,7 +29,7 @@ pub(crate) use collection::{Collection, Layout, Pair, Type};
 pub(crate) use fields::SMALL_FIELDS_MAX;
 pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};
-pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
+pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, RETURNED_CONSUMER, Top};
 
 use super::{FeatureLevel, Key, LEVEL_9, Stay};
 use crate::raft::Index;

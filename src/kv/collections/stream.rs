@@ -24,6 +24,9 @@ const PENDING: u8 = 3;
 const OWNED: u8 = 4;
 pub(super) const ENTRY: u8 = 5;
 
+/// The consumer that has the entries which were delivered to a client that had gone.
+pub(crate) const RETURNED_CONSUMER: &[u8] = b"raftkv:returned";
+
 /// Milliseconds in the high half, and a sequence number in the low half.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct EntryId(pub u128);
@@ -294,6 +297,18 @@ impl Collection {
 
     pub fn has_unowned(&self) -> bool {
         self.section(&[PENDING]).len() > self.section(&[OWNED]).len()
+    }
+
+    pub fn returned_ranks(&self, group: &[u8]) -> Range<usize> {
+        self.pending_ranks(&PendingList::of_consumer(group, RETURNED_CONSUMER))
+    }
+
+    /// Takes an entry from [`RETURNED_CONSUMER`], which goes with its last one.
+    pub fn remove_returned(&mut self, group: &[u8], id: EntryId) {
+        self.remove_pending(group, id);
+        if self.returned_ranks(group).is_empty() {
+            self.remove_consumer(group, RETURNED_CONSUMER);
+        }
     }
 
     /// Returns whether the entry was pending.

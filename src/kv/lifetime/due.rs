@@ -163,5 +163,6 @@ impl Command<'_> {
     pub(crate) fn may_set_times(command: &[u8]) -> bool {
         let family = Opcode::of(command).map(|opcode| opcode.traits().family);
         matches!(family, Some(Family::TimedWrite | Family::Load | Family::RemoveDue))
+            || !crate::kv::QueuesChange::returned_deliveries(command).is_empty()
     }
 }

@@ -188,6 +188,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::SettleHolds
             | Opcode::ReturnPop
             | Opcode::ReleaseHolds
+            | Opcode::SettleDeliveries
             | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })

@@ -3,7 +3,8 @@
 use super::rules::PATTERN_BYTES_MAX;
 use super::{HeldPop, Holder, Protected};
 use crate::kv::opcode::Opcode;
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, read_list};
+use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, put_u64, read_list};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum QueuesChange {
@@ -21,14 +22,33 @@ pub(crate) enum QueuesChange {
     Release(Vec<Holder>),
     /// Puts back the parked elements of the queues that match this pattern.
     Unpark(Vec<u8>),
+    /// Only nodes send this, too, and may repeat it. It names deliveries by the entries of their pops.
+    SettleDeliveries {
+        sent: Vec<Index>,
+        returned: Vec<Index>,
+    },
 }
 
 impl QueuesChange {
+    /// One entry settles the deliveries of so many pops.
+    pub const SETTLED_POPS_MAX: usize = 2048;
+
     /// Whether a command is such a change. [`crate::kv::Command`] decodes all others.
+    /// The pops whose deliveries a command returns.
+    pub fn returned_deliveries(command: &[u8]) -> Vec<Index> {
+        let settles = command.first() == Some(&(Opcode::SettleDeliveries as u8));
+        match settles.then(|| QueuesChange::decode(command)) {
+            Some(Ok(QueuesChange::SettleDeliveries { returned, .. })) => returned,
+            _ => Vec::new(),
+        }
+    }
+
     #[inline]
     pub fn is_one(command: &[u8]) -> bool {
-        use Opcode::{ProtectQueues, ReleaseHolds, ReturnPop, SettleHolds, Unpark};
-        let kinds = [ProtectQueues, SettleHolds, ReturnPop, ReleaseHolds, Unpark];
+        use Opcode::{
+            ProtectQueues, ReleaseHolds, ReturnPop, SettleDeliveries, SettleHolds, Unpark,
+        };
+        let kinds = [ProtectQueues, SettleHolds, ReturnPop, ReleaseHolds, Unpark, SettleDeliveries];
         command.first().is_some_and(|first| kinds.map(|it| it as u8).contains(first))
     }
 
@@ -66,6 +86,12 @@ impl QueuesChange {
                     put_list(&mut out, holders, |out, it| it.encode(out));
                 }
             }
+            QueuesChange::SettleDeliveries { sent, returned } => {
+                out.push(Opcode::SettleDeliveries as u8);
+                for pops in [sent, returned] {
+                    put_list(&mut out, pops, |out, index| put_u64(out, *index));
+                }
+            }
             QueuesChange::Return(taken) => {
                 out.push(Opcode::ReturnPop as u8);
                 taken.encode(&mut out);
@@ -93,6 +119,9 @@ impl QueuesChange {
             QueuesChange::Return(HeldPop::decode(reader.blob("returned elements")?)?)
         } else if kind == Opcode::ReleaseHolds as u8 {
             QueuesChange::Release(read_list(&mut reader, Holder::read)?)
+        } else if kind == Opcode::SettleDeliveries as u8 {
+            let mut pops = || read_list(&mut reader, |reader| reader.u64("index of a pop"));
+            QueuesChange::SettleDeliveries { sent: pops()?, returned: pops()? }
         } else if kind == Opcode::Unpark as u8 {
             let pattern = Some(reader.blob("pattern")?).filter(|it| it.len() <= PATTERN_BYTES_MAX);
             QueuesChange::Unpark(pattern.ok_or(Malformed("pattern of a queue"))?.to_vec())

@@ -96,7 +96,7 @@ pub(crate) struct HeldPop {
     /// How often its elements have returned before.
     pub(super) returns: u8,
     /// In the order of the reply. A member of a sorted set is followed by its score.
-    words: Vec<Box<[u8]>>,
+    pub(super) words: Vec<Box<[u8]>>,
     /// What its only element is. It follows from the other fields.
     pub(super) job: Option<Job>,
 }
@@ -185,7 +185,16 @@ impl HeldPop {
     }
 
     pub fn elements(&self) -> usize {
-        self.words.len() / if self.place == Place::SortedSet { 2 } else { 1 }
+        self.words.len() / self.words_per_element()
+    }
+
+    fn words_per_element(&self) -> usize {
+        if self.place == Place::SortedSet { 2 } else { 1 }
+    }
+
+    pub(super) fn remove_elements(&mut self, is_removed: &mut dyn FnMut(&[u8]) -> bool) {
+        let elements = self.words.chunks(self.words_per_element());
+        self.words = elements.filter(|words| !is_removed(&words[0])).flatten().cloned().collect();
     }
 
     /// Never less than its encoding.

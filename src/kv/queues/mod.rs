@@ -4,8 +4,11 @@
 //! A hold ends when the log shows the library's own record of its job (`records.rs`), or the next pop of
 //! its connection. Each node decides about the other holds of its own connections, and the leader about
 //! those of silent nodes (`server/handlers/redis/held_pops/`).
+//!
+//! The pop of a waiting client is held whatever its key is, until its reply is sent (`deliveries/`).
 
 mod change;
+mod deliveries;
 mod hold;
 mod jobs;
 mod parking;
@@ -25,7 +28,8 @@ use super::redis::{Db, Invocation, row_named};
 use super::{EntryMoment, FeatureLevel, LEVEL_9, Outcome, Store, glob, parse_integer};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
-use crate::util::resp::{error_reply, put_integer};
+use crate::util::resp::{error_reply, put_array, put_integer};
+use deliveries::Deliveries;
 use jobs::JobId;
 use records::WaitingCopy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,13 +61,24 @@ pub(crate) struct Queues {
     holds_digest: u64,
     held_elements: usize,
     held_bytes: usize,
+    pub(super) deliveries: Deliveries,
 }
 
 /// What the state tells.
 impl Queues {
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.patterns.is_empty() && self.holds.is_empty()
+        !self.is_protecting() && self.deliveries.is_empty()
+    }
+
+    /// Whether any queue is protected, or still has holds.
+    #[inline]
+    pub fn is_protecting(&self) -> bool {
+        !self.patterns.is_empty() || !self.holds.is_empty()
+    }
+
+    pub fn deliveries(&self) -> &Deliveries {
+        &self.deliveries
     }
 
     pub fn patterns(&self) -> impl ExactSizeIterator<Item = Protected> {
@@ -120,10 +135,10 @@ impl Queues {
         self.returned_elements
     }
 
-    /// 0 while no queue is protected, so that older nodes have the same digest.
+    /// 0 while nothing is protected or held, so that older nodes have the same digest.
     #[inline]
     pub(super) fn digest(&self) -> u64 {
-        self.patterns_digest.wrapping_add(self.holds_digest)
+        self.patterns_digest.wrapping_add(self.holds_digest).wrapping_add(self.deliveries.digest)
     }
 
     /// Never less than it takes in a snapshot.
@@ -133,6 +148,7 @@ impl Queues {
             + 9 * self.returns.len()
             + WaitingCopy::BYTES_MAX * self.copies.len()
             + self.held_bytes
+            + self.deliveries.bytes
     }
 }
 
@@ -171,9 +187,20 @@ impl Queues {
             outcome => outcome.as_reply(),
         };
         let (reply, level) = (reply.unwrap_or_default(), store.agreed_level());
+        if !self.deliveries.is_empty() {
+            ops.for_each_step(|step| self.deliveries.note_step(step, reply, at.now_ms));
+        }
         ops.for_each_step(|step| match step.op {
             Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
-                self.note_pop((step.db, &pop), reply, index, level);
+                let is_held = self.note_pop((step.db, &pop), reply, index, level);
+                if pop.is_delivery && matches!(ops, Ops::One(_)) {
+                    self.deliveries.end_pop(
+                        step.db,
+                        &pop,
+                        index,
+                        if is_held { &[] } else { reply },
+                    );
+                }
             }
             Op::Command(command) if level >= LEVEL_9 && !reply.starts_with(b"-") => {
                 self.note_records(step.db, &command, store, at);
@@ -193,23 +220,33 @@ impl Queues {
 
     pub(super) fn drop_all_holds(&mut self) {
         self.drop_holds(|_| true);
+        self.drop_deliveries();
+    }
+
+    pub(super) fn drop_deliveries(&mut self) {
+        self.deliveries = Deliveries::default();
         self.forget_if_unused();
     }
 
+    /// Returns whether the elements are held.
     fn note_pop(
         &mut self,
         (db, pop): (Db, &Invocation<'_>),
         reply: &[u8],
         index: Index,
         level: FeatureLevel,
-    ) {
-        let Some((holder, confirmed)) = pop.holder.map(Holder::from_bytes) else { return };
+    ) -> bool {
+        let Some((holder, confirmed)) = pop.holder.map(Holder::from_bytes) else { return false };
+        // The leader has named only the node, so no connection would confirm a hold.
+        if pop.is_delivery && holder.pop == 0 {
+            return false;
+        }
         let earlier = Holder { pop: 0, ..holder }..=Holder { pop: confirmed, ..holder };
         while let Some((&holder, _)) = self.holds.range(earlier.clone()).next() {
             self.remove(holder);
         }
         let taken = HeldPop::of_reply((holder, index), (db, pop), reply);
-        let Some(taken) = taken.filter(|taken| self.protects(taken, level)) else { return };
+        let Some(taken) = taken.filter(|taken| self.protects(taken, level)) else { return false };
         for mut hold in if level >= LEVEL_9 { taken.into_parts() } else { vec![taken] } {
             if !self.returns.is_empty() {
                 hold.returns = self.returns.remove(&hold.fingerprint()).unwrap_or(0);
@@ -219,6 +256,7 @@ impl Queues {
             }
             self.insert(hold);
         }
+        true
     }
 
     fn drop_holds_of(&mut self, db: Db, key: &[u8], level: FeatureLevel) {
@@ -259,7 +297,8 @@ impl Queues {
         }
     }
 
-    /// The outcome is the reply: how many patterns or holds have changed.
+    /// The outcome is the reply: how many patterns or holds have changed, or which deliveries have
+    /// returned.
     pub(super) fn apply(
         &mut self,
         change: QueuesChange,
@@ -290,6 +329,16 @@ impl Queues {
             QueuesChange::Settle { confirmed, returned } => {
                 let confirmed = confirmed.into_iter().filter_map(|it| self.remove(it)).count();
                 confirmed + self.give_back(&returned, store, at)
+            }
+            QueuesChange::SettleDeliveries { sent, returned } => {
+                let back = self.deliveries.settle(&sent, &returned, store, at);
+                self.forget_if_unused();
+                let mut reply = Vec::new();
+                put_array(&mut reply, back.len());
+                for index in back {
+                    put_integer(&mut reply, index as i64);
+                }
+                return Outcome::reply(reply);
             }
             QueuesChange::Release(holders) => self.end_holds(&holders, 0, store, at),
             QueuesChange::Unpark(pattern) => match parking::unpark(&pattern, store, at) {
@@ -370,9 +419,13 @@ impl Queues {
                 put_u8(out, **count);
             });
             put_u64(out, self.returned_elements);
-            put_u64(out, self.holds.len() as u64);
+            put_u64(out, (self.holds.len() + self.deliveries.saved().len()) as u64);
             self.copies.iter().for_each(|(id, copy)| copy.encode(*id, out));
         });
+    }
+
+    pub(super) fn saved_holds(&self) -> Vec<Rc<HeldPop>> {
+        self.holds().cloned().chain(self.deliveries.saved().map(Rc::new)).collect()
     }
 
     /// Also returns how many holds follow.
@@ -391,6 +444,11 @@ impl Queues {
     }
 
     pub(super) fn load_hold(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
-        HeldPop::decode(bytes).map(|hold| self.insert(hold))
+        let hold = HeldPop::decode(bytes)?;
+        if hold.is_saved_delivery() {
+            return self.deliveries.load(&hold);
+        }
+        self.insert(hold);
+        Ok(())
     }
 }

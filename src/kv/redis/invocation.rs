@@ -8,8 +8,8 @@ use super::signature::Flag;
 use super::{Reading, Row, commands};
 use crate::kv::collections::Collection;
 use crate::kv::{
-    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, NEVER_MS, NEWEST_LEVEL, ReadOp,
-    Store, Times, UsedKey,
+    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS, NEWEST_LEVEL,
+    ReadOp, Store, Times, UsedKey,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -30,6 +30,7 @@ const HAS_MOMENT: u8 = 8;
 /// that they do not know.
 const HAS_LEVEL: u8 = 16;
 const HAS_HOLDER: u8 = 32;
+const IS_DELIVERY: u8 = 64;
 
 /// A command, with everything besides the state that its result depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +51,8 @@ pub(crate) struct Invocation<'a> {
     pub moment: Option<(u64, u64)>,
     /// For a pop that may take from a protected queue: [`crate::kv::Holder::to_bytes`].
     pub holder: Option<&'a [u8; 32]>,
+    /// The leader pops for a client that waits at the holder's node (`kv/queues/deliveries/`).
+    pub is_delivery: bool,
     /// The name in lower case and the arguments, as [`Blobs`]. Only the command itself decodes them.
     pub words: &'a [u8],
 }
@@ -67,6 +70,7 @@ impl<'a> Invocation<'a> {
             value_bytes_max,
             moment: None,
             holder: None,
+            is_delivery: false,
             words,
         }
     }
@@ -79,6 +83,7 @@ impl<'a> Invocation<'a> {
             (self.moment.is_some(), HAS_MOMENT),
             (self.level > COLLECTIONS_LEVEL, HAS_LEVEL),
             (self.holder.is_some(), HAS_HOLDER),
+            (self.is_delivery, IS_DELIVERY),
         ];
         put_u8(out, flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
         if self.level > COLLECTIONS_LEVEL {
@@ -97,7 +102,7 @@ impl<'a> Invocation<'a> {
 
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let flags = reader.u8("flags of a command")?;
-        if flags >= 2 * HAS_HOLDER {
+        if flags >= 2 * IS_DELIVERY {
             return Err(Malformed("flags of a command"));
         }
         let level = if flags & HAS_LEVEL != 0 { read_level(reader)? } else { COLLECTIONS_LEVEL };
@@ -105,6 +110,10 @@ impl<'a> Invocation<'a> {
         let mut moment = || Ok((reader.u64("time of a command")?, reader.u64("seed")?));
         let moment = (flags & HAS_MOMENT != 0).then(&mut moment).transpose()?;
         let holder = if flags & HAS_HOLDER != 0 { Some(read_holder(reader, level)?) } else { None };
+        let is_delivery = flags & IS_DELIVERY != 0;
+        if is_delivery && (holder.is_none() || level < LEVEL_10) {
+            return Err(Malformed("flags of a command"));
+        }
         let words = reader.blob("words of a command")?;
         let name = Reader::new(words.get(size_of::<u32>()..).unwrap_or_default()).blob("name")?;
         let row = commands::find(name)
@@ -121,6 +130,7 @@ impl<'a> Invocation<'a> {
             value_bytes_max,
             moment,
             holder,
+            is_delivery,
             words,
         })
     }

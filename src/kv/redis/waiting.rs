@@ -4,10 +4,12 @@
 
 use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
-use super::{Db, Invocation};
+use super::{Db, Invocation, RedisOp, Writing};
 use crate::kv::collections::{Collection, EntryId, Type};
 use crate::kv::op::{Op, Ops, Step};
-use crate::kv::{Command, Outcome, Request, RequestId, Store, WriteOp, parse_integer};
+use crate::kv::{
+    Command, LEVEL_10, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer,
+};
 use std::rc::Rc;
 
 /// `XREAD`, except that instead of null it replies with a simple string: the ids after which it has
@@ -59,7 +61,12 @@ impl Source {
             Source::Group(name) => {
                 let undelivered = |stream: &Collection| {
                     let first = stream.group(name)?.last_delivered.next();
-                    Some(first.map_or(0, |first| stream.entries_between(first, EntryId::MAX).len()))
+                    let new =
+                        first.map_or(0, |first| stream.entries_between(first, EntryId::MAX).len());
+                    let delivers_returned = store.agreed_level() >= LEVEL_10;
+                    Some(
+                        new + if delivers_returned { stream.returned_ranks(name).len() } else { 0 },
+                    )
                 };
                 of(Type::Stream).and_then(undelivered).map_or(Supply::Error, Supply::Elements)
             }
@@ -256,6 +263,18 @@ impl<'a> WriteOp<'a> {
             return None;
         };
         Some((db, invocation))
+    }
+
+    /// Like `command`, but only for a pop with [`Invocation::is_delivery`].
+    #[inline]
+    pub(in crate::kv) fn delivery(&self) -> Option<(Db, &Invocation<'a>)> {
+        let WriteOp::Timed { op: TimedOp::Redis(RedisOp { db, what }), .. } = self else {
+            return None;
+        };
+        match what {
+            Writing::Command(pop) if pop.is_delivery => Some((*db, pop)),
+            _ => None,
+        }
     }
 
     /// Whether it is a blocking command that has found nothing, so that its client goes on waiting.

@@ -264,7 +264,7 @@ impl Node {
             let (traces, has_pipelines) =
                 (self.traces_requests(), !self.own_reads.placed.is_empty());
             self.repeat_reads_before(term);
-            self.resolve_registrations(|_, registered_in| registered_in < term);
+            self.resolve_registrations_before(term);
             self.repeat_lost(|_, it| {
                 (traces || it.trace != Trace::None) && it.to.1 < term && it.may_be_resolved()
             });

@@ -44,12 +44,7 @@ impl Handlers {
         match asked.recipient.reply {
             ReplyTo::Request(id) => self.answer_frame(&asked, id, answer, node, net),
             ReplyTo::Slot(slot) => self.answer_slot(&asked, slot, answer, node, net, admission),
-            ReplyTo::ReturnedPop => {
-                if let Answer::Failed(failure) = answer {
-                    let what = "could not put back what it has popped for a client that has left";
-                    log::warn!("{} {what}: {}", node.config().name, failure.message);
-                }
-            }
+            ReplyTo::ReturnedPop => self.redis.blocking.note_settlement(&answer, node),
             ReplyTo::Waiter(id) | ReplyTo::Parked(id) => {
                 Waking::of(self).answer_waiter(&asked.recipient, id, answer, node, net)
             }

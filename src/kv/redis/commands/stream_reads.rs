@@ -3,9 +3,11 @@
 use super::groups::{check_names, entries_up_to, first_entry, has_deletions_from, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
-use crate::kv::collections::{Consumer, EntryId, Group, Pair, Pending, PendingList};
-use crate::kv::parse_integer;
+use crate::kv::collections::{
+    Consumer, EntryId, Group, Pair, Pending, PendingList, RETURNED_CONSUMER,
+};
 use crate::kv::redis::waiting::Source;
+use crate::kv::{LEVEL_10, parse_integer};
 use std::collections::BTreeSet;
 
 #[rustfmt::skip]
@@ -215,7 +217,10 @@ pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
         }
         served += usize::from(match after {
             Some(after) => redeliver(cx, (key, &mut stream), names, after, count).await,
-            None => deliver(cx, (key, &mut stream), names, &options).await,
+            None => {
+                deliver_returned(cx, key, &mut stream, &options).await
+                    || deliver(cx, (key, &mut stream), names, &options).await
+            }
         });
     }
     Ok(finish(cx, served))
@@ -287,6 +292,59 @@ fn fitting(
     };
     // As a read, the command only finds out whether there is an entry.
     if cx.is_read { ranks.len() } else { stream.iter(ranks).take_while(fits).count().max(least) }
+}
+
+/// Entries that no client was sent come before new ones (`kv/queues/deliveries/entries.rs`). Returns
+/// whether there were any.
+async fn deliver_returned(
+    cx: &Context,
+    key: &[u8],
+    stream: &mut Edit<'_>,
+    options: &Options<'_>,
+) -> bool {
+    let (group, consumer) = options.names.unwrap_or_default();
+    if cx.agreed_level < LEVEL_10 || consumer == RETURNED_CONSUMER {
+        return false;
+    }
+    let list = PendingList::of_consumer(group, RETURNED_CONSUMER);
+    let (mut mark, mut found) = (0, 0);
+    while found < count_or_all(options.count)
+        && (found == 0 || cx.mark() < cx.fitting_bytes.get())
+        && let Some(id) = stream.next_pending(&list, EntryId::MIN)
+    {
+        stream.remove_returned(group, id);
+        cx.step(4 * (group.len() + consumer.len())).await;
+        // After `XGROUP SETID`, the group may come to the entry by itself.
+        let is_passed = stream.group(group).is_some_and(|it| id <= it.last_delivered);
+        let Some(fields) = stream.entry(id).filter(|_| is_passed) else { continue };
+        if found == 0 {
+            put_key(cx, key);
+            mark = cx.mark();
+        }
+        found += 1;
+        if options.idle_ms_min.is_some() {
+            put_claimed(cx, id, &fields, None).await;
+        } else {
+            put_entry(cx, id, Some(&fields)).await;
+        }
+        if !options.needs_no_ack {
+            cx.build(2 * (group.len() + consumer.len()));
+            stream.set_pending(
+                group,
+                id,
+                Pending { delivered_ms: cx.now_ms, deliveries: 1, consumer },
+            );
+            stream.set_consumer(
+                group,
+                consumer,
+                Consumer { seen_ms: cx.now_ms, active_ms: cx.now_ms },
+            );
+        }
+    }
+    if found > 0 {
+        cx.insert_at(mark, &|| cx.array(found));
+    }
+    found > 0
 }
 
 /// Returns whether there were entries to claim, or new ones.

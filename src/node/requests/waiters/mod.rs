@@ -11,6 +11,7 @@
 //! Each wait ends with one answer: the reply to its command, a failure, or a *release*. A release is a
 //! null reply, with the index of a state that the caller looks at before it lets the client wait again.
 
+mod deliveries;
 mod registered;
 mod returns;
 mod serving;
@@ -21,7 +22,7 @@ pub(crate) use wait_queues::WaitQueues;
 
 use super::users_have_changed;
 use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
-use crate::kv::{Answer, Executed, LEVEL_9, Outcome, Request};
+use crate::kv::{Answer, Envelope, Executed, LEVEL_9, Outcome, QueuesChange, Request};
 use crate::node::{Node, Origin, Routing, Ticket};
 use crate::raft::{Index, Payload, Term};
 use registered::Registrations;
@@ -195,6 +196,11 @@ impl Node {
     ) {
         self.trace_registrations(term, payload, executed);
         self.end_served_pop(index, executed);
+        let returned = QueuesChange::returned_deliveries(Envelope::command_in(payload));
+        if !returned.is_empty() {
+            self.release_returned_registrations(&returned);
+            self.release_returned_pops(&returned);
+        }
         let Waiters { queues, served, has_missed_events, .. } = &mut self.waiters;
         *has_missed_events |= !self.machine.store().visit_events_of(index, |event| {
             queues.note_event(event);

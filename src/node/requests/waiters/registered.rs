@@ -7,6 +7,7 @@
 //!   elements then.
 //! - An entry alone does not complete it, because the leader returns the elements if this node has not
 //!   acknowledged that entry (`serving.rs`). It takes the leader's answer, a fence, or a later term.
+//!   A later leader may return a delivery too, so that takes a fence in its term.
 
 use super::super::outcomes::{TermTag, is_behind_fence};
 use super::super::{OUTCOME_UNKNOWN_ADVICE, failure};
@@ -14,7 +15,7 @@ use super::{ParkedCommand, WaiterId};
 use crate::kv::{Answer, Executed, FailureCode, QueuesChange, Request};
 use crate::node::requests::long_outcomes::LEFT_OUT;
 use crate::node::{Node, Origin, PeerMessage};
-use crate::raft::{NodeId, Payload, Term, number};
+use crate::raft::{Index, NodeId, Payload, Term, number};
 use crate::util::codec::put_u64;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,12 @@ enum Logged {
     Unknown,
 }
 
+impl Logged {
+    fn index(&self) -> Option<Index> {
+        if let Logged::Outcome(executed) = self { Some(executed.index) } else { None }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Registrations {
     by_id: BTreeMap<u64, Registration>,
@@ -52,6 +59,13 @@ pub(super) struct Registrations {
 }
 
 impl Registrations {
+    /// The entries of the pops that are applied and not answered. `None`: a snapshot hides some.
+    pub fn applied_pops(&self) -> Option<BTreeSet<Index>> {
+        let logs = || self.by_id.values().map(|it| &it.log);
+        let are_known = !logs().any(|log| matches!(log, Logged::Unknown));
+        are_known.then(|| logs().filter_map(Logged::index).collect())
+    }
+
     fn expect_answer(&mut self, id: u64, by_ticks: u64) {
         if let Some(it) = self.by_id.get_mut(&id)
             && it.overdue_ticks.is_none_or(|ticks| by_ticks < ticks)
@@ -200,6 +214,30 @@ impl Node {
         let log = Logged::Outcome(Box::new(self.as_waiter_sees(awaited, executed.clone())));
         self.waiters.registrations.by_id.entry(id).and_modify(|it| it.log = log);
         if is_confirmed { self.resolve_registration(id) } else { self.expect_answer_soon(id) }
+    }
+
+    /// The elements of these pops have returned, so their clients go on waiting.
+    pub(super) fn release_returned_registrations(&mut self, pops: &[Index]) {
+        let is_returned =
+            |_, it: &Registration| it.log.index().is_some_and(|it| pops.contains(&it));
+        for id in self.waiters.registrations.ids(is_returned) {
+            self.end_registration(id, self.release_answer());
+        }
+    }
+
+    /// The first entry of this term was applied.
+    pub(in crate::node) fn resolve_registrations_before(&mut self, term: Term) {
+        if let Some(leader) = self.raft.leader().filter(|id| *id != self.raft.id()) {
+            let (registrations, queues) = (&mut self.waiters.registrations, self.machine.queues());
+            let may_return = |index| queues.deliveries().is_open(index);
+            for id in
+                registrations.ids(|_, it| it.to.1 < term && it.log.index().is_some_and(may_return))
+            {
+                registrations.by_id.entry(id).and_modify(|it| it.to = (leader, self.raft.term()));
+                registrations.expect_answer(id, 0);
+            }
+        }
+        self.resolve_registrations(|_, registered_in| registered_in < term);
     }
 
     /// No further entry can concern the registrations with these ids and terms.

@@ -4,34 +4,14 @@
 //! and they stay out if somebody has meanwhile removed what they would have been a part of.
 
 use crate::kv::op::{Op, Step};
-use crate::kv::{
-    Command, Envelope, HeldPop, Holder, LEVEL_9, QueuesChange, Request, UsedKey, is_pop,
-};
+use crate::kv::{Command, Envelope, HeldPop, UsedKey, is_pop};
 use crate::node::Node;
-use crate::raft::Index;
 
 /// So many entries after a pop are looked at. Its return follows within a round trip or an election
 /// timeout.
 const LOOKED_ENTRIES_MAX: usize = 16 * 1024;
 
 impl Node {
-    /// The write that puts back what a parked pop has taken in this entry, with this reply.
-    pub(crate) fn return_of(&self, pop: &Request, index: Index, reply: &[u8]) -> Option<Request> {
-        let taken = self.returnable(pop, index, reply)?;
-        Some(Request::Write { command: QueuesChange::Return(taken).to_bytes().into() })
-    }
-
-    /// A hold returns by itself, and a session remembers the reply. A consumer group keeps its entries
-    /// pending, unless its reader has accepted their loss with `NOACK`.
-    pub(super) fn returnable(&self, pop: &Request, index: Index, reply: &[u8]) -> Option<HeldPop> {
-        let (db, pop, None) = pop.invocation()? else { return None };
-        let taken = HeldPop::of_reply((Holder::default(), index), (db, &pop), reply)?;
-        let level = self.raft.membership().level;
-        let is_held = pop.holder.is_some() && self.machine.queues().protects(&taken, level);
-        let fits = taken.bytes() < self.cluster_limits().limits.command_bytes_max();
-        (!is_held && fits && level >= LEVEL_9).then_some(taken)
-    }
-
     /// At the leader: whether the return of these elements would undo a later write, or bring back a
     /// key without the expiry time that it has got with its push.
     pub(in crate::node) fn is_return_outdated(&self, taken: &HeldPop) -> bool {

@@ -14,7 +14,7 @@ use super::super::{failure, overloaded, users_have_changed};
 use super::wait_queues::{Claim, WaitQueue, WaitQueues};
 use super::{ParkedCommand, REGISTRATION, WAITER_STEPS, WITHDRAWAL, WaiterId};
 use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
-use crate::kv::{Answer, Envelope, Executed, FailureCode, HeldPop, LEVEL_9, QueuesChange, Request};
+use crate::kv::{Answer, Command, Envelope, Executed, FailureCode, QueuesChange, Request};
 use crate::node::requests::long_outcomes::{self, LEFT_OUT};
 use crate::node::{Node, Origin, Routing};
 use crate::raft::{Index, NodeId, Payload};
@@ -41,7 +41,8 @@ struct ServedPop {
 struct Unreceived {
     origin: Origin,
     executed: Executed,
-    taken: HeldPop,
+    /// The entry that returns its elements.
+    undo: QueuesChange,
 }
 
 #[derive(Debug, Default)]
@@ -239,11 +240,13 @@ impl Node {
         let pop = self.unpark_pop(id).expect("it is in a queue");
         self.waiters.steps += WAITER_STEPS + pop.awaited.keys.len();
         let before = self.raft.log().last().index;
-        match self.check(&pop.request) {
+        let node = peer_key(pop.origin).map_or(self.raft.id(), |(node, _)| node);
+        let request = self.as_delivery(&pop.request, node).unwrap_or_else(|| pop.request.clone());
+        match self.check(&request) {
             Ok(_) if !self.is_allowed_still(pop.origin, &pop.request) => {
                 self.answer(pop.origin, Answer::Failed(users_have_changed()));
             }
-            Ok(checked) => self.take_write(pop.origin, pop.request.clone(), pop.routing, checked),
+            Ok(checked) => self.take_write(pop.origin, request, pop.routing, checked),
             Err(failure) => self.answer(pop.origin, Answer::Failed(failure)),
         }
         let index = self.raft.log().last().index;
@@ -307,13 +310,19 @@ impl Node {
         // After a fence, the node takes the outcome from its log.
         let may_return = self.raft.match_index(node) < index && self.may_append_for(node, id, term);
         let reply = executed.outcome.as_reply().filter(|_| may_return);
-        let taken = reply.and_then(|reply| self.returnable(&pop.request, index, reply));
+        let undo = reply.and_then(|reply| {
+            if self.machine.queues().deliveries().is_open(index) {
+                Some(QueuesChange::SettleDeliveries { sent: Vec::new(), returned: vec![index] })
+            } else {
+                self.return_at_level_9(&pop.request, index, reply)
+            }
+        });
         if long_outcomes::is_long(command, &executed.outcome) {
             executed.outcome = LEFT_OUT;
         }
-        match taken {
-            Some(taken) => {
-                let unreceived = Unreceived { origin, executed, taken };
+        match undo {
+            Some(undo) => {
+                let unreceived = Unreceived { origin, executed, undo };
                 self.waiters.served.unreceived.insert((node, index), unreceived);
             }
             None => self.answer_written(origin, executed),
@@ -334,6 +343,15 @@ impl Node {
         while let Some(key) = self.next_received() {
             let pop = self.waiters.served.unreceived.remove(&key).expect("it was just seen");
             self.answer_written(pop.origin, pop.executed);
+        }
+    }
+
+    /// The elements of these pops have returned, so no node must get their replies any more.
+    pub(super) fn release_returned_pops(&mut self, pops: &[Index]) {
+        let unreceived = &mut self.waiters.served.unreceived;
+        let returned: Vec<_> = unreceived.extract_if(.., |key, _| pops.contains(&key.1)).collect();
+        for (_, pop) in returned {
+            self.answer(pop.origin, self.release_answer());
         }
     }
 
@@ -393,15 +411,20 @@ impl Node {
         let all = (node, 0)..=(node, Index::MAX);
         while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
         {
-            let (id, has_level) = (peer_key(pop.origin), self.raft.membership().level >= LEVEL_9);
-            if let Some((_, id)) = id.filter(|_| has_level && !self.is_return_outdated(&pop.taken))
-            {
-                let command = &QueuesChange::Return(pop.taken.clone()).to_bytes();
+            let command = &pop.undo.to_bytes();
+            let level = Command::level(command);
+            let is_held = matches!(pop.undo, QueuesChange::Return(_))
+                || self.machine.queues().deliveries().is_open(key.1);
+            let may_return = is_held && level <= self.raft.membership().level;
+            if let Some((_, id)) = peer_key(pop.origin).filter(|_| may_return) {
                 let entry = Envelope { node, id, reply: &[], command }.seal(0);
                 let bytes = entry.len();
                 let Ok(position) = self.raft.propose(Payload::Command(entry)) else { return false };
                 self.note_entry(position.index, bytes);
-                self.newer.proposed(position.index, LEVEL_9);
+                self.newer.proposed(position.index, level);
+                if Command::may_set_times(command) {
+                    self.note_times(position.index, self.now_ms(), 0);
+                }
             }
             self.waiters.served.unreceived.remove(&key);
         }

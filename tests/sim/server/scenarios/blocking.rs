@@ -5,10 +5,10 @@ use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, sleep, 
 use crate::support::resp::Resp;
 use std::time::Duration;
 
-const ROUND_TRIP: Duration = Duration::from_millis(20);
+pub(super) const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// Returns the leader and then the followers.
-fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
+pub(super) fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start(3, flags);
     let leader = cluster.await_voters(&[0, 1, 2]);
     // The first collection raises the feature level.
@@ -79,7 +79,7 @@ fn every_blocking_command_waits_for_its_key_at_a_leader_and_at_a_follower() {
 }
 
 /// The registration of a waiter takes half a round trip to the leader.
-fn registered(cluster: &Cluster, node: usize, line: &str) -> Resp {
+pub(super) fn registered(cluster: &Cluster, node: usize, line: &str) -> Resp {
     let waiter = blocked(cluster, node, line);
     sleep(ROUND_TRIP);
     waiter
@@ -134,44 +134,6 @@ fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
     assert_eq!(Resp::connect(&cluster, follower).pipeline(&lines), [":2", ":1", ":2", "[4]"]);
     for (at, waiter) in waiters.iter_mut().enumerate() {
         assert_eq!(waiter.hear(), format!("[l {at}]"));
-    }
-}
-
-#[test]
-fn what_is_popped_for_a_client_that_has_just_left_returns() {
-    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
-    cluster.set_latency(ROUND_TRIP / 2);
-    let mut writer = Resp::connect(&cluster, leader);
-    for (waiting, pushing, looking, found) in [
-        ("BLMPOP 0 1 l RIGHT COUNT 2", "RPUSH l a b c", "LRANGE l 0 -1", "[a b c]"),
-        ("BZPOPMAX z 0", "ZADD z 1.5 a", "ZRANGE z 0 -1 WITHSCORES", "[a 1.5]"),
-        ("BLMOVE from to LEFT LEFT 0", "RPUSH from a b", "LRANGE from 0 -1", "[a b]"),
-    ] {
-        let waiter = registered(&cluster, follower, waiting);
-        let before = number(&cluster, leader, "raft_last_log_index");
-        drop(waiter);
-        writer.ask(pushing);
-        await_condition("the elements to return", || writer.ask(looking) == found);
-        assert_eq!(number(&cluster, leader, "raft_last_log_index"), before + 3, "{waiting}");
-    }
-    writer.expect(&[("EXISTS to", ":0")]);
-}
-
-#[test]
-fn a_return_undoes_no_later_write() {
-    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
-    cluster.set_latency(ROUND_TRIP / 2);
-    let mut writer = Resp::connect(&cluster, leader);
-    for lines in [
-        &["RPUSH l a", "DEL l"][..],
-        &["RPUSH l a", "FLUSHALL"],
-        &["RPUSH l a", "LREM l 0 a"],
-        &["MULTI", "RPUSH l a", "EXPIRE l 100", "EXEC"],
-    ] {
-        drop(registered(&cluster, follower, "BLPOP l 0"));
-        writer.pipeline(lines);
-        sleep(10 * ROUND_TRIP);
-        assert_eq!(writer.ask("EXISTS l"), ":0", "{lines:?}");
     }
 }
 
@@ -253,7 +215,8 @@ fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
         assert_eq!(reader.hear(), "[[s [[1-0 [f v]]]]]");
     }
     cluster.await_same_applied();
-    assert_eq!(entries(), before + 2 + 3 + 1);
+    // The replies to each push are settled together.
+    await_condition("both settlements", || entries() == before + 2 + 3 + 1 + 2);
     assert_eq!(number(&cluster, follower, "blocked_clients"), WAITERS - 3 + 2);
 }
 

@@ -1,17 +1,16 @@
 //! What the answer to a waiter's request leads to.
 
+use super::settling::{self, Dispatch};
 use super::{Blocking, Stage, WaiterId, Waking};
-use crate::kv::{Answer, Failure, FailureCode};
-use crate::net::{ConnId, Net};
-use crate::node::{Node, Routing};
+use crate::kv::redis::waiting::is_null;
+use crate::kv::{Answer, Failure, FailureCode, LEVEL_10};
+use crate::net::Net;
+use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
 use std::time::Instant;
-
-/// The client as which this node returns elements. No connection has that number.
-const RETURNING_CLIENT: u64 = u64::MAX - 2;
 
 /// How a blocking command ends.
 pub(super) enum Ending {
@@ -24,7 +23,7 @@ impl Waking<'_> {
         &mut self,
         recipient: &Recipient,
         id: WaiterId,
-        mut answer: Answer,
+        answer: Answer,
         node: &mut Node,
         net: &mut Net,
     ) {
@@ -40,19 +39,41 @@ impl Waking<'_> {
         {
             self.blocking.abandoned.push(recipient.conn);
         }
-        if let Some(pop) = self.blocking.departed.remove(&id) {
-            let reply = answer.take_reply();
-            if let Some(request) =
-                reply.and_then(|(reply, index)| node.return_of(&pop, index, &reply))
-            {
-                let recipient = Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, net.woke());
-                let routing = Routing::Forward { client: RETURNING_CLIENT, after: 0 };
-                node.request(self.requests.enter(recipient, &request), request, routing);
-            }
-        } else if let Some(end) =
-            self.blocking.note_answer(id, recipient.arrived, answer, net.woke())
+        if let (ReplyTo::Parked(_), Answer::Written { outcome, index, .. }) =
+            (&recipient.reply, &answer)
+            && let Some(reply) =
+                outcome.as_reply().filter(|it| !is_null(it) && !it.starts_with(b"-"))
+        {
+            self.settle_pop(id, *index, reply, node, net.woke());
+        }
+        if self.blocking.departed.remove(&id).is_none()
+            && let Some(end) = self.blocking.note_answer(id, recipient.arrived, answer, net.woke())
         {
             self.finish_waiter(id, end, net);
+        }
+    }
+
+    /// A parked pop has taken elements in the entry with this index.
+    fn settle_pop(
+        &mut self,
+        id: WaiterId,
+        index: Index,
+        reply: &[u8],
+        node: &mut Node,
+        now: Instant,
+    ) {
+        let Blocking { waiters, departed, settlements, .. } = &mut *self.blocking;
+        let (pop, dispatch) = match (waiters.get(&id), departed.get(&id)) {
+            (Some(waiter), _) => (waiter.command.as_request(), Dispatch::Sent),
+            (None, Some(pop)) => (pop, Dispatch::Unsent),
+            (None, None) => return,
+        };
+        if dispatch == Dispatch::Unsent
+            && let Some(change) = node.return_at_level_9(pop, index, reply)
+        {
+            settling::propose(&change, node, self.requests, now);
+        } else if pop.is_write() {
+            settlements.note(index, dispatch, node.is_kept_elsewhere(pop, reply));
         }
     }
 
@@ -92,6 +113,16 @@ impl Waking<'_> {
 }
 
 impl Blocking {
+    /// The answer to an entry that settles or returns parked pops.
+    pub fn note_settlement(&mut self, answer: &Answer, node: &Node) {
+        let Answer::Failed(failure) = answer else { return };
+        self.settlements.has_failed = true;
+        if node.raft().membership().level < LEVEL_10 {
+            let what = "could not put back what it has popped for a client that has left";
+            log::warn!("{} {what}: {}", node.config().name, failure.message);
+        }
+    }
+
     /// Returns how the command ends, unless its client goes on waiting.
     fn note_answer(
         &mut self,

@@ -10,10 +10,11 @@
 //!    releases it. After a release it goes on with step 2.
 //!
 //! A parked waiter is withdrawn before it ends, because its pop may be in the log already. If its client
-//! has left by then, the elements return to their key.
+//! has left by then, the elements return to their key (`settling.rs`).
 
 mod answers;
 mod serving;
+mod settling;
 
 pub(crate) use crate::node::WaiterId;
 
@@ -36,6 +37,7 @@ use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use crate::server::handlers::table::RedisClients;
+use settling::Settlements;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -92,6 +94,7 @@ pub struct Blocking {
     blocked: usize,
     /// The parked pops of clients that cannot get their answers any more.
     departed: BTreeMap<WaiterId, Request>,
+    settlements: Settlements,
     /// Connections whose clients have left while they waited, and that are not closed yet.
     abandoned: Vec<ConnId>,
     /// The waiters that settle, by the index that has to be applied.
@@ -139,6 +142,7 @@ impl Blocking {
             last_id: 0,
             blocked: 0,
             departed: BTreeMap::new(),
+            settlements: Settlements::default(),
             abandoned: Vec::new(),
             settling: BTreeSet::new(),
             deadlines: BTreeSet::new(),
@@ -151,6 +155,11 @@ impl Blocking {
             outage_timeout: config.election * ELECTIONS_WITHOUT_LEADER,
             has_no_leader: false,
         }
+    }
+
+    /// Whether the log has been told of all replies to parked pops.
+    pub fn are_pops_settled(&self) -> bool {
+        self.settlements.are_reported()
     }
 
     pub fn blocked_clients(&self) -> usize {

@@ -51,6 +51,7 @@ impl Blocking {
         }
         self.has_no_leader = is_long;
         self.is_paused = false;
+        self.settlements.tick(node);
         if self.leaderless_since.is_none() || self.has_no_leader {
             self.due.append(&mut self.postponed);
         }
@@ -137,6 +138,7 @@ impl Waking<'_> {
         now: Instant,
     ) -> Ended {
         let blocking = &mut *self.blocking;
+        blocking.settlements.settle(node, self.requests, now);
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {

@@ -41,8 +41,8 @@ pub struct HeldPops {
     /// The newest entry whose outcome a client of this node has got.
     answered: Index,
     next_look: Instant,
-    /// At the leader: since when it has not heard from nodes that have holds.
-    silent_since: BTreeMap<NodeId, Instant>,
+    /// At the leader: the nodes that cannot settle their holds, where their logs end, and since when.
+    silent_since: BTreeMap<NodeId, (Index, Instant)>,
     /// The pops that are in their grace period: how many of their jobs lack a record, and since when.
     unrecorded: BTreeMap<Holder, (usize, Instant)>,
 }
@@ -150,7 +150,7 @@ impl HeldPops {
     /// A node that is behind may not know the patterns yet. The state machine holds only what matches.
     #[inline]
     fn may_hold(&self, node: &Node) -> bool {
-        !node.machine().queues().is_empty()
+        node.machine().queues().is_protecting()
             || !node.has_caught_up_once()
             || !self.configured.is_empty()
     }

@@ -4,7 +4,7 @@ use super::HeldPops;
 use crate::kv::{Confirmation, HeldPop, Holder, LEVEL_9, QueuesChange, Recorder, Request};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
-use crate::raft::NodeId;
+use crate::raft::{Index, NodeId};
 use crate::server::handlers::table::RedisClients;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -40,8 +40,11 @@ impl HeldPops {
         net: &mut Net,
         now: Instant,
     ) {
-        self.is_protecting = !node.machine().queues().is_empty();
-        if now < self.next_look || (self.receipts.is_empty() && !self.may_hold(node)) {
+        self.is_protecting = node.machine().queues().is_protecting();
+        if self.receipts.is_empty() && node.machine().queues().is_empty() && !self.may_hold(node) {
+            return self.silent_since.clear();
+        }
+        if now < self.next_look {
             return;
         }
         self.next_look = now + LOOK_EVERY;
@@ -92,6 +95,12 @@ impl HeldPops {
 
     fn settlement(&mut self, node: &Node, now: Instant) -> Option<QueuesChange> {
         let (queues, silent) = (node.machine().queues(), self.silent_nodes(node, now));
+        let undelivered = queues.deliveries().open().filter(|(_, id)| silent.contains(id));
+        let returned: Vec<_> =
+            undelivered.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).collect();
+        if !returned.is_empty() {
+            return Some(QueuesChange::SettleDeliveries { sent: Vec::new(), returned });
+        }
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
         let all: Vec<_> = own.chain(orphans.map(|hold| (hold, Verdict::Returns))).collect();
@@ -160,14 +169,21 @@ impl HeldPops {
         }
     }
 
+    /// A node with a full disk still answers, but its log stands still before the pops of its clients.
     fn silent_nodes(&mut self, node: &Node, now: Instant) -> Vec<NodeId> {
-        let raft = node.raft();
-        let holds = node.machine().queues().holds().take_while(|_| raft.is_leader());
-        let is_silent = |id: &NodeId| *id != raft.id() && !raft.was_heard_lately(*id);
-        let silent: BTreeSet<_> = holds.map(|hold| hold.holder.node).filter(is_silent).collect();
-        self.silent_since.retain(|id, _| silent.contains(id));
-        let is_over =
-            |id: &NodeId| now >= *self.silent_since.entry(*id).or_insert(now) + GRACE_PERIOD;
+        let (raft, queues) = (node.raft(), node.machine().queues());
+        let holds = queues.holds().map(|hold| (hold.index, hold.holder.node));
+        let pops = holds.chain(queues.deliveries().open()).take_while(|_| raft.is_leader());
+        let is_silent = |&(index, id): &(Index, NodeId)| {
+            id != raft.id() && (!raft.was_heard_lately(id) || raft.match_index(id) < index)
+        };
+        let silent: BTreeSet<_> = pops.filter(is_silent).map(|(_, id)| id).collect();
+        self.silent_since
+            .retain(|id, (end, _)| silent.contains(id) && *end == raft.match_index(*id));
+        let is_over = |id: &NodeId| {
+            let (_, since) = self.silent_since.entry(*id).or_insert((raft.match_index(*id), now));
+            now >= *since + GRACE_PERIOD
+        };
         silent.into_iter().filter(is_over).collect()
     }
 }

@@ -1,0 +1,60 @@
+//! What keeps the elements of a parked pop until its client has been sent them.
+//!
+//! From feature level 10 on, that is a delivery in the state (`kv/queues/deliveries/`). At level 9 only
+//! the reply has them, and the node that cannot pass it on proposes to push them again.
+
+use crate::kv::redis::{Invocation, RedisOp, Writing};
+use crate::kv::{Answer, Command, HeldPop, Holder, LEVEL_9, LEVEL_10, QueuesChange, Request};
+use crate::node::Node;
+use crate::raft::{Index, NodeId};
+
+impl Node {
+    /// The pop of a client of `node`, marked so that apply holds its elements. `None`: it stays as it is.
+    pub(super) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
+        let has_level = self.raft.membership().level >= LEVEL_10;
+        let (db, pop, None) = pop.invocation().filter(|_| has_level)? else { return None };
+        let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
+        let (holder, level) = (pop.holder.or(Some(&of_node)), pop.level.max(LEVEL_10));
+        let pop = Writing::Command(Invocation { holder, level, is_delivery: true, ..pop });
+        let command = Command::Write { request: None, op: RedisOp::to_write(db, pop) };
+        Some(Request::Write { command: command.to_bytes().into() })
+    }
+
+    /// Whether a session remembers this reply, or a protected queue holds its elements.
+    pub(crate) fn is_kept_elsewhere(&self, pop: &Request, reply: &[u8]) -> bool {
+        let Some((db, pop, None)) = pop.invocation() else { return true };
+        let level = self.raft.membership().level;
+        pop.holder.is_some()
+            && HeldPop::of_reply((Holder::default(), 0), (db, &pop), reply)
+                .is_some_and(|taken| self.machine.queues().protects(&taken, level))
+    }
+
+    /// The entry that puts back what a parked pop has taken without a delivery.
+    pub(crate) fn return_at_level_9(
+        &self,
+        pop: &Request,
+        index: Index,
+        reply: &[u8],
+    ) -> Option<QueuesChange> {
+        if self.raft.membership().level != LEVEL_9 || self.is_kept_elsewhere(pop, reply) {
+            return None;
+        }
+        let (db, pop, _) = pop.invocation()?;
+        let taken = HeldPop::of_reply((Holder::default(), index), (db, &pop), reply)?;
+        let fits = taken.bytes() < self.cluster_limits().limits.command_bytes_max();
+        fits.then_some(QueuesChange::Return(taken))
+    }
+
+    /// Of these applied pops, keeps those whose replies this node is not going to give to its caller.
+    pub(crate) fn retain_unanswerable(&self, pops: &mut Vec<Index>) {
+        let Some(mut awaited) = self.waiters.registrations.applied_pops() else {
+            return pops.clear();
+        };
+        for (_, answer) in &self.answers {
+            if let Answer::Written { index, .. } = answer {
+                awaited.insert(*index);
+            }
+        }
+        pops.retain(|index| !awaited.contains(index));
+    }
+}

@@ -1,0 +1,122 @@
+//! Tells the log whether this node has sent the replies to its parked pops (`kv/queues/deliveries/`).
+//!
+//! That follows each reply at once, because an element comes twice if the node fails in between. A
+//! delivery that this process knows nothing of returns, which covers a restart and a lost answer. The
+//! leader returns those of silent nodes (`../held_pops/settling.rs`).
+
+use crate::kv::{LEVEL_10, QueuesChange, Request};
+use crate::net::ConnId;
+use crate::node::{Node, Routing};
+use crate::raft::Index;
+use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// The client as which this node settles. No connection has that number.
+const SETTLING_CLIENT: u64 = u64::MAX - 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dispatch {
+    Sent,
+    Unsent,
+}
+
+#[derive(Debug)]
+struct AnsweredPop {
+    dispatch: Dispatch,
+    /// A session or a protected queue seems to keep its elements, so it is reported only if the state
+    /// shows a delivery. The others do not wait for this node to apply them.
+    is_kept_elsewhere: bool,
+    is_reported: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Settlements {
+    /// By the index of their entries, until the state shows that they are settled.
+    answered: BTreeMap<Index, AnsweredPop>,
+    is_due: bool,
+    has_ticked: bool,
+    /// A report has failed, so all are repeated after the next tick.
+    pub has_failed: bool,
+}
+
+impl Settlements {
+    pub fn note(&mut self, index: Index, dispatch: Dispatch, is_kept_elsewhere: bool) {
+        let pop = AnsweredPop { dispatch, is_kept_elsewhere, is_reported: false };
+        self.answered.insert(index, pop);
+        self.is_due = true;
+    }
+
+    pub fn tick(&mut self, node: &Node) {
+        self.has_ticked = true;
+        self.is_due = !self.answered.is_empty() || !node.machine().queues().deliveries().is_empty();
+    }
+
+    /// Whether the log has been asked to note each reply.
+    pub fn are_reported(&self) -> bool {
+        self.answered.values().all(|pop| pop.is_reported && !self.has_failed)
+    }
+
+    /// Once per turn, after the node's answers.
+    #[inline]
+    pub fn settle(&mut self, node: &mut Node, requests: &mut Requests, now: Instant) {
+        if std::mem::take(&mut self.is_due) {
+            self.report(node, requests, now);
+        }
+    }
+
+    fn compare_with_state(&mut self, node: &Node) {
+        let (deliveries, applied) =
+            (node.machine().queues().deliveries(), node.machine().applied());
+        let has_failed = std::mem::take(&mut self.has_failed);
+        self.answered.retain(|index, pop| {
+            pop.is_reported &= !has_failed;
+            *index > applied || deliveries.is_open(*index)
+        });
+        let own = deliveries.open().filter(|(_, holder)| *holder == node.raft().id());
+        let mut unknown: Vec<Index> =
+            own.map(|(index, _)| index).filter(|it| !self.answered.contains_key(it)).collect();
+        if !unknown.is_empty() && node.has_caught_up_once() {
+            node.retain_unanswerable(&mut unknown);
+            for index in unknown {
+                self.note(index, Dispatch::Unsent, false);
+            }
+        }
+    }
+
+    fn report(&mut self, node: &mut Node, requests: &mut Requests, now: Instant) {
+        if std::mem::take(&mut self.has_ticked) {
+            self.compare_with_state(node);
+        }
+        if !node.reaches_leader() || node.raft().membership().level < LEVEL_10 {
+            return;
+        }
+        let deliveries = node.machine().queues().deliveries();
+        let unreported = self.answered.iter_mut().filter(|(index, pop)| {
+            !pop.is_reported && (!pop.is_kept_elsewhere || deliveries.is_open(**index))
+        });
+        let (mut sent, mut returned) = (Vec::new(), Vec::new());
+        for (index, pop) in unreported.take(QueuesChange::SETTLED_POPS_MAX) {
+            pop.is_reported = true;
+            match pop.dispatch {
+                Dispatch::Sent => sent.push(*index),
+                Dispatch::Unsent => returned.push(*index),
+            }
+        }
+        self.is_due = sent.len() + returned.len() == QueuesChange::SETTLED_POPS_MAX;
+        if !sent.is_empty() || !returned.is_empty() {
+            propose(&QueuesChange::SettleDeliveries { sent, returned }, node, requests, now);
+        }
+    }
+}
+
+pub(super) fn propose(
+    change: &QueuesChange,
+    node: &mut Node,
+    requests: &mut Requests,
+    now: Instant,
+) {
+    let request = Request::Write { command: change.to_bytes().into() };
+    let ticket = requests.enter(Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, now), &request);
+    node.request(ticket, request, Routing::Forward { client: SETTLING_CLIENT, after: 0 });
+}

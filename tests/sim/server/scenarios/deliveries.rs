@@ -1,0 +1,183 @@
+//! What the leader has popped for a waiting client comes back unless that client was sent it.
+
+use super::blocking::{ROUND_TRIP, registered, three_nodes};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, sleep};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+/// Longer than the leader waits for a silent node.
+const LONG_SILENCE: Duration = Duration::from_secs(7);
+const READ_GROUP: &str = "XREADGROUP GROUP g old COUNT 1 BLOCK 0 STREAMS s >";
+
+/// The leader pops before it learns that a follower's client has left. The writer is its own client.
+fn distant_nodes(flags: &[&str]) -> (Cluster, [usize; 3], Resp) {
+    let (cluster, nodes) = three_nodes(flags);
+    cluster.set_latency(ROUND_TRIP / 2);
+    let mut writer = Resp::connect(&cluster, nodes[0]);
+    writer.expect(&[("XGROUP CREATE s g $ MKSTREAM", "+OK")]);
+    (cluster, nodes, writer)
+}
+
+fn await_reply(client: &mut Resp, line: &str, reply: &str) {
+    await_condition(&format!("{line} to give {reply}"), || client.ask(line) == reply);
+}
+
+#[test]
+fn every_pop_for_a_client_that_has_just_left_returns() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
+    let list = ["RPUSH k a b c", "LLEN k", "LRANGE k 0 -1", "[a b c]"];
+    let set = ["ZADD k 1.5 a 2 b 3 c", "ZCARD k", "ZRANGE k 0 -1 WITHSCORES", "[a 1.5 b 2 c 3]"];
+    for level in ["RAFT LEVEL 10", "RAFT LEVEL 9"] {
+        writer.expect(&[(level, "+OK")]);
+        for (waiting, [push, count, look, found]) in [
+            ("BLPOP none k 0", list),
+            ("BRPOP k 0", list),
+            ("BLMPOP 0 1 k RIGHT COUNT 2", list),
+            ("BLMOVE k to LEFT LEFT 0", list),
+            ("BRPOPLPUSH k to 0", list),
+            ("BZPOPMIN k 0", set),
+            ("BZPOPMAX k 0", set),
+            ("BZMPOP 0 1 k MIN COUNT 5", set),
+        ] {
+            drop(registered(&cluster, follower, waiting));
+            assert_ne!(writer.pipeline(&[push, count, "EXPIRE k 100"])[1], ":3", "{waiting}");
+            await_reply(&mut writer, look, found);
+            writer.expect(&[("DEL k to", ":1")]);
+        }
+    }
+}
+
+#[test]
+fn held_elements_share_the_lifetime_of_their_key() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
+    let (expire, time) = ("EXPIREAT l 9000000000", ":9000000000");
+    let script = "EVAL redis.call('rpush','l','a');redis.call('expireat','l','9000000000') 0";
+    for (lines, elements, expires) in [
+        (&["RPUSH l a", expire][..], "[a]", time),
+        (&["MULTI", "RPUSH l a", expire, "EXEC"], "[a]", time),
+        (&[script], "[a]", time),
+        (&["RPUSH l a", expire, "EXPIRE l 5 NX"], "[a]", time),
+        (&["RPUSH l a", expire, "PERSIST l"], "[a]", ":-1"),
+        (&["RPUSH l a", "LTRIM l -100 -1", "RPUSH l b", "LTRIM l 0 99"], "[a b]", ":-1"),
+        (&["RPUSH l a a", "LREM l 1 a", "LREM l 0 b"], "[a]", ":-1"),
+        (&["RPUSH l a", "DEL l", "RPUSH l b"], "[b]", ":-1"),
+        (&["RPUSH l a", "PEXPIRE l 1"], "[]", ":-2"),
+        (&["RPUSH l a", "LREM l 1 a"], "[]", ":-2"),
+        (&["RPUSH l a", "LTRIM l 1 0"], "[]", ":-2"),
+        (&["RPUSH l a", "FLUSHDB"], "[]", ":-2"),
+        (&["RPUSH l a", "FLUSHALL"], "[]", ":-2"),
+    ] {
+        drop(registered(&cluster, follower, "BLPOP l 0"));
+        writer.pipeline(lines);
+        sleep(10 * ROUND_TRIP);
+        let found = writer.pipeline(&["LRANGE l 0 -1", "EXPIRETIME l", "DEL l"]);
+        assert_eq!(found[..2], [elements, expires], "{lines:?}");
+    }
+}
+
+#[test]
+fn the_pops_of_several_nodes_return_in_their_order() {
+    let (cluster, [_, follower, other], mut writer) = distant_nodes(&STEADY);
+    for waiting in ["BLPOP l 0", "BRPOP l 0", "BLMPOP 0 1 l LEFT COUNT 2"] {
+        drop([follower, other, other, follower].map(|at| registered(&cluster, at, waiting)));
+        writer.pipeline(&["RPUSH l a b c d e f g", "EXPIREAT l 9000000000"]);
+        await_reply(&mut writer, "LLEN l", ":7");
+        writer.expect(&[("LRANGE l 0 -1", "[a b c d e f g]"), ("EXPIRETIME l", ":9000000000")]);
+        writer.expect(&[("DEL l", ":1")]);
+    }
+}
+
+#[test]
+fn a_group_delivers_again_what_no_consumer_was_sent() {
+    let (cluster, [leader, follower, _], mut writer) = distant_nodes(&STEADY);
+    let read = "XREADGROUP GROUP g new STREAMS s >";
+    for waiting in [
+        READ_GROUP,
+        &format!("HELLO 3\n{READ_GROUP}"),
+        "XREADGROUP GROUP g old COUNT 1 NOACK BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g old COUNT 1 CLAIM 90000 BLOCK 0 STREAMS s >",
+    ] {
+        writer.expect(&[("DEL s", ":1"), ("XGROUP CREATE s g $ MKSTREAM", "+OK")]);
+        drop(registered(&cluster, follower, waiting));
+        writer.ask("XADD s 1 f v");
+        await_condition("a rewind", || writer.ask("XINFO GROUPS s").ends_with("lag :1]]"));
+        writer.expect(&[("XPENDING s g - + 9", "[]"), (read, "[[s [[1-0 [f v]]]]]")]);
+
+        // Another consumer gets a later entry first.
+        let gone = registered(&cluster, follower, waiting);
+        let mut others = [(); 2].map(|()| registered(&cluster, leader, READ_GROUP));
+        drop(gone);
+        writer.pipeline(&["XADD s 2 f v", "XADD s 3 f v"]);
+        assert_eq!(
+            others.each_mut().map(Resp::hear),
+            ["[[s [[3-0 [f v]]]]]", "[[s [[2-0 [f v]]]]]"]
+        );
+        writer.expect(&[(read, "(nil2)"), ("XACK s g 1 2 3", ":3")]);
+        assert!(!writer.ask("XINFO CONSUMERS s g").contains("raftkv"));
+    }
+}
+
+#[test]
+fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiting() {
+    let mut cluster = Cluster::start(5, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2, 3, 4]);
+    let (frozen, mut writer) = ((leader + 1) % 5, Resp::connect(&cluster, (leader + 2) % 5));
+    let mut waiter = registered(&cluster, frozen, "BLPOP l 0");
+    cluster.pause(frozen);
+    writer.expect(&[("RPUSH l a", ":1"), ("LLEN l", ":0")]);
+    cluster.kill(leader);
+    await_reply(&mut writer, "LPOP l", "a");
+    cluster.resume(frozen);
+    cluster.await_same_applied();
+    writer.expect(&[("RPUSH l b", ":1")]);
+    assert_eq!(waiter.hear(), "[l b]");
+}
+
+#[test]
+fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
+    for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
+        let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        let mut waiters =
+            ["BLPOP l 0", READ_GROUP].map(|it| registered(&cluster, nodes[victim], it));
+        writer.send_at_once(&["RPUSH l a", "XADD s 1 f v"]);
+        // The followers have the entries by then, and the leader does not know that yet.
+        sleep(ROUND_TRIP * 7 / 5);
+        cluster.kill(nodes[victim]);
+        assert!(waiters.iter_mut().all(|waiter| waiter.is_over()));
+        if restarts {
+            cluster.start_node(nodes[victim]);
+        }
+        let mut next = Resp::connect(&cluster, nodes[2]);
+        await_reply(&mut next, "LPOP l", "a");
+        next.expect(&[(READ_GROUP, "[[s [[1-0 [f v]]]]]")]);
+    }
+}
+
+#[test]
+fn a_pop_returns_if_the_disk_of_its_node_is_full() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&QUICK);
+    let _waiter = registered(&cluster, follower, "BLPOP l 0");
+    cluster.machine(follower).disk.borrow().set_full(true);
+    for _ in 0..8 {
+        writer.expect(&[(&format!("SET filler {}", "x".repeat(50_000)), "+OK")]);
+    }
+    writer.expect(&[("RPUSH l a", ":1")]);
+    await_reply(&mut writer, "LPOP l", "a");
+}
+
+#[test]
+fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
+    for (victim, is_killed) in [(0, false), (0, true), (1, false), (1, true)] {
+        let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        let mut waiter = registered(&cluster, nodes[victim], "BLPOP l 0");
+        writer.send_line("RPUSH l a");
+        assert_eq!(waiter.hear(), "[l a]");
+        if is_killed {
+            cluster.kill(nodes[victim]);
+        } else {
+            assert!(cluster.terminate(nodes[victim]).success());
+        }
+        sleep(LONG_SILENCE);
+        Resp::connect(&cluster, nodes[2]).expect(&[("LLEN l", ":0")]);
+    }
+}
