@@ -6,13 +6,16 @@ source .ci/tools.sh
 
 need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
     nghttp2-client node-redis nodejs openssl php-cli php-redis postgresql procps prometheus python3 \
-    redis-server redis-tools ruby ruby-redis ruby-sidekiq tcl util-linux
-need_debian_source redis 7.0.15 4b1dc4ee6d622a09fff9c6777191209750fb5e5a725ef78ea012d6eef4c22982
+    redis-server redis-tools ruby ruby-redis ruby-sidekiq util-linux
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0
 need_conda seaweedfs seaweedfs=4.18
-for subject in etcd kubernetes redis redis/balanced redis/queues redis/suites; do
+for subject in etcd kubernetes redis redis/balanced redis/old redis/queues redis/suites; do
     mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
     need_pypi "python-${subject##*/}" "${requirements[@]}"
 done
+
+# Its test would build this client, too, but would take the cores from the tests beside it.
+cargo build --locked --examples --manifest-path tests/interop/redis/languages/rust/Cargo.toml \
+    --target-dir target/tmp/redis-rs

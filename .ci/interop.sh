@@ -12,13 +12,10 @@ export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server REDIS_SERVER=$TOOLS/redis/b
 export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
 export QUEUES_PYTHON=$TOOLS/python-queues/bin/python SUITES_PYTHON=$TOOLS/python-suites/bin/python
 export BALANCED_PYTHON=$TOOLS/python-balanced/bin/python SEAWEEDFS=$TOOLS/seaweedfs/bin/weed
-export PYTHONDONTWRITEBYTECODE=1
+export OLD_REDIS_PYTHON=$TOOLS/python-old/bin/python PYTHONDONTWRITEBYTECODE=1
 
 step "cargo build"
 cargo test --test e2e --no-run
-# Its test would build this client, too, but would take the cores from the tests beside it.
-cargo build --locked --examples --manifest-path tests/interop/redis/languages/rust/Cargo.toml \
-    --target-dir target/tmp/redis-rs
 
 step "Kubernetes manifests, chart, alerts and dashboard"
 "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py
@@ -26,6 +23,3 @@ step "Kubernetes manifests, chart, alerts and dashboard"
 # A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"
 e2e_tests --ignored --skip upgrades:: --test-threads 2
-
-step "Redis's own tests, at a follower"
-python3 tests/interop/redis/tcl/run.py "$TOOLS/redis-7.0.15" target/debug/srvraft

@@ -3,7 +3,7 @@
 #
 #   scripts/nightly.sh              all searches
 #   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, mutants, fuzz, soak,
-#                                   kubernetes
+#                                   kubernetes, releases
 #
 #   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, mutants, fuzz, soak (30)
 #
@@ -16,7 +16,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-SEARCHES=(seeds explore liars load planted mutants fuzz soak kubernetes)
+SEARCHES=(seeds explore liars load planted mutants fuzz soak kubernetes releases)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 
@@ -88,6 +88,9 @@ search_soak() { scripts/soak.sh "$(awk -v seconds="$DURATION_SECONDS" 'BEGIN { p
 
 # The commands of docs/kubernetes.md on a real Kubernetes, after moving it from etcd to raftkv.
 search_kubernetes() { tests/interop/kubernetes/cluster/run.sh; }
+
+# Mixed clusters with every release. Each change is tried only with the two newest.
+search_releases() { ALL_RELEASES=1 bash .ci/upgrade.sh; }
 
 (($# > 0)) || set -- "${SEARCHES[@]}"
 for search in "$@"; do

@@ -1,33 +1,42 @@
 #!/usr/bin/env bash
-# Builds the programs of every release, once, and prints the directory that has them as COMMIT/srvraft and
-# COMMIT/cltraft. The tests in tests/e2e/upgrades/ run them beside those of this tree:
+# Builds the programs of the releases, once for each compiler, and prints the directory that has them as
+# COMMIT/srvraft and COMMIT/cltraft. The tests in tests/e2e/upgrades/ run them beside those of this tree:
 #
 #   RAFTKV_RELEASES=$(scripts/releases.sh) cargo test --test e2e upgrades::mixed -- --ignored
 #
+#   scripts/releases.sh              all releases
+#   scripts/releases.sh COMMIT...    only these
+#
 # A release is a directory in tests/e2e/upgrades/fixtures, named after its commit. The directories
-# level-N have formats that no release has yet.
+# level-N have formats as they were first written.
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=scripts/cache.sh
+source scripts/cache.sh
 
-RELEASES=${CARGO_TARGET_DIR:-$PWD/target}/releases
+TARGET_DIR=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 
-for fixtures in tests/e2e/upgrades/fixtures/[0-9a-f]*/; do
-    commit=$(basename "$fixtures")
-    programs=$RELEASES/$commit
-    [[ ! -x $programs/srvraft || ! -x $programs/cltraft ]] || continue
-    if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
-        printf 'releases.sh: this clone has no commit %s; try: git fetch --unshallow\n' "$commit" >&2
+# build_release DIRECTORY COMMIT
+build_release() {
+    if ! git cat-file -e "$2^{commit}" 2>/dev/null; then
+        printf 'releases.sh: this clone has no commit %s; try: git fetch --unshallow\n' "$2" >&2
         exit 1
     fi
-    rm -rf "$programs"
-    mkdir -p "$programs/source"
-    # The releases share one build directory. Without new times, cargo could take one for another.
-    git archive "$commit" | tar --extract --touch --directory "$programs/source"
+    mkdir -p "$1/source"
+    # The releases share their dependencies with each other and with .ci/install-builds.sh. Without new
+    # times, cargo could take one release for another.
+    git archive "$2" | tar --extract --touch --directory "$1/source"
     # The programs run for a minute, and optimising them would take longer.
-    CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 cargo build --locked --bins \
-        --manifest-path "$programs/source/Cargo.toml" --target-dir "$RELEASES/build" >&2
-    cp "$RELEASES"/build/debug/{srvraft,cltraft} "$programs"
-    rm -rf "$programs/source"
+    CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
+        CARGO_BUILD_BUILD_DIR=$TARGET_DIR/unoptimised \
+        cargo build --locked --bins --manifest-path "$1/source/Cargo.toml" --target-dir "$1/source/target" >&2
+    cp "$1"/source/target/debug/{srvraft,cltraft} "$1"
+    rm -rf "$1/source"
+}
+
+(($# > 0)) || set -- tests/e2e/upgrades/fixtures/[0-9a-f]*
+for commit in "${@##*/}"; do
+    cached "$TARGET_DIR/releases/$commit" "$(compilers)" build_release "$commit"
 done
-printf '%s\n' "$RELEASES"
+printf '%s\n' "$TARGET_DIR/releases"

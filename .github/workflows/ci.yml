@@ -21,8 +21,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The last three stages share a job, because they need the same release build.
-        stage: [lint, test, e2e, interop, upgrade, install instructions memory]
+        # Stages share a job if they need the same build.
+        stage: [lint, test, e2e, interop tcl, upgrade, install instructions memory]
     container:
       image: rust:1.95-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.

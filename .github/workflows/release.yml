@@ -11,6 +11,16 @@ env:
   REGISTRY: ghcr.io
 
 jobs:
+  # Each change is tried only with the two newest releases.
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: scripts/nightly.sh releases
+
   package:
     strategy:
       matrix:
@@ -33,7 +43,7 @@ jobs:
           path: target/dist/*
 
   images:
-    needs: package
+    needs: [package, upgrade]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
