@@ -31,7 +31,7 @@ impl Survey {
         Survey { reports, judged }
     }
 
-    /// The reports that decide on warnings and the exit status. Behind a forwarded port, the members' own
+    /// The reports that decide on warnings and the exit status. Behind a forwarded port, the members'
     /// addresses lead nowhere although all is well. If a member is really down, the others report that.
     pub fn judged(&self) -> &[ServerReport] {
         &self.reports[..self.judged]

@@ -199,7 +199,7 @@ fn a_node_demands_proof_before_it_has_applied_its_log() {
 }
 
 #[test]
-fn a_new_flag_changes_the_password_and_an_old_one_does_not() {
+fn a_changed_flag_changes_the_password_and_an_unchanged_one_does_not() {
     let mut cluster = three(&TIMEOUTS, &["--requirepass", "first"]);
     await_serving(&cluster, &ALL, "first");
     cluster.kill(2);
@@ -207,10 +207,32 @@ fn a_new_flag_changes_the_password_and_an_old_one_does_not() {
     await_serving(&cluster, &[0, 1], "second");
     start(&mut cluster, 2, &["--requirepass", "first"]);
     cluster.await_log(2, IGNORED);
-    restart(&mut cluster, 1, &["--requirepass", "first"]);
-    cluster.await_log(1, IGNORED);
     await_serving(&cluster, &ALL, "second");
     assert!(ALL.iter().all(|node| is_wrong(&cluster, *node, "first")));
+    restart(&mut cluster, 1, &["--requirepass", "first"]);
+    await_serving(&cluster, &ALL, "first");
+    assert!(ALL.iter().all(|node| is_wrong(&cluster, *node, "second")));
+}
+
+#[test]
+fn a_password_is_rolled_back_by_a_variable_and_by_a_file_without_a_restart() {
+    let mut cluster = three(&TIMEOUTS, &["--requirepass", "first"]);
+    await_serving(&cluster, &ALL, "first");
+    for password in ["second", "first"] {
+        cluster.kill(0);
+        let mut command = cluster.command(0);
+        command.env("RAFTKV_REQUIREPASS", password);
+        fs::write(cluster.log_path(0), "").expect("the log is the test's own");
+        cluster.start_command(0, command);
+        cluster.await_log(0, "now has the password of --requirepass");
+        await_serving(&cluster, &ALL, password);
+    }
+    let path = file(&cluster, "second");
+    restart(&mut cluster, 1, &["--requirepass-file", &path]);
+    await_serving(&cluster, &ALL, "second");
+    file(&cluster, "first");
+    await_serving(&cluster, &ALL, "first");
+    assert!(is_wrong(&cluster, 2, "second"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tells a `--requirepass` that the operator has changed from one that was left behind.
 //!
 //! Each node keeps its last setting in a file of its data directory. That works at every feature level,
-//! and no backup or restore touches it. Without the file, the setting counts as unchanged, unless the log
-//! shows that the cluster has never had it.
+//! and no backup or restore touches it. Without the file, the setting counts as unchanged, unless the
+//! log shows that the cluster has never had it.
 //!
 //! ```text
 //! raftkv passwords 1
