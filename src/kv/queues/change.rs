@@ -34,15 +34,6 @@ impl QueuesChange {
     pub const SETTLED_POPS_MAX: usize = 2048;
 
     /// Whether a command is such a change. [`crate::kv::Command`] decodes all others.
-    /// The pops whose deliveries a command returns.
-    pub fn returned_deliveries(command: &[u8]) -> Vec<Index> {
-        let settles = command.first() == Some(&(Opcode::SettleDeliveries as u8));
-        match settles.then(|| QueuesChange::decode(command)) {
-            Some(Ok(QueuesChange::SettleDeliveries { returned, .. })) => returned,
-            _ => Vec::new(),
-        }
-    }
-
     #[inline]
     pub fn is_one(command: &[u8]) -> bool {
         use Opcode::{
@@ -56,14 +47,15 @@ impl QueuesChange {
         QueuesChange::changes_patterns(command) || command.first() == Some(&(Opcode::Unpark as u8))
     }
 
-    /// The elements of a [`QueuesChange::Return`].
-    #[inline]
-    pub fn returned_pop(command: &[u8]) -> Option<HeldPop> {
-        command.first().filter(|kind| **kind == Opcode::ReturnPop as u8)?;
-        if let Ok(QueuesChange::Return(taken)) = QueuesChange::decode(command) {
-            Some(taken)
-        } else {
-            None
+    pub fn settles_deliveries(command: &[u8]) -> bool {
+        command.first() == Some(&(Opcode::SettleDeliveries as u8))
+    }
+
+    /// The pops whose deliveries a command returns.
+    pub fn returned_deliveries(command: &[u8]) -> Vec<Index> {
+        match QueuesChange::settles_deliveries(command).then(|| QueuesChange::decode(command)) {
+            Some(Ok(QueuesChange::SettleDeliveries { returned, .. })) => returned,
+            _ => Vec::new(),
         }
     }
 

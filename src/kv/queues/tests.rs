@@ -1,6 +1,6 @@
 use super::*;
 use crate::kv::redis::{RedisOp, Writing, row_named};
-use crate::kv::{Command, Downgrade, LEVEL_8, LEVEL_9, Loader, Machine, WriteOp};
+use crate::kv::{Command, Downgrade, LEVEL_8, LEVEL_9, LEVEL_10, Loader, Machine, WriteOp};
 use crate::raft::{Entry, Payload};
 use crate::util::resp::Version;
 
@@ -152,6 +152,51 @@ fn a_snapshot_has_the_holds_of_its_moment() {
     assert_eq!(converted, Err("protected queues"));
     loaded.give_back_all_holds();
     assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a b c");
+}
+
+/// Pops for a waiting client. Returns the index of the entry.
+fn deliver(machine: &mut Machine, name: &str, arguments: &str) -> Index {
+    let arguments: Vec<&[u8]> = arguments.split(' ').map(str::as_bytes).collect();
+    let (words, node) = (&Invocation::encode_words(name, &arguments), holder(0, 0).to_bytes(0));
+    let plain = Invocation::new(row_named(name), words, 1000);
+    let pop = Invocation { level: LEVEL_10, holder: Some(&node), is_delivery: true, ..plain };
+    let op = RedisOp::to_write(0, Writing::Command(pop));
+    apply(machine, Command::Write { request: None, op }.to_bytes());
+    machine.applied()
+}
+
+#[test]
+fn deliveries_keep_their_order_across_a_snapshot_that_older_programs_can_read() {
+    let machine = &mut Machine::default();
+    machine.store_to_read().set_agreed_level(LEVEL_10);
+    let settle = |machine: &mut Machine, sent: &[Index], returned: &[Index]| {
+        let (sent, returned) = (sent.to_vec(), returned.to_vec());
+        apply(machine, QueuesChange::SettleDeliveries { sent, returned }.to_bytes())
+    };
+    run(machine, "rpush q a b c d");
+    for stream in ["s", "t"] {
+        run(machine, &format!("xadd {stream} 1 f v"));
+        run(machine, &format!("xgroup|create {stream} g 0"));
+    }
+    let [a, b, c] = [(); 3].map(|()| deliver(machine, "blpop", "q 0"));
+    let read = deliver(machine, "xreadgroup", "group g old streams s t > >");
+    assert_eq!(settle(machine, &[], &[a, a]), format!(":{a}"));
+
+    machine.begin_snapshot();
+    let (snapshot, mut loaded) = finish_and_load_snapshot(machine);
+    assert_eq!(loaded.queues(), machine.queues());
+    assert!(snapshot.len() <= machine.snapshot_bytes());
+    assert_eq!(settle(&mut loaded, &[b], &[a, c, read]), format!(":{c} :{read}"));
+    assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a c d");
+    assert_eq!(run(&mut loaded, "xreadgroup group g new streams s t > >"), "s 1-0 f v t 1-0 f v");
+    assert_eq!(loaded.queues(), &Queues::default());
+
+    let (mut downgrade, mut older) = (Downgrade::new(7, snapshot.len() as u64), Vec::new());
+    snapshot.chunks(7).for_each(|piece| downgrade.feed(piece, &mut older).unwrap());
+    assert_eq!(downgrade.outline().unwrap().bytes, older.len() as u64);
+    let mut loader = Loader::default();
+    loader.feed(&older).unwrap();
+    assert!(loader.finish().unwrap().queues().is_empty());
 }
 
 #[test]

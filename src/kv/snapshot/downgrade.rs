@@ -13,7 +13,7 @@
 
 use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
-    VERSION_OF_USERS, read_head,
+    VERSION_OF_USERS, next_field, read_head,
 };
 use crate::kv::following::FollowState;
 use crate::kv::level::members_count_versions;
@@ -111,7 +111,7 @@ impl Downgrade {
         let mut rest = &unread[..];
         if self.outline.is_none() {
             let mut reader = Reader::new(rest);
-            match read_head(&mut reader) {
+            match read_head(&mut reader).and_then(|head| self.skip_deliveries(head, &mut reader)) {
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
                     if self.protocol < LEVEL_9 && head.figures.loads.import.is_some() {
@@ -133,6 +133,19 @@ impl Downgrade {
         }
         self.unread = self.convert_items(rest, out).to_vec();
         Ok(())
+    }
+
+    /// A program below level 8 knows no holds. For it, the pops of waiting clients are simply done.
+    fn skip_deliveries(&self, mut head: Head, reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
+        while self.protocol < LEVEL_8 && head.missing_holds > 0 && !head.queues.is_protecting() {
+            let field = next_field(reader.rest()).map_err(Incomplete::Malformed)?;
+            let (hold, after) = field.ok_or(Incomplete::NeedMore)?;
+            head.queues.load_hold(hold).map_err(Incomplete::Malformed)?;
+            head.queues.drop_deliveries();
+            head.missing_holds -= 1;
+            *reader = Reader::new(after);
+        }
+        Ok(head)
     }
 
     fn convert_head(

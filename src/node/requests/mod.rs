@@ -312,7 +312,9 @@ impl Node {
         let bytes = bytes.min(QUEUED_BYTES_MAX) as u32;
         let origin = Origin::Peer { node: from, id, bytes, users, term };
         *self.forwarded.entry(from).or_default() += bytes as usize;
-        if self.raft.is_leader() && !self.raft.membership().contains(from) {
+        // A node that has just been removed still reports the replies that it has sent.
+        let settles = || matches!(&request, Request::Write { command } if QueuesChange::settles_deliveries(command));
+        if self.raft.is_leader() && !self.raft.membership().contains(from) && !settles() {
             let what = "the node that passed this on is no member; nothing was done, ask another";
             let stranger = failure(FailureCode::ShuttingDown, what.to_string());
             return self.answer(origin, Answer::Failed(stranger));
@@ -376,7 +378,9 @@ impl Node {
             Request::Write { command } if QueuesChange::is_one(command) => {
                 self.check_agreed_level(Command::level(command))?;
                 self.config.limits.check_queues(command)?;
-                Checked::default()
+                // A key that a delivery brings back may be due at once.
+                let earliest_expiry_ms = Command::may_set_times(command).then_some(0);
+                Checked { earliest_expiry_ms, ..Checked::default() }
             }
             Request::Write { command } => self.check_command(command)?,
             read => {
@@ -533,11 +537,6 @@ impl Node {
     /// At the leader: proposes a write, after the removal of the due keys that it would meet.
     #[inline]
     fn take_write(&mut self, origin: Origin, request: Request, routing: Routing, checked: Checked) {
-        if let Request::Write { command } = &request
-            && QueuesChange::returned_pop(command).is_some_and(|it| self.is_return_outdated(&it))
-        {
-            return self.answer(origin, self.replied(b":0\r\n".to_vec(), self.machine.applied()));
-        }
         let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),

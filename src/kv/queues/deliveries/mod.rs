@@ -18,6 +18,10 @@ use entries::HeldEntries;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+/// The elements of a longer reply are not held, because a delivery is one field of a snapshot. Part of
+/// the log's format.
+const HELD_REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct DeliveryId {
     /// Of the pop's entry.
@@ -146,6 +150,9 @@ impl Deliveries {
     pub(super) fn end_pop(&mut self, db: Db, pop: &Invocation<'_>, index: Index, reply: &[u8]) {
         let expires_at = std::mem::take(&mut self.popped_expires_at);
         let Some((Holder { node, .. }, _)) = pop.holder.map(Holder::from_bytes) else { return };
+        if reply.len() > HELD_REPLY_BYTES_MAX {
+            return;
+        }
         let elements = HeldPop::of_reply((Holder::default(), index), (db, pop), reply);
         let entries = HeldEntries::of_reply(db, pop, reply).into_iter().flatten();
         let parts = elements.map(Taken::Elements).into_iter().chain(entries.map(Taken::Entries));

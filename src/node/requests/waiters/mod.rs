@@ -13,14 +13,12 @@
 
 mod deliveries;
 mod registered;
-mod returns;
 mod serving;
 mod wait_queues;
 
 pub(crate) use registered::{REGISTRATION, WITHDRAWAL};
 pub(crate) use wait_queues::WaitQueues;
 
-use super::users_have_changed;
 use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
 use crate::kv::{Answer, Envelope, Executed, LEVEL_9, Outcome, QueuesChange, Request};
 use crate::node::{Node, Origin, Routing, Ticket};
@@ -265,7 +263,7 @@ impl Node {
         self.waiters.steps += WAITER_STEPS + command.awaited.keys.len();
         self.waiters.reply_bytes += self.answer_bytes(&command.request);
         if !self.is_allowed_still(origin, &command.request) {
-            return self.answer(origin, Answer::Failed(users_have_changed()));
+            return self.answer(origin, Answer::Failed(self.refusal_by_users(origin)));
         }
         // The caller repeats it as an ordinary read, which waits until there is memory.
         if self.waiters.reply_bytes > self.free_memory_bytes() / 16 {

@@ -104,6 +104,7 @@ impl Node {
         let mut bytes = vec![REGISTRATION];
         put_u64(&mut bytes, command.waited_ms);
         bytes.extend_from_slice(pop);
+        let users = self.users_for(to.0, users, &command.request);
         let (id, users) = (self.next_id(), TermTag::of(to.1).pack(users));
         let request = Request::Write { command: bytes.into() };
         self.messages.push((to.0, PeerMessage::Forward { id, request, users }));

@@ -10,7 +10,7 @@
 //! fence that ends the other registrations of that node.
 
 use super::super::outcomes::TermTag;
-use super::super::{failure, overloaded, users_have_changed};
+use super::super::{failure, overloaded};
 use super::wait_queues::{Claim, WaitQueue, WaitQueues};
 use super::{ParkedCommand, REGISTRATION, WAITER_STEPS, WITHDRAWAL, WaiterId};
 use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
@@ -244,7 +244,7 @@ impl Node {
         let request = self.as_delivery(&pop.request, node).unwrap_or_else(|| pop.request.clone());
         match self.check(&request) {
             Ok(_) if !self.is_allowed_still(pop.origin, &pop.request) => {
-                self.answer(pop.origin, Answer::Failed(users_have_changed()));
+                self.answer(pop.origin, Answer::Failed(self.refusal_by_users(pop.origin)));
             }
             Ok(checked) => self.take_write(pop.origin, request, pop.routing, checked),
             Err(failure) => self.answer(pop.origin, Answer::Failed(failure)),

@@ -4,7 +4,7 @@
 //! delivery that this process knows nothing of returns, which covers a restart and a lost answer. The
 //! leader returns those of silent nodes (`../held_pops/settling.rs`).
 
-use crate::kv::{LEVEL_10, QueuesChange, Request};
+use crate::kv::{Grant, LEVEL_10, QueuesChange, Request};
 use crate::net::ConnId;
 use crate::node::{Node, Routing};
 use crate::raft::Index;
@@ -118,5 +118,10 @@ pub(super) fn propose(
 ) {
     let request = Request::Write { command: change.to_bytes().into() };
     let ticket = requests.enter(Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, now), &request);
-    node.request(ticket, request, Routing::Forward { client: SETTLING_CLIENT, after: 0 });
+    node.request_as(
+        Grant::UNCONDITIONAL.encode(),
+        ticket,
+        request,
+        Routing::Forward { client: SETTLING_CLIENT, after: 0 },
+    );
 }
