@@ -12,7 +12,7 @@ use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits}
 use super::redis::Invocation;
 use super::{
     Blobs, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load, Outcome,
-    QueuesChange, RemoveDue, TimedOp, Transaction, UsersChange,
+    QueuesChange, RemoveDue, TimeShift, TimedOp, Transaction, UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -259,6 +259,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::LeveledTransaction
             | Opcode::LeveledScript
             | Opcode::RemoveDue
+            | Opcode::ShiftTime
             | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::ProtectQueues
@@ -392,6 +393,8 @@ impl<'a> Command<'a> {
             FunctionsChange::decode(bytes).map(drop)
         } else if Eviction::is_one(bytes) {
             Eviction::decode(bytes).map(drop)
+        } else if TimeShift::is_one(bytes) {
+            TimeShift::decode(bytes).map(drop)
         } else if RemoveDue::is_one(bytes) {
             RemoveDue::decode(bytes).map(drop)
         } else if QueuesChange::is_one(bytes) {

@@ -23,6 +23,7 @@ pub(super) use intake::Intake;
 pub(crate) use intake::{Destination, LOADED_RECORDS_MAX, Record};
 
 use super::lifetime::leases::{read_lease_id, read_ttl};
+use super::lifetime::shift::Setback;
 use super::opcode::Opcode;
 use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
@@ -57,6 +58,7 @@ const MISSING_RECORDS: u8 = 9;
 /// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
 const HAS_OTHER_WRITES: u8 = 1;
 const HAS_IMPORT: u8 = 2;
+const HAS_SETBACK: u8 = 4;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -341,7 +343,7 @@ impl<'a> Load<'a> {
     }
 }
 
-/// What loads have left in the state.
+/// What loads, and shifts of the time, have left in the state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Loads {
     /// The revision of an entry minus its index.
@@ -351,6 +353,7 @@ pub(super) struct Loads {
     /// Other writes have changed keys since that load began.
     has_other_writes: bool,
     pub import: Option<FollowState>,
+    pub setback: Option<Setback>,
 }
 
 impl Loads {
@@ -384,10 +387,15 @@ impl Loads {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         put_u8(
             out,
-            flag(self.has_other_writes, HAS_OTHER_WRITES) | flag(self.import.is_some(), HAS_IMPORT),
+            flag(self.has_other_writes, HAS_OTHER_WRITES)
+                | flag(self.import.is_some(), HAS_IMPORT)
+                | flag(self.setback.is_some(), HAS_SETBACK),
         );
         if let Some(import) = &self.import {
             import.encode(out);
+        }
+        if let Some(setback) = self.setback {
+            setback.encode(out);
         }
     }
 
@@ -396,12 +404,13 @@ impl Loads {
         let revision_offset = read_revision(reader)?;
         let incomplete = reader.u64("id of a load")?;
         let flags = reader.u8(FLAGS)?;
-        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT) != 0 {
+        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT | HAS_SETBACK) != 0 {
             return Err(Malformed(FLAGS));
         }
         let has_other_writes = flags & HAS_OTHER_WRITES != 0;
         let import = (flags & HAS_IMPORT != 0).then(|| FollowState::read(reader)).transpose()?;
-        Ok(Loads { revision_offset, incomplete, has_other_writes, import })
+        let setback = (flags & HAS_SETBACK != 0).then(|| Setback::read(reader)).transpose()?;
+        Ok(Loads { revision_offset, incomplete, has_other_writes, import, setback })
     }
 
     /// Whether the incomplete load may hold the only copy of a Redis, which no rerun brings back.

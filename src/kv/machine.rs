@@ -5,6 +5,7 @@ use super::Envelope;
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
+use super::lifetime::shift::{Setback, TimeShift};
 use super::load::following::{FollowState, FollowStep};
 use super::load::{Load, LoadStep, Loads};
 use super::op::{Op, Ops, Step};
@@ -34,8 +35,8 @@ pub struct Machine {
     pub(super) queues: Queues,
     applied: Index,
     /// The latest stamp that was applied, in milliseconds of Unix time: the time of the log. A new
-    /// leader's clock may be behind its predecessor's. Its earlier stamps count as this one, so time
-    /// never goes back.
+    /// leader's clock may be behind its predecessor's. Its earlier stamps count as this one, so only a
+    /// [`TimeShift`] sets the time back.
     clock_ms: u64,
     /// The members of the cluster as of `applied`.
     membership: Rc<Membership>,
@@ -95,15 +96,11 @@ impl Machine {
                 let outcome = self.load(&Load::decode(bytes)?, entry.index)?;
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(_) if RemoveDue::is_one(bytes) && self.is_expiry_suspended() => None,
-            Payload::Command(_) if RemoveDue::is_one(bytes) => {
-                let RemoveDue { stamp, key } = RemoveDue::decode(bytes)?;
-                self.clock_ms = self.clock_ms.max(stamp);
-                let removal = Resumable::RemoveDue(Some(key), self.clock_ms);
-                let Some(outcome) = self.resume(entry.index, removal, true) else {
-                    return Ok(Progress::Partly);
-                };
-                Some(Executed { index: entry.index, outcome })
+            Payload::Command(_) if RemoveDue::is_one(bytes) || TimeShift::is_one(bytes) => {
+                match self.pass_time(bytes, entry.index)? {
+                    Progress::Partly => return Ok(Progress::Partly),
+                    Progress::Whole(executed) => executed,
+                }
             }
             Payload::Command(_) if Eviction::is_one(bytes) && self.is_following() => None,
             Payload::Command(_) if Eviction::is_one(bytes) => {
@@ -149,6 +146,34 @@ impl Machine {
             self.store.settle_hashes();
         }
         self.applied = index;
+    }
+
+    /// Applies a [`RemoveDue`] or a [`TimeShift`].
+    fn pass_time(&mut self, command: &[u8], index: Index) -> Result<Progress, Malformed> {
+        if TimeShift::is_one(command) {
+            return Ok(self.shift_time(TimeShift::decode(command)?, index));
+        }
+        if self.is_expiry_suspended() {
+            return Ok(Progress::Whole(None));
+        }
+        let RemoveDue { stamp, key } = RemoveDue::decode(command)?;
+        self.clock_ms = self.clock_ms.max(stamp);
+        let outcome = self.resume(index, Resumable::RemoveDue(Some(key), self.clock_ms), true);
+        Ok(outcome
+            .map_or(Progress::Partly, |outcome| Progress::Whole(Some(Executed { index, outcome }))))
+    }
+
+    fn shift_time(&mut self, shift: TimeShift, index: Index) -> Progress {
+        // The keys of an import have their times from the clock of its source.
+        if !self.is_expiry_suspended() {
+            if self.resume(index, Resumable::ShiftTime(shift), false).is_none() {
+                return Progress::Partly;
+            }
+            self.loads.setback = Setback::after(self.loads.setback, shift);
+        }
+        self.clock_ms =
+            if shift.goes_back() { shift.to_ms } else { self.clock_ms.max(shift.to_ms) };
+        Progress::Whole(None)
     }
 
     fn load(&mut self, load: &Load<'_>, index: Index) -> Result<Outcome, Malformed> {
@@ -236,6 +261,9 @@ impl Machine {
         }
         if membership.level < super::LEVEL_10 {
             self.queues.drop_deliveries();
+        }
+        if membership.level < super::LEVEL_10 {
+            self.loads.setback = None;
         }
         // Older nodes could not read how the last import has ended.
         if membership.level < super::LEVEL_9 && !self.is_following() {
@@ -334,6 +362,7 @@ impl Machine {
                 Executed { index, outcome: self.users.carry_out(change, index) }
             }
             Command::Lease(change) => {
+                let change = self.store.leases().with_id(change, &self.membership, revision);
                 Executed { index, outcome: self.store.change_leases(change, revision) }
             }
             Command::Txn(txn) => {

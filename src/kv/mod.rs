@@ -109,6 +109,7 @@ pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,
     LeaseId, Leases, read_lease_id,
 };
+pub(crate) use lifetime::shift::TimeShift;
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use lifetime::{EntryMoment, Stay};
 pub(crate) use limits::Counts;

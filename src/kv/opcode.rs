@@ -68,6 +68,8 @@ opcodes! {
         /// have to be decoded to learn their level.
         LeveledTransaction = 27,
         LeveledScript = 28,
+        /// Corrects the log's time.
+        ShiftTime = 55,
         /// Changes which queues are protected.
         ProtectQueues = 38,
         /// Confirms or returns the elements that pops from those have taken.
@@ -135,7 +137,7 @@ pub(super) enum Family {
     Queues,
     /// No variant: it decodes to an [`super::Eviction`].
     Eviction,
-    /// No variant: it decodes to a [`super::RemoveDue`].
+    /// No variant: it decodes to a [`super::RemoveDue`] or a [`super::TimeShift`].
     RemoveDue,
 }
 
@@ -209,6 +211,7 @@ impl Opcode {
             Opcode::RedisTransaction => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
+            Opcode::ShiftTime => (Family::RemoveDue, super::LEVEL_10, Other, ByLength),
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::ProtectQueues => (Family::Queues, LEVEL_8, Other, ByLength),

@@ -1,11 +1,12 @@
 //! Entries that are applied over several turns: transactions of etcd's clients, the end of leases,
-//! Redis's commands, and the removal of due keys.
+//! Redis's commands, the removal of due keys, and shifts of the time.
 //!
 //! Between two slices the keys are in a state that no client may see. So [`super::Machine::is_applying`]
 //! holds all readers back, and the revision and the digest stay those of the entry before. Nothing of
 //! this is durable: after a crash, the entry is applied again from its beginning.
 
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
+use super::lifetime::shift::{ShiftCursor, TimeShift};
 use super::op::{Op, Ops};
 use super::steps::Execution;
 use super::store::Revisions;
@@ -50,6 +51,7 @@ enum Task {
     EndLeases { deleted: u64 },
     Redis(Execution),
     RemoveDue { keys: i64 },
+    ShiftTime(ShiftCursor),
 }
 
 /// The commands that may take several turns.
@@ -61,6 +63,7 @@ pub(super) enum Resumable<'a> {
     Redis(&'a Ops<'a>, Stamp),
     /// All that is due at this time, or only the keys of this name.
     RemoveDue(Option<&'a [u8]>, u64),
+    ShiftTime(TimeShift),
 }
 
 pub(super) struct Resumer {
@@ -132,6 +135,7 @@ impl Resumer {
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
             (None, Resumable::Redis(_, stamp)) => Task::Redis(Execution::within(stamp.bounds())),
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
+            (None, Resumable::ShiftTime(_)) => Task::ShiftTime(ShiftCursor::default()),
         };
         let work = self.work_per_turn.min(self.affordable_work);
         let slice = &mut Slice::of(work);
@@ -160,6 +164,10 @@ impl Resumer {
                 let work_max = store.work().saturating_add(work);
                 let at = EntryMoment { index: at, now_ms };
                 store.remove_all_due(name, at, work_max, keys).then_some(Outcome::Counter(*keys))
+            }
+            (Task::ShiftTime(cursor), Resumable::ShiftTime(shift)) => {
+                let work_max = store.work().saturating_add(work);
+                cursor.resume(store, shift, at, work_max).then_some(Outcome::Counter(0))
             }
             _ => unreachable!("an entry is resumed with its own command"),
         };

@@ -16,7 +16,8 @@
 //!   given up; both 0 if the level of the members is below 4
 //! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
 //!   incomplete (or 0), flags 1: others have written during it (1), an import has followed a Redis (2,
-//!   which needs feature level 9). With that flag, its state follows (`load/following.rs`)
+//!   which needs feature level 9). With that flag, its state follows (`load/following.rs`). With the
+//!   flag 4, of level 10: by how much the time was set back 8, and the time that it had reached 8
 //! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8;
 //!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
 //!   collection unfinished? 1. If the number of databases has the flag 0x40, which needs feature level
@@ -54,6 +55,7 @@ use super::blobs::next_field;
 use super::collections::CollectionLoader;
 use super::history::{HistoryLimits, HistoryLoader};
 use super::level::{check_members, members_count_versions};
+use super::lifetime::shift::Setback;
 use super::load::Loads;
 use super::load::following::FollowState;
 use super::redis::DATABASES;
@@ -207,6 +209,7 @@ pub(super) fn size(machine: &Machine) -> usize {
     HEAD_BYTES
         + members.sum::<usize>()
         + machine.last_import().map_or(0, |_| FollowState::ENCODED_BYTES)
+        + machine.loads.setback.map_or(0, |_| Setback::ENCODED_BYTES)
         + membership.removed.len() * size_of::<NodeId>()
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()

@@ -51,7 +51,10 @@ impl Node {
     /// The time that the envelope of this command has to carry, if any.
     #[inline]
     pub(super) fn date_for(&mut self, command: &[u8], now_ms: u64) -> Option<u64> {
-        let next_ms = self.archiving.next_date_ms.as_mut().filter(|next_ms| now_ms >= **next_ms)?;
+        // The time may have been set back since the last date.
+        let is_due =
+            |next_ms: &&mut u64| !(1..=DATE_INTERVAL_MS).contains(&next_ms.wrapping_sub(now_ms));
+        let next_ms = self.archiving.next_date_ms.as_mut().filter(is_due)?;
         if self.raft.membership().level < LEVEL_9 || Command::stamp_in(command).is_some() {
             return None;
         }
@@ -76,7 +79,10 @@ impl Node {
             self.answer(origin, Answer::Failed(overloaded(what)));
             return true;
         }
-        self.archiving.complete_ms = self.archiving.complete_ms.max(complete_ms);
+        // A later time is from before the cluster's time was set back.
+        let times = [self.archiving.complete_ms, complete_ms].into_iter();
+        self.archiving.complete_ms =
+            times.filter(|ms| *ms <= self.now_ms()).max().unwrap_or(self.now_ms());
         let wanted = if first == 0 { 0..0 } else { first..self.machine.applied() + 1 };
         if !wanted.is_empty() && self.raft.log().get(first).is_none() {
             return false;

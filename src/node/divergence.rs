@@ -133,6 +133,7 @@ impl Node {
         fresh.order.epoch = self.order.epoch + 1;
         fresh.aging = self.aging.restarted();
         fresh.wall_ms = self.wall_ms;
+        fresh.clocks = std::mem::take(&mut self.clocks);
         std::mem::replace(self, fresh).give_up()
     }
 

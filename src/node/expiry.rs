@@ -12,10 +12,11 @@
 //! what is due by that time. A node's own clock would not do: a write in flight may still renew the key.
 
 use super::Node;
+use super::log_time::LeaderTime;
 use super::snapshot::entry_at;
 use crate::kv::{
     Command, EXPIRED_PER_ENTRY_MAX, Envelope, LEVEL_8, LEVEL_9, NEVER_MS, READ_KEYS_MAX, ReadOp,
-    RemoveDue, Request, TimedOp, Times, UsedKey, WriteOp,
+    RemoveDue, Request, TimeShift, TimedOp, Times, UsedKey, WriteOp,
 };
 use crate::raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
@@ -25,10 +26,10 @@ use std::rc::Rc;
 const NAMED_REMOVALS_MAX: usize = READ_KEYS_MAX;
 /// The most bytes of names with which a follower asks for their removal. So many fit into a frame
 /// between nodes, however low their limits are.
-const ASKED_NAMES_BYTES_MAX: usize = 64 * 1024;
+pub(super) const ASKED_NAMES_BYTES_MAX: usize = 64 * 1024;
 /// This name counts as due whenever any key is. Its removal advances the log's time, and a follower can
 /// ask for that together with other names. A real key of this name stays until its own time.
-const LOG_TIME_KEY: &[u8] = b"\xff";
+pub(super) const LOG_TIME_KEY: &[u8] = b"\xff";
 
 /// What a leader knows about the entries in its log that are not applied yet. It is empty at other
 /// nodes.
@@ -38,7 +39,10 @@ pub(super) struct Expirations {
     /// earliest.
     upcoming: VecDeque<(Index, u64)>,
     /// The latest stamp. The wall clock may have stepped back since.
-    stamp_ms: u64,
+    pub stamp_ms: u64,
+    /// The newest entry that may shift the log's time.
+    shift: Index,
+    pub leader_time: Option<LeaderTime>,
     /// The newest entry that removes keys in the background, or that sweeps.
     removal: Index,
     /// The newest sweep, and the time at which nothing is due after it.
@@ -79,7 +83,8 @@ impl DueKeys {
 }
 
 impl Node {
-    /// The wall clock of this machine, in milliseconds of Unix time. It may jump.
+    /// The wall clock of this machine, in milliseconds of Unix time. It may jump. The node takes it as
+    /// it is, and the log's time does not follow it back.
     pub fn set_time(&mut self, unix_ms: u64) {
         self.wall_ms = unix_ms;
     }
@@ -87,7 +92,19 @@ impl Node {
     /// The time that a leader uses: never earlier than that of the log.
     #[inline]
     pub(crate) fn now_ms(&self) -> u64 {
-        self.wall_ms.max(self.machine.clock_ms()).max(self.expirations.stamp_ms)
+        self.wall_ms.max(self.log_time_ms())
+    }
+
+    /// A stamp with the time of the applied state would undo a shift that is still in the log.
+    #[inline]
+    pub(super) fn log_time_ms(&self) -> u64 {
+        let applied_ms = if self.is_shifting_time() { 0 } else { self.machine.clock_ms() };
+        applied_ms.max(self.expirations.stamp_ms)
+    }
+
+    #[inline]
+    pub(super) fn is_shifting_time(&self) -> bool {
+        self.expirations.shift > self.machine.applied()
     }
 
     /// The time at which a typed read sees the store. A page leaves out the keys that are due by then.
@@ -114,16 +131,17 @@ impl Node {
     /// the stamps in the entries of its predecessors, so it assumes the worst until they are applied.
     pub(super) fn track_expiry_anew(&mut self) {
         self.expirations = Expirations::default();
-        let may_set_times = |index: &Index| match entry_at(&self.raft, &self.reread, *index) {
-            Some(entry) => Command::may_set_times(Envelope::command_in(&entry.payload)),
-            None => true,
-        };
-        let mut unapplied = self.machine.applied() + 1..=self.raft.log().last().index;
-        if self.raft.is_leader()
-            && let Some(index) = unapplied.rfind(may_set_times)
-        {
-            self.expirations.upcoming.push_back((index, 0));
+        if !self.raft.is_leader() {
+            return;
         }
+        let last_that = |holds: fn(&[u8]) -> bool| {
+            (self.machine.applied() + 1..=self.raft.log().last().index).rfind(|index| {
+                let entry = entry_at(&self.raft, &self.reread, *index);
+                entry.is_none_or(|entry| holds(Envelope::command_in(&entry.payload)))
+            })
+        };
+        self.expirations.upcoming.extend(last_that(Command::may_set_times).map(|index| (index, 0)));
+        self.expirations.shift = last_that(TimeShift::is_one).unwrap_or(0);
     }
 
     /// This leader has proposed an entry with a stamp, or one that may set expiry times.
@@ -218,10 +236,28 @@ impl Node {
     pub(super) fn remove_expired(&mut self) {
         let is_idle = self.raft.is_leader() && self.expirations.removal <= self.machine.applied();
         let is_due = |at_ms| at_ms <= self.now_ms() && !self.machine.is_expiry_suspended();
-        if is_idle && self.machine.next_expiry().is_some_and(is_due) {
+        // A new leader may have to shift the keys first.
+        let knows_time = self.expirations.leader_time.is_some() || !self.clocks.are_compared;
+        if is_idle && knows_time && self.machine.next_expiry().is_some_and(is_due) {
             // If it cannot be proposed now, a later turn tries again.
             let _ = self.remove_earliest(EXPIRED_PER_ENTRY_MAX);
         }
+    }
+
+    /// A sweep comes first, so that no key whose time has come returns.
+    pub(super) fn propose_shift(&mut self, shift: TimeShift) -> Result<(), ProposeError> {
+        let op = WriteOp::Timed {
+            stamp: shift.from_ms,
+            op: TimedOp::RemoveExpired { keys_max: u32::MAX },
+        };
+        self.raft
+            .propose(Payload::Command(Command::Write { request: None, op }.to_bytes().into()))?;
+        let index = self.propose_removal(shift.to_bytes())?;
+        self.note_times(index, 0, 0);
+        self.expirations.stamp_ms = shift.to_ms;
+        self.expirations.shift = index;
+        self.reads.floor = index;
+        Ok(())
     }
 
     fn remove_earliest(&mut self, keys_max: u32) -> Result<Index, ProposeError> {

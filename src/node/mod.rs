@@ -14,6 +14,7 @@
 //! - `requests/` checks a request, and proposes it, reads, or forwards it to the leader.
 //! - `members/` bootstraps a cluster, changes its members and transfers leadership.
 //! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
+//! - `cluster_time.rs` compares the voters' clocks, and `log_time.rs` corrects the log's time by them.
 //! - `eviction.rs` proposes those that remove the keys of a cache when the store is nearly full.
 //! - `level.rs`, `limits.rs` and `growth.rs` refuse what some member could not apply or store.
 //! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
@@ -24,6 +25,7 @@ mod audit;
 mod backups;
 mod cache;
 mod clock;
+mod cluster_time;
 mod defragmentation;
 mod divergence;
 mod eviction;
@@ -33,6 +35,7 @@ mod leases;
 mod level;
 mod limits;
 mod log_growth;
+mod log_time;
 mod long_turns;
 mod members;
 mod memory;
@@ -52,6 +55,7 @@ mod users;
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub(crate) use cache::{CacheReport, CacheSettings, Configured};
+pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
@@ -231,6 +235,7 @@ pub struct Node {
     missed_ticks: clock::MissedTicks,
     /// In milliseconds of Unix time.
     wall_ms: u64,
+    clocks: cluster_time::Clocks,
     aging: Aging,
     expirations: Expirations,
     evictions: Evictions,
@@ -337,6 +342,7 @@ impl Node {
             now_ticks: 0,
             missed_ticks: clock::MissedTicks::default(),
             wall_ms: 0,
+            clocks: cluster_time::Clocks::default(),
             aging: Aging::default(),
             expirations: Expirations::default(),
             evictions: Evictions::default(),
@@ -413,7 +419,7 @@ impl Node {
         self.peers.contains(id)
     }
 
-    /// The wall clock, in milliseconds of Unix time.
+    /// The wall clock, in milliseconds of Unix time. A server corrects it by those of the other voters.
     pub fn wall_ms(&self) -> u64 {
         self.wall_ms
     }

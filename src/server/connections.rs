@@ -23,6 +23,7 @@ use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
 use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
+use crate::protocol::binary::clock::ClockMessage;
 use crate::protocol::binary::credentials::read_known_members;
 use crate::protocol::binary::durability::Durability;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
@@ -238,13 +239,14 @@ impl<D: Disk> Server<D> {
             self.close(replaced, "replaced by a newer connection", now);
             self.lose_peer(before);
         }
+        self.ask_for_clock(peer.id, now);
         self.replica.inputs().peer_connected(peer);
     }
 
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
         let (unread, mut ping, mut setting, mut publication) =
             (self.unread(conn), None, None, None);
-        let (mut long_turn, mut sync_time) = (None, None);
+        let (mut long_turn, mut sync_time, mut clock) = (None, None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             let node = self.replica.inputs();
             if take_report(
@@ -258,7 +260,8 @@ impl<D: Disk> Server<D> {
             }
             long_turn = LongTurn::decode(payload)?;
             sync_time = SyncTime::decode(payload)?;
-            if long_turn.is_some() || sync_time.is_some() {
+            clock = ClockMessage::decode(payload)?;
+            if clock.is_some() || long_turn.is_some() || sync_time.is_some() {
                 return Ok(None);
             }
             ping = Ping::decode(payload)?;
@@ -276,6 +279,11 @@ impl<D: Disk> Server<D> {
         }
         if let Some(time) = sync_time {
             self.receive_sync_time(from, time, now);
+        }
+        if let Some(message) = clock {
+            // Every connection begins with these, so they do not show that the peer has accepted it.
+            self.receive_clock(from, message, now);
+            return Ok(());
         }
         if let Some(ping) = ping {
             self.peers.receive_ping(&mut self.net, from, ping, now);

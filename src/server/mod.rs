@@ -17,6 +17,7 @@
 
 mod abandoned;
 mod admission;
+mod clocks;
 mod connections;
 mod error;
 mod handlers;
@@ -259,10 +260,7 @@ impl<D: Disk> Server<D> {
         let read_at = host::now();
         let next_tick = self.count_ticks(read_at);
         self.look_for_pause(self.wakes_at, read_at);
-        self.replica.inputs().set_time(unix_ms());
-        // Only `wait` reads from sockets, so this is later than the arrival of every request that
-        // this turn serves. `now` is not: the process may have been paused between it and the reads.
-        self.replica.inputs().set_clock(host::since_boot());
+        self.read_clocks(now);
         self.prefetch(events);
         let had_input = !events.is_empty() || self.stopping.is_some();
         for event in events.drain(..) {
@@ -287,6 +285,7 @@ impl<D: Disk> Server<D> {
         self.run_scripts();
         self.send_published();
         let flushed = self.flush()?;
+        self.replica.inputs().keep_time();
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
         // Clients that go on asking must not keep a node from its end.

@@ -13,7 +13,7 @@
 
 use super::entry_words::FieldNames;
 use super::{Bytes, Collection, Layout, number_at, packed};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The most fields of a small hash or set. The layout is part of the state, so this never changes.
@@ -164,6 +164,14 @@ impl Collection {
         let last = self.key_at(self.len().checked_sub(1)?);
         let rank = (last.first() == Some(&DUE)).then(|| self.rank(&[DUE]))?;
         Some((number_at(&self.at(rank)?.0, 1), rank))
+    }
+
+    /// The first field that expires at one of these times, and its time.
+    pub fn field_due_in(&self, times_ms: RangeInclusive<u64>) -> Option<(Vec<u8>, u64)> {
+        self.first_due()?;
+        let (key, _) = self.at(self.rank(&due_key(*times_ms.start(), &[])))?;
+        let at_ms = number_at(&key, 1);
+        times_ms.contains(&at_ms).then(|| (key.skip(9).to_vec(), at_ms))
     }
 
     /// How many fields have reached their expiry time.

@@ -164,6 +164,23 @@ impl Collection {
         })
     }
 
+    /// Changes the times of the `nth` of all consumers and pending entries. Returns whether it exists.
+    pub fn change_times(&mut self, nth: usize, change: impl Fn(u64) -> u64) -> bool {
+        let rank = self.rank(&[CONSUMER]) + nth;
+        let key = self.key_at(rank).to_vec();
+        let times = match key.first() {
+            Some(&CONSUMER) => 2,
+            Some(&PENDING) => 1,
+            _ => return false,
+        };
+        let mut value = self.at(rank).unwrap_or_default().1.to_vec();
+        for time in value.chunks_exact_mut(8).take(times) {
+            time.copy_from_slice(&change(number_at(time, 0)).to_be_bytes());
+        }
+        self.replace_at(rank, &key, &value);
+        true
+    }
+
     pub fn entry_ranks(&self) -> Range<usize> {
         // Without groups, the entries follow the first element.
         let has_no_groups = *self.key_at(0) == [TOP] && self.key_at(1).starts_with(&[ENTRY]);

@@ -7,8 +7,8 @@
 
 use crate::kv::opcode::Opcode;
 use crate::kv::units::OP_WORK;
-use crate::kv::{Outcome, Refusal, Store};
-use crate::raft::Index;
+use crate::kv::{LEVEL_10, Outcome, Refusal, Store};
+use crate::raft::{Index, Membership};
 use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -57,6 +57,10 @@ pub enum LeaseChange<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct EndedLeases<'a>(&'a [u8]);
 
+/// So many bits of the cluster's id go into the ids of leases. They then have 14 digits, which Lua and
+/// JavaScript keep exactly. Part of the log's format: a change needs a feature level.
+const CLUSTER_ID_BITS: u32 = 46;
+
 const ENDED_BYTES: usize = 16;
 
 /// Only nodes of [`crate::kv::LARGE_LEVEL`] know such ids.
@@ -100,6 +104,23 @@ impl Leases {
         let lease = self.by_id.remove(&id)?;
         self.digest = self.digest.wrapping_sub(hash(id, lease));
         Some(lease)
+    }
+
+    /// Chooses the id for a grant that has none. It depends on the cluster, so that clients of an
+    /// earlier cluster at this address find their leases gone, and do not renew those of others.
+    pub(in crate::kv) fn with_id<'a>(
+        &self,
+        change: LeaseChange<'a>,
+        members: &Membership,
+        at: Index,
+    ) -> LeaseChange<'a> {
+        let LeaseChange::Grant { id: 0, ttl_ms } = change else { return change };
+        let first = if members.level >= LEVEL_10 {
+            members.cluster_id >> (u64::BITS - CLUSTER_ID_BITS)
+        } else {
+            0
+        };
+        LeaseChange::Grant { id: self.free_id(first + at), ttl_ms }
     }
 
     /// The first free id from `wanted` on.
@@ -233,7 +254,6 @@ impl Store {
                 if self.leases.len() >= LEASES_MAX {
                     return Outcome::Refused(Refusal::TooManyLeases);
                 }
-                let id = if id == 0 { self.leases.free_id(at) } else { id };
                 self.leases.insert(id, Lease { ttl_ms, granted_at: at });
                 Outcome::Counter(id as i64)
             }

@@ -2,6 +2,7 @@
 
 pub(super) mod due;
 pub mod leases;
+pub(super) mod shift;
 pub mod timed;
 
 use crate::raft::Index;

@@ -2,8 +2,8 @@
 //!
 //! No node uses its own clock when it applies one. The leader that proposes the operation writes a
 //! *stamp* into its bytes, always at the same place, and all nodes use that. [`crate::kv::Machine`]
-//! makes sure that time never goes back. A key exists until an entry of the log removes it, whatever
-//! any clock says. `node/expiry.rs` puts that entry before every request that would meet the key.
+//! makes sure that no stamp sets the time back. A key exists until an entry of the log removes it,
+//! whatever any clock says. `node/expiry.rs` puts that entry before every request that would meet it.
 
 use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
@@ -182,6 +182,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::Compact
             | Opcode::ChangeAuth
             | Opcode::RemoveDue
+            | Opcode::ShiftTime
             | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::ProtectQueues

@@ -58,12 +58,15 @@ pub(crate) struct Outline {
     pub bytes: u64,
 }
 
-/// A head and its `bytes` without the state of an import, which no restore needs.
-fn without_import(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
-    head.figures.loads.import = None;
+/// A head and its `bytes` without the state of an import and a setback of the time, which no
+/// restore needs.
+fn without_unneeded(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
+    let loads = &mut head.figures.loads;
+    let dropped_bytes = loads.import.take().map_or(0, |_| FollowState::ENCODED_BYTES)
+        + loads.setback.take().map_or(0, |_| super::Setback::ENCODED_BYTES);
     let mut shorter = Vec::new();
     head.figures.put(&mut shorter, &head.membership, &head.sessions, &head.users, &head.leases);
-    let rest = bytes.get(shorter.len() + FollowState::ENCODED_BYTES..);
+    let rest = bytes.get(shorter.len() + dropped_bytes..);
     shorter.extend_from_slice(rest.unwrap_or_default());
     (head, shorter)
 }
@@ -114,10 +117,12 @@ impl Downgrade {
             match read_head(&mut reader).and_then(|head| self.skip_deliveries(head, &mut reader)) {
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
-                    if self.protocol < LEVEL_9 && head.figures.loads.import.is_some() {
-                        let (head, shorter) = without_import(head, bytes);
+                    if self.protocol < LEVEL_9 && head.figures.loads.import.is_some()
+                        || head.figures.loads.setback.is_some()
+                    {
+                        let (head, shorter) = without_unneeded(head, bytes);
                         self.source_bytes =
-                            self.source_bytes.saturating_sub(FollowState::ENCODED_BYTES as u64);
+                            self.source_bytes.saturating_sub((bytes.len() - shorter.len()) as u64);
                         self.convert_head(head, &shorter, out)?;
                     } else {
                         self.convert_head(head, bytes, out)?;

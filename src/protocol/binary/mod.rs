@@ -8,6 +8,7 @@ pub mod backup;
 pub(crate) mod cache_report;
 pub mod changes;
 pub mod client;
+pub(crate) mod clock;
 pub(crate) mod credentials;
 pub(crate) mod durability;
 pub mod frame;

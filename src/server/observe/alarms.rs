@@ -138,6 +138,9 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         ProblemKind::Behind => {
             ". It catches up by itself; if it does not, its disk or the network is too slow"
         }
+        ProblemKind::ClockWrong => {
+            ". Check NTP on that machine. Keys expire on time while a majority of the clocks is right"
+        }
         ProblemKind::DiskSlow => {
             ". Look at the disk and at what else uses it; a leader that waits too long is replaced"
         }
@@ -173,6 +176,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::StoreFull => "has space in its store again",
         ProblemKind::LimitsDiffer => "has the limits of all members again",
         ProblemKind::ClockBehind => "has a clock that agrees with the log again",
+        ProblemKind::ClockWrong => "is no longer known to have a wrong clock",
         ProblemKind::Certificate => "has a valid certificate again",
         ProblemKind::LoadIncomplete => "has no incomplete restore or import any more",
         ProblemKind::JobsParked => "has no parked jobs any more",

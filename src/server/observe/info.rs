@@ -18,7 +18,6 @@ use crate::raft::{Member, NodeId, Role, number};
 use crate::server::admission::Admission;
 use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
-use crate::util::stamp::unix_ms;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -96,7 +95,7 @@ impl View<'_> {
             ("process_id", &std::process::id()),
             ("run_id", &self.run_id(self.node.raft().id())),
             ("tcp_port", &self.port.address(self.net.local_addr()).port()),
-            ("server_time_usec", &(unix_ms() * 1000)),
+            ("server_time_usec", &(self.node.wall_ms() * 1000)),
             ("uptime_in_seconds", &uptime),
             ("uptime_in_days", &(uptime / (24 * 60 * 60))),
             ("cluster", &self.config.cluster),
@@ -421,7 +420,7 @@ impl View<'_> {
         filled
             .map(|(db, database)| {
                 let (keys, (expires, mean)) = (database.key_count(), database.expiry_figures());
-                let avg_ttl = mean.map_or(0, |mean| mean.saturating_sub(unix_ms()));
+                let avg_ttl = mean.map_or(0, |mean| mean.saturating_sub(self.node.now_ms()));
                 (format!("db{db}"), format!("keys={keys},expires={expires},avg_ttl={avg_ttl}"))
             })
             .chain(fields(&[

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The log's time may be so far ahead of the clock: clocks of different machines never agree completely.
 pub const CLOCK_BEHIND_MAX: Duration = Duration::from_secs(2);
+/// A member's clock is reported if it is further from the cluster's time.
+const CLOCK_ERROR_MAX: Duration = Duration::from_secs(1);
 
 /// What kind of problem it is, for programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +37,7 @@ pub enum ProblemKind {
     MemoryShort,
     LimitsDiffer,
     ClockBehind,
+    ClockWrong,
     LogLinesLost,
     Certificate,
     LoadIncomplete,
@@ -42,7 +45,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 21] = [
+    pub const ALL: [ProblemKind; 22] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -60,6 +63,7 @@ impl ProblemKind {
         ProblemKind::MemoryShort,
         ProblemKind::LimitsDiffer,
         ProblemKind::ClockBehind,
+        ProblemKind::ClockWrong,
         ProblemKind::LogLinesLost,
         ProblemKind::Certificate,
         ProblemKind::LoadIncomplete,
@@ -86,6 +90,7 @@ impl ProblemKind {
             ProblemKind::MemoryShort => "memory_short",
             ProblemKind::LimitsDiffer => "limits_differ",
             ProblemKind::ClockBehind => "clock_behind",
+            ProblemKind::ClockWrong => "clock_wrong",
             ProblemKind::LogLinesLost => "log_lines_lost",
             ProblemKind::Certificate => "certificate",
             ProblemKind::LoadIncomplete => "load_incomplete",
@@ -121,6 +126,7 @@ impl View<'_> {
         problems.extend(self.lagging());
         problems.extend(self.disk_problems());
         problems.extend(self.other_problems());
+        problems.extend(self.wrong_clocks());
         problems
     }
 
@@ -272,7 +278,22 @@ impl View<'_> {
         problems
     }
 
-    /// How far the time in the log is ahead of this node's clock.
+    fn wrong_clocks(&self) -> impl Iterator<Item = Problem> {
+        self.node.raft().membership().members.iter().filter_map(|(id, member)| {
+            let lead_ms = self.node.clock_lead_ms(*id)?;
+            let error = Duration::from_millis(lead_ms.unsigned_abs());
+            let side = if lead_ms > 0 { "ahead of" } else { "behind" };
+            (error > CLOCK_ERROR_MAX).then(|| Problem {
+                kind: ProblemKind::ClockWrong,
+                level: Level::Degraded,
+                node: member.name.clone(),
+                what: format!("its clock is {} {side} the cluster's time", seconds(error)),
+                lasts: Duration::ZERO,
+            })
+        })
+    }
+
+    /// How far the time in the log is ahead of the cluster's time.
     pub fn log_time_ahead(&self) -> Duration {
         let node = self.node;
         Duration::from_millis(node.machine().clock_ms().saturating_sub(node.wall_ms()))
@@ -298,9 +319,9 @@ fn room_in_words(room: &Room) -> String {
 pub fn late_expiry(ahead: Duration) -> Option<String> {
     (ahead > CLOCK_BEHIND_MAX).then(|| {
         format!(
-            "the time in the log is {} ahead of its clock, because a leader's clock was wrong: \
-             keys expire so much later until the clock has caught up. Check the clocks of all \
-             nodes",
+            "the time in the log is {} ahead of its clock, because clocks were wrong: keys expire \
+             late. A leader sets that time back if the feature level is at least 10, and a majority \
+             of the clocks agrees",
             seconds(ahead)
         )
     })

@@ -7,6 +7,7 @@ use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::node::{CacheReport, DiskSpace, PeerMessage};
 use crate::protocol::binary::cache_report::CACHE_REPORT_VERSION;
+use crate::protocol::binary::clock::{CLOCK_VERSION, ClockMessage};
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::sync_time::{SYNC_TIME_VERSION, SyncTime};
@@ -225,6 +226,19 @@ impl Peers {
             self.send(net, id, &status, now);
         }
         self.ping_members(net, now);
+    }
+
+    pub(crate) fn send_clock(
+        &mut self,
+        net: &mut Net,
+        to: NodeId,
+        message: ClockMessage,
+        now: Instant,
+    ) {
+        let link = self.peers.get(&number(to)).filter(|link| link.conn.is_some());
+        if link.is_some_and(|link| link.traffic.protocol >= Some(CLOCK_VERSION)) {
+            self.send_frame(net, to, Lane::Raft, &|out| message.encode(out), now);
+        }
     }
 
     /// An older leader is not told.

@@ -49,8 +49,14 @@ pub struct Cluster(Rc<cluster::Cluster>);
 
 impl Cluster {
     pub fn start(size: usize, flags: &[&str]) -> Self {
+        Cluster::start_with_seed(1, size, flags)
+    }
+
+    pub fn start_with_seed(seed: u64, size: usize, flags: &[&str]) -> Self {
         super::logging::keep_lines();
-        let cluster = Rc::new(cluster::Cluster::start(size, flags));
+        let cluster =
+            Rc::new(cluster::Cluster::stopped(seed, size, flags, crate::trace::Trace::new(false)));
+        (0..size).for_each(|node| cluster.start_node(node));
         WORLD.set(Rc::downgrade(&cluster));
         Cluster(cluster)
     }

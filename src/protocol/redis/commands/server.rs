@@ -46,7 +46,7 @@ const ROWS: &[Row] = &[
             it answers with that number at once. It also does so in scripts and transactions, and \
             below feature level 9."),
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
-        .doc("TIME", "this node's clock: seconds, microseconds"),
+        .doc("TIME", "the cluster's time: seconds, microseconds"),
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \

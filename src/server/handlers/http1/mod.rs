@@ -139,13 +139,17 @@ fn read_data(
     let answer = viewer.answer(route, &request.query);
     let work = viewer.work();
     context.shared.requests.work += work;
-    answer.map(|object| object.finish()).map_err(|refusal| match refusal {
-        Refusal::Invalid(name) => (Status::BadRequest, format!("'{name}' is missing or invalid.")),
-        Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
-        Refusal::NoSuchElement => (Status::NotFound, "There is no such element.".to_owned()),
-        Refusal::Denied(denial) => {
-            context.note_denial(&name, None, &denial, "toplevel");
-            (Status::Forbidden, clean(&denial.error(&name)))
+    answer.map(|object| object.with("now_ms", context.node.now_ms()).finish()).map_err(|refusal| {
+        match refusal {
+            Refusal::Invalid(name) => {
+                (Status::BadRequest, format!("'{name}' is missing or invalid."))
+            }
+            Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
+            Refusal::NoSuchElement => (Status::NotFound, "There is no such element.".to_owned()),
+            Refusal::Denied(denial) => {
+                context.note_denial(&name, None, &denial, "toplevel");
+                (Status::Forbidden, clean(&denial.error(&name)))
+            }
         }
     })
 }

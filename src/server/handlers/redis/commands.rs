@@ -405,7 +405,10 @@ impl RedisHandler {
             Local::Ping(message) => self.pong(context, message),
             Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
             Local::Wait { .. } => context.say_number(self, sure_replicas(context.node).into()),
-            Local::Time => context.say(self, |out, _| put_time(out)),
+            Local::Time => {
+                let correction_ms = context.node.clock_correction_ms();
+                context.say(self, |out, _| put_time(out, correction_ms))
+            }
             Local::Help { topics } => self.help(context, &topics),
             Local::Commands(query) => {
                 context.say(self, |out, version| query.put_reply(out, version))
@@ -589,9 +592,9 @@ fn may_be_shed(action: &Action) -> bool {
     }
 }
 
-fn put_time(out: &mut Vec<u8>) {
-    let time = unix_time();
+fn put_time(out: &mut Vec<u8>, correction_ms: i64) {
+    let micros = (unix_time().as_micros() as u64).saturating_add_signed(1000 * correction_ms);
     resp::put_array(out, 2);
-    resp::put_bulk(out, time.as_secs().to_string().as_bytes());
-    resp::put_bulk(out, time.subsec_micros().to_string().as_bytes());
+    resp::put_bulk(out, (micros / 1_000_000).to_string().as_bytes());
+    resp::put_bulk(out, (micros % 1_000_000).to_string().as_bytes());
 }

@@ -78,3 +78,15 @@ fn leases_survive_a_restart_of_all_nodes() {
     client.expect(&[("GET a", "1"), ("LEASE KEEPALIVE 7", ":3")]);
     await_condition("the key goes with its lease", || client.ask("EXISTS a") == ":0");
 }
+
+#[test]
+fn a_new_cluster_grants_other_ids_than_its_predecessor() {
+    let mut cluster = Cluster::start(1, &[]);
+    let grant = |cluster: &Cluster| {
+        Resp::connect(cluster, cluster.await_leader()).pipeline(&["LEASE GRANT 20"; 10])
+    };
+    let old = grant(&cluster);
+    drop(cluster);
+    cluster = Cluster::start_with_seed(2, 1, &[]);
+    assert!(grant(&cluster).iter().all(|id| id.starts_with(':') && !old.contains(id)), "{old:?}");
+}

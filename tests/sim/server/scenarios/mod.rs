@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod blocking;
+mod clocks;
 mod deliveries;
 mod expiry;
 mod held_pops;

@@ -16,7 +16,6 @@ use crate::kv::{Machine, Request, Store, User};
 use crate::node::WaitQueues;
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::Call;
-use crate::util::stamp::unix_ms;
 use text::Query;
 
 /// The most rows in one answer.
@@ -84,14 +83,13 @@ impl<'a> Viewer<'a> {
 
     pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {
         let query = Query(query);
-        let object = match route {
+        match route {
             Route::Keys => self.keys(&query),
             Route::Value => self.value(&query),
             Route::Queues => self.queues(&query),
             Route::Leases => self.leases(&query),
             Route::Locks => self.locks(&query),
-        };
-        Ok(object?.with("now_ms", unix_ms()))
+        }
     }
 
     /// The work done, in the steps in which a client's share of a turn is counted.

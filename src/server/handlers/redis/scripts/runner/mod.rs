@@ -34,7 +34,7 @@ use crate::raft::{Index, NodeId, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
-use crate::util::stamp::{unix_ms, unix_time};
+use crate::util::stamp::unix_time;
 use older_leader::CatchUp;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -269,7 +269,7 @@ impl ScriptRunner {
         if ended - began >= PULSE_EVERY.max(self.tick) {
             self.excused += ended - began;
             // The waiting writes must not get expiry times that have passed meanwhile.
-            context.node.set_time(unix_ms());
+            context.node.advance_time(host::since_boot().as_millis() as u64);
         }
         let excess = (ended - began).checked_sub(self.tick);
         self.paused_until = excess.map(|excess| ended + excess.min(self.heartbeat));
@@ -392,7 +392,7 @@ impl ScriptRunner {
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))
         {
             let wall_ms = context.node.wall_ms();
-            context.node.set_time(job.met_due_key_at.unwrap_or(wall_ms));
+            context.node.set_time(job.met_due_key_at.map_or(wall_ms, |ms| ms.min(wall_ms)));
             published.extend(self.run_at_leader(job, term, context));
             context.node.set_time(wall_ms);
             if host::now() >= until {

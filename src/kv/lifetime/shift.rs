@@ -1,0 +1,209 @@
+//! The entry that corrects the log's time, and what it does to keys (`node/log_time.rs` says when).
+//!
+//! A key does not tell by which clock its expiry time was set. So the length of the shift decides:
+//! whatever would expire within that length keeps its remaining time, and all else keeps its date. A
+//! lock thus ends on time, and no key lives more than twice as long as it was meant to. Idle times in
+//! streams are treated alike. Ids of stream entries stay, and later ones are still higher.
+
+use super::Stay;
+use crate::kv::collections::Type;
+use crate::kv::opcode::Opcode;
+use crate::kv::store::{Data, Store, Stored};
+use crate::kv::units::OP_WORK;
+use crate::kv::{Key, Machine};
+use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use std::ops::RangeInclusive;
+
+/// The keys or elements that one step looks at.
+const ITEMS_PER_STEP: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TimeShift {
+    pub from_ms: u64,
+    pub to_ms: u64,
+    /// Only keys that have changed after this revision are shifted.
+    pub after: Index,
+}
+
+impl TimeShift {
+    #[inline]
+    pub fn is_one(command: &[u8]) -> bool {
+        command.first() == Some(&(Opcode::ShiftTime as u8))
+    }
+
+    pub fn to_bytes(self) -> Vec<u8> {
+        let mut out = Vec::new();
+        put_u8(&mut out, Opcode::ShiftTime as u8);
+        for number in [self.from_ms, self.to_ms, self.after] {
+            put_u64(&mut out, number);
+        }
+        out
+    }
+
+    pub fn decode(command: &[u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(command);
+        reader.u8("command kind")?;
+        let (from_ms, to_ms) = (reader.u64("old time")?, reader.u64("new time")?);
+        if from_ms.max(to_ms) > u64::MAX / 8 {
+            return Err(Malformed("time of a shift"));
+        }
+        let shift = TimeShift { from_ms, to_ms, after: reader.u64("revision")? };
+        reader.finish("command: bytes after its end").map(|()| shift)
+    }
+
+    pub fn goes_back(self) -> bool {
+        self.to_ms < self.from_ms
+    }
+
+    fn length_ms(self) -> u64 {
+        self.from_ms.abs_diff(self.to_ms)
+    }
+
+    /// The expiry times that move. They leave this range, so none moves twice.
+    fn expiry_times(self) -> RangeInclusive<u64> {
+        self.from_ms + 1..=self.from_ms + self.length_ms()
+    }
+
+    /// The times of past events that move. 0 means "never", and stays.
+    fn past_times(self) -> RangeInclusive<u64> {
+        self.from_ms.saturating_sub(self.length_ms()) + 1..=self.from_ms
+    }
+
+    fn moved(self, time_ms: u64) -> u64 {
+        (time_ms + self.to_ms).saturating_sub(self.from_ms).max(1)
+    }
+}
+
+/// By how much the log's time was set back, and which time it had reached before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::kv) struct Setback {
+    by_ms: u64,
+    reached_ms: u64,
+}
+
+impl Setback {
+    pub const ENCODED_BYTES: usize = 16;
+
+    pub fn after(before: Option<Self>, shift: TimeShift) -> Option<Self> {
+        let Setback { by_ms, reached_ms } = before
+            .filter(|it| shift.from_ms < it.reached_ms)
+            .unwrap_or(Setback { by_ms: 0, reached_ms: shift.from_ms });
+        let by_ms = by_ms.saturating_add(shift.from_ms).saturating_sub(shift.to_ms);
+        (by_ms > 0).then_some(Setback { by_ms, reached_ms })
+    }
+
+    pub fn encode(self, out: &mut Vec<u8>) {
+        put_u64(out, self.by_ms);
+        put_u64(out, self.reached_ms);
+    }
+
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Setback { by_ms: reader.u64("setback")?, reached_ms: reader.u64("time before it")? })
+    }
+}
+
+impl Machine {
+    /// By how much the log's time was set back. It is 0 once all keys that were shifted have expired.
+    pub(crate) fn setback_ms(&self, now_ms: u64) -> u64 {
+        self.loads.setback.filter(|it| now_ms < it.reached_ms).map_or(0, |it| it.by_ms)
+    }
+}
+
+/// How far a shift has come. It adds and removes no key, so ranks stay valid.
+#[derive(Debug, Default)]
+pub(in crate::kv) struct ShiftCursor {
+    /// Each database has two: its strings, and its collections.
+    table: usize,
+    key: usize,
+    element: usize,
+}
+
+impl ShiftCursor {
+    /// Goes on until the store's work has reached `work_max`. Returns whether the shift has ended.
+    pub fn resume(
+        &mut self,
+        store: &mut Store,
+        shift: TimeShift,
+        at: Index,
+        work_max: u64,
+    ) -> bool {
+        while self.table < 2 * store.databases().count() {
+            self.step(store.database_mut((self.table / 2) as u8), shift, at);
+            if store.work() >= work_max {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn step(&mut self, store: &mut Store, shift: TimeShift, at: Index) {
+        let table = [store.strings(), store.collections()][self.table % 2];
+        if self.key >= table.len() {
+            *self = ShiftCursor { table: self.table + 1, ..ShiftCursor::default() };
+            return;
+        }
+        let found = table.iter(self.key..self.key + ITEMS_PER_STEP).enumerate().find(|(_, it)| {
+            let expires_soon = it.due_at().is_some_and(|ms| ms <= *shift.expiry_times().end());
+            it.modified() > shift.after && (expires_soon || it.key_type() == Type::Stream)
+        });
+        let Some((skipped, record)) = found else {
+            self.key += ITEMS_PER_STEP;
+            return store.add_work(ITEMS_PER_STEP as u64 * OP_WORK / 16);
+        };
+        let (key, key_type) = (Key::from(record.key), record.key_type());
+        let expires_at = record.stay().expires_at();
+        self.key += skipped;
+        store.add_work(OP_WORK + skipped as u64 * OP_WORK / 16);
+        if shift.expiry_times().contains(&expires_at) {
+            store.set_stay(&key, Stay::until(shift.moved(expires_at)), at);
+        }
+        if matches!(key_type, Type::Hash | Type::Stream)
+            && self.shift_elements(store, &key, key_type, shift, at)
+        {
+            self.element += ITEMS_PER_STEP;
+        } else {
+            self.key += 1;
+            self.element = 0;
+        }
+    }
+
+    /// Returns whether the collection may have more elements to shift.
+    fn shift_elements(
+        &self,
+        store: &mut Store,
+        key: &[u8],
+        key_type: Type,
+        shift: TimeShift,
+        at: Index,
+    ) -> bool {
+        let Some(Stored { data: Data::Collection(mut collection), stay }) =
+            store.lend(key, key_type)
+        else {
+            unreachable!("the key has this type")
+        };
+        let mut count = 0;
+        while count < ITEMS_PER_STEP {
+            if key_type == Type::Hash {
+                let Some((field, ms)) = collection.field_due_in(shift.expiry_times()) else {
+                    break;
+                };
+                collection.expire_field(&field, shift.moved(ms));
+            } else {
+                let moved =
+                    |ms| if shift.past_times().contains(&ms) { shift.moved(ms) } else { ms };
+                if !collection.change_times(self.element + count, moved) {
+                    break;
+                }
+            }
+            count += 1;
+        }
+        store.add_work(count as u64 * OP_WORK);
+        if count == 0 {
+            store.take_back(key, collection);
+        } else {
+            store.set_stored(key, Stored { data: Data::Collection(collection), stay }, at);
+        }
+        count == ITEMS_PER_STEP
+    }
+}

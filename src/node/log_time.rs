@@ -1,0 +1,95 @@
+//! What a leader does when the cluster's time jumps, because a majority of the clocks was or is wrong.
+//!
+//! Stamps never move the log's time back. If it is ahead of a majority of the clocks, the leader
+//! proposes a [`TimeShift`], with which the locks that were set meanwhile keep their remaining time.
+//!
+//! No node can tell whether the clocks were wrong before such a step back, or are wrong now. So the
+//! state remembers the step, and a jump forward that takes it back shifts the keys again. Any other jump
+//! forward expires keys, as in Redis.
+
+use super::Node;
+use crate::kv::{LEVEL_10, TimeShift};
+use crate::raft::Index;
+
+/// After a shorter step back, the log's time stands still until the clocks have reached it.
+const SHIFT_MS_MIN: u64 = 1000;
+
+/// The cluster's time as this leader has last seen it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LeaderTime {
+    offset: i64,
+    steady_ms: i64,
+    /// The revision since which that time is a guess, if it is one.
+    guessed_since: Option<Index>,
+    last_jump: Option<ForwardJump>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ForwardJump {
+    offset_before: i64,
+    /// The keys up to this revision have their times from before the jump.
+    revision: Index,
+}
+
+impl Node {
+    pub(super) fn correct_log_time(&mut self) {
+        let before = self.expirations.leader_time;
+        // Entries that are not applied yet may set the time back.
+        if before.is_none() && (!self.has_caught_up_once() || self.is_shifting_time()) {
+            return;
+        }
+        let log_ms = self.log_time_ms();
+        let from_ms = before.map_or(0, |it| self.clocks.time_at(it.offset)).max(log_ms);
+        let revision = self.machine.revision_of(self.raft.log().last().index);
+        let mut last_jump = before.and_then(|it| it.last_jump);
+        let mut shift = None;
+        if self.wall_ms > from_ms.saturating_add(SHIFT_MS_MIN) {
+            shift = self.shift_forward(from_ms, before);
+            last_jump = before.map(|it| ForwardJump { offset_before: it.offset, revision });
+        } else if log_ms > self.wall_ms + SHIFT_MS_MIN {
+            shift = self.shift_back(from_ms, last_jump);
+            // Until it can be set back, the log's time runs at half speed. So locks end, and the clocks
+            // still catch up.
+            let passed_ms = before.map_or(0, |it| self.clocks.steady_ms / 2 - it.steady_ms / 2);
+            self.expirations.stamp_ms = log_ms.saturating_add_signed(passed_ms);
+        }
+        if let Some(shift) = shift.filter(|_| self.raft.membership().level >= LEVEL_10)
+            && self.propose_shift(shift).is_err()
+        {
+            return;
+        }
+        let guessed_since = before.and_then(|it| it.guessed_since).unwrap_or(revision);
+        self.expirations.leader_time = Some(LeaderTime {
+            offset: self.clocks.offset(),
+            steady_ms: self.clocks.steady_ms,
+            guessed_since: (!self.clocks.is_confirmed).then_some(guessed_since),
+            last_jump,
+        });
+    }
+
+    #[cold]
+    fn shift_back(&self, from_ms: u64, last_jump: Option<ForwardJump>) -> Option<TimeShift> {
+        let majority_ms = self.clocks.time_at(self.clocks.majority_offset_max?);
+        let knows_log = self.raft.log().term_at(self.machine.applied()) == Some(self.raft.term());
+        let is_taken_back =
+            |it: &ForwardJump| self.clocks.time_at(it.offset_before) <= self.wall_ms + SHIFT_MS_MIN;
+        let after = last_jump.filter(is_taken_back).map_or(0, |it| it.revision);
+        (knows_log && majority_ms + SHIFT_MS_MIN < from_ms).then_some(TimeShift {
+            from_ms,
+            to_ms: self.wall_ms,
+            after,
+        })
+    }
+
+    #[cold]
+    fn shift_forward(&self, from_ms: u64, before: Option<LeaderTime>) -> Option<TimeShift> {
+        let jump_ms = self.wall_ms - from_ms;
+        let setback_ms =
+            if self.is_shifting_time() { jump_ms } else { self.machine.setback_ms(from_ms) };
+        // A new leader has seen no jump: the log may merely have been idle.
+        if setback_ms > 0 && (before.is_some() || jump_ms >= setback_ms / 2) {
+            return Some(TimeShift { from_ms, to_ms: from_ms + jump_ms.min(setback_ms), after: 0 });
+        }
+        Some(TimeShift { from_ms, to_ms: self.wall_ms, after: before?.guessed_since? })
+    }
+}

@@ -1,0 +1,222 @@
+//! A minority of wrong clocks changes nothing, and a cluster recovers from a majority of them.
+
+use crate::support::processes::{Cluster, STEADY, await_condition, sleep, unix_time};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+const HOUR_MS: i64 = 3_600_000;
+const ERRORS_MS: [i64; 2] = [2 * HOUR_MS, -2 * HOUR_MS];
+const SECOND: Duration = Duration::from_secs(1);
+
+fn true_ms() -> i64 {
+    unix_time().as_millis() as i64
+}
+
+fn set_clocks(cluster: &Cluster, nodes: &[usize], error_ms: i64) {
+    nodes.iter().for_each(|node| cluster.machine(*node).wall_offset_ms.set(error_ms));
+}
+
+/// The first number in the reply.
+fn number(client: &mut Resp, command: &str) -> i64 {
+    let reply = client.ask(command);
+    let digits = reply.trim_start_matches(['[', ':']).split([' ', ']', '-']).next();
+    digits.and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("{command}: {reply}"))
+}
+
+#[track_caller]
+fn assert_near(client: &mut Resp, command: &str, expected: i64, tolerance: i64) {
+    let found = number(client, command);
+    assert!((found - expected).abs() <= tolerance, "{command}: {found}, and not {expected}");
+}
+
+/// Three nodes with a session of an hour. The leader comes first.
+fn with_session() -> (Cluster, [usize; 3]) {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    Resp::connect(&cluster, leader).expect(&[("SET session 1 EX 3600", "+OK")]);
+    (cluster, [0, 1, 2].map(|it| (leader + it) % 3))
+}
+
+fn transfer(cluster: &Cluster, to: usize) {
+    Resp::connect(cluster, cluster.await_leader()).ask(&format!("RAFT TRANSFER raft-{to}"));
+    assert_eq!(cluster.await_leader(), to);
+}
+
+fn restart(cluster: &mut Cluster, nodes: &[usize], error_ms: i64) {
+    cluster.running().into_iter().for_each(|node| cluster.kill(node));
+    set_clocks(cluster, nodes, error_ms);
+    nodes.iter().for_each(|node| cluster.start_node(*node));
+    cluster.await_leader();
+}
+
+/// Checks what clients see of time at every node, and that the session has most of its hour left.
+fn assert_right_time(cluster: &Cluster) {
+    for node in cluster.running() {
+        let client = &mut Resp::connect(cluster, node);
+        assert_near(client, "TTL session", 3550, 50);
+        assert_near(client, "TIME", true_ms() / 1000, 1);
+        assert_near(client, "EVAL return(redis.call('time')) 0", true_ms() / 1000, 1);
+        assert_near(client, "XADD fresh * a 1", true_ms(), 100);
+        client.expect(&[
+            ("SET lock 1 NX PX 500", "+OK"),
+            ("HSETEX hash PX 500 FIELDS 1 f 1", ":1"),
+            (&format!("PEXPIREAT fresh {}", true_ms() + 500), ":1"),
+        ]);
+        for left in [":3", ":0"] {
+            sleep(SECOND * 3 / 10);
+            client.expect(&[("EXISTS lock hash fresh", left)]);
+        }
+    }
+}
+
+fn await_no_report(cluster: &Cluster) {
+    let is_quiet = |node| !cluster.nc(node, "WHY\n").contains("clock");
+    await_condition("the end of the report", || cluster.running().into_iter().all(is_quiet));
+}
+
+#[test]
+fn one_wrong_clock_changes_nothing_and_is_reported_by_all() {
+    for (error_ms, side) in ERRORS_MS.into_iter().zip(["ahead of", "behind"]) {
+        let (cluster, [leader, follower, _]) = with_session();
+        for wrong in [leader, follower] {
+            set_clocks(&cluster, &[wrong], error_ms);
+            assert_right_time(&cluster);
+            transfer(&cluster, wrong);
+            assert_right_time(&cluster);
+            for node in 0..3 {
+                cluster.await_log(node, &format!("raft-{wrong}: its clock is "));
+                assert!(cluster.nc(node, "WHY\n").contains(&format!("{side} the cluster's time")));
+            }
+            set_clocks(&cluster, &[wrong], 0);
+        }
+        await_no_report(&cluster);
+    }
+}
+
+#[test]
+fn clocks_that_are_wrong_one_after_the_other_are_no_majority() {
+    let (cluster, nodes) = with_session();
+    let mut client = Resp::connect(&cluster, nodes[0]);
+    for node in nodes.into_iter().cycle().take(90) {
+        set_clocks(&cluster, &[node], 2 * HOUR_MS);
+        client.expect(&[("SET other 1 EX 60", "+OK")]);
+        sleep(SECOND / 50);
+        set_clocks(&cluster, &[node], 0);
+    }
+    assert_right_time(&cluster);
+}
+
+#[test]
+fn one_wrong_clock_changes_nothing_while_another_node_is_down() {
+    for error_ms in ERRORS_MS {
+        let (mut cluster, [wrong, right, down]) = with_session();
+        cluster.kill(down);
+        set_clocks(&cluster, &[wrong], error_ms);
+        assert_right_time(&cluster);
+        // The node with the wrong clock is elected at once: beside a node that knows the time, and
+        // beside one that has just started, too.
+        cluster.set_flags(wrong, &["--election", "100ms", "--heartbeat", "20ms"]);
+        for restarted in [&[wrong][..], &[wrong, right]] {
+            restarted.iter().for_each(|node| cluster.kill(*node));
+            restarted.iter().for_each(|node| cluster.start_node(*node));
+            transfer(&cluster, wrong);
+            assert_right_time(&cluster);
+        }
+    }
+}
+
+#[test]
+fn keys_outlive_a_wrong_guess_between_two_clocks() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    cluster.await_voters(&[0, 1, 2]);
+    (0..3).for_each(|node| cluster.kill(node));
+    set_clocks(&cluster, &[0], -2 * HOUR_MS);
+    (0..2).for_each(|node| cluster.start_node(node));
+    Resp::connect(&cluster, cluster.await_leader()).expect(&[("SET session 1 EX 3600", "+OK")]);
+    cluster.start_node(2);
+    cluster.await_log(1, "raft-0: its clock is ");
+    assert_right_time(&cluster);
+}
+
+#[test]
+fn a_cluster_whose_clocks_were_all_ahead_recovers_with_what_was_set_meanwhile() {
+    for (nodes, restarts) in
+        [(&[0][..], false), (&[0], true), (&[0, 1, 2], false), (&[0, 1, 2], true)]
+    {
+        let mut cluster = Cluster::start(nodes.len(), &STEADY);
+        let client = &mut Resp::connect(&cluster, cluster.await_voters(nodes));
+        let date_ms = true_ms() + if restarts { 24 } else { 3 } * HOUR_MS;
+        client.expect(&[(&format!("SET old 1 PXAT {date_ms}"), "+OK"), ("SET due 1 EX 99", "+OK")]);
+        set_clocks(&cluster, nodes, 2 * HOUR_MS);
+        await_condition("the jump", || client.ask("EXISTS due") == ":0");
+        client.expect(&[("SET session 1 EX 3600", "+OK"), ("SELECT 3", "+OK")]);
+        let fill = "for i=1,300 do redis.call('hsetex','h','EX',20,'FIELDS',1,i,1) \
+            redis.call('set',i,1,'EX',20) redis.call('xadd','s','*','a',1) end return 1";
+        client.send(&["EVAL", fill, "0"]);
+        assert_eq!(client.hear(), ":1");
+        let id_ms = number(client, "XADD s * a 1");
+        client.pipeline(&["XGROUP CREATE s g 0", "XREADGROUP GROUP g gone STREAMS s >"]);
+        if restarts {
+            restart(&mut cluster, nodes, 0);
+        }
+        set_clocks(&cluster, nodes, 0);
+        sleep(SECOND);
+        assert_right_time(&cluster);
+        restart(&mut cluster, nodes, 0);
+        assert_right_time(&cluster);
+        let client = &mut Resp::connect(&cluster, 0);
+        assert_eq!(number(client, "PEXPIRETIME old"), date_ms);
+        client.expect(&[("SELECT 3", "+OK"), ("DBSIZE", ":302"), ("HLEN h", ":300")]);
+        assert_eq!(number(client, "XADD s * a 1"), id_ms);
+        client.expect(&[("XPENDING s g IDLE 20000 - + 999", "[]")]);
+        sleep(20 * SECOND);
+        client.expect(&[("KEYS *", "[s]")]);
+        assert_eq!(client.ask("XPENDING s g IDLE 20000 - + 999").matches("gone").count(), 301);
+        await_no_report(&cluster);
+    }
+}
+
+#[test]
+fn clocks_that_were_all_behind_for_a_while_expire_nothing_early() {
+    for (nodes, restarts) in
+        [(&[0][..], false), (&[0], true), (&[0, 1, 2], false), (&[0, 1, 2], true)]
+    {
+        let mut cluster = Cluster::start(nodes.len(), &["--snapshot-log-bytes", "64KiB"]);
+        let leader = cluster.await_voters(nodes);
+        Resp::connect(&cluster, leader).expect(&[("SET session 1 EX 3600", "+OK")]);
+        for error_ms in [-2 * HOUR_MS, 0] {
+            if restarts {
+                restart(&mut cluster, nodes, error_ms);
+            }
+            set_clocks(&cluster, nodes, error_ms);
+            sleep(SECOND);
+            // The long value causes a snapshot, which has to remember the step back.
+            let long = format!("SET long {}", "x".repeat(100_000));
+            Resp::connect(&cluster, 0).expect(&[("SET lock 1 NX PX 500", "+OK"), (&long, "+OK")]);
+            sleep(SECOND);
+            Resp::connect(&cluster, 0).expect(&[("EXISTS lock", ":0")]);
+        }
+        assert_right_time(&cluster);
+    }
+}
+
+#[test]
+fn locks_end_below_level_10_and_raising_the_level_corrects_the_time() {
+    let mut cluster = Cluster::start(1, &STEADY);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    assert!(!client.ask("RAFT LEVEL 9").starts_with('-'));
+    set_clocks(&cluster, &[0], 2 * HOUR_MS);
+    client.expect(&[("SET session 1 EX 3600", "+OK"), ("SET lock 1 PX 500", "+OK")]);
+    restart(&mut cluster, &[0], 0);
+    cluster.await_log(0, "the time in the log is ");
+    sleep(SECOND * 11 / 10);
+    let metrics = cluster.nc(0, "GET /metrics HTTP/1.0\r\n\r\n");
+    assert!(metrics.contains("raftkv_problems{problem=\"clock_behind\"} 1\n"), "{metrics}");
+    let ahead_ms = &cluster.info(0).expect("it answers")["log_time_ahead_milliseconds"];
+    assert!((7_100_000..7_200_000).contains(&ahead_ms.parse::<u64>().expect("a number")));
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("EXISTS lock", ":0")]);
+    assert!(!client.ask("RAFT LEVEL 10").starts_with('-'));
+    await_no_report(&cluster);
+    assert_right_time(&cluster);
+}
