@@ -351,14 +351,16 @@ impl<'a> Archiver<'a> {
 
     fn note_complete(&mut self) {
         if self.base.is_some() {
-            self.complete_ms = self.complete_ms.max(self.caught_up_ms);
+            // The cluster's time may have been set back.
+            let is_void = self.caught_up_ms > 0 && self.complete_ms > self.time_ms;
+            self.complete_ms = self.caught_up_ms.max(if is_void { 0 } else { self.complete_ms });
         }
     }
 
     fn needs_state(&self) -> bool {
         let Some(base) = &self.base else { return true };
         // Deleted data leave the archive only when a later snapshot is old enough.
-        let age = Duration::from_millis(self.time_ms.saturating_sub(base.state.time_ms));
+        let age = Duration::from_millis(self.time_ms.abs_diff(base.state.time_ms));
         let is_old = age >= self.plan.keep_for / 2 && self.unstored.next > base.state.index + 1;
         let is_long = base.log_bytes >= BYTES_PER_STATE.max(2 * base.state_bytes);
         is_old || is_long || base.pieces >= PIECES_PER_STATE

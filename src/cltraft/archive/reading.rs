@@ -116,7 +116,19 @@ impl History for Archive {
     }
 
     fn known_before(&self, time_ms: u64) -> Option<Index> {
-        self.catalog.ends().filter(|(_, ms)| *ms <= time_ms).map(|(index, _)| index).max()
+        // If a later piece has an earlier time, the time was set back, and only the entries can tell.
+        let logs = || self.catalog.logs.iter();
+        let last_early = logs().filter(|it| it.time_ms <= time_ms).map(|it| it.last).max();
+        let first_late = logs().filter(|it| it.time_ms > time_ms).map(|it| it.last).min();
+        let end = first_late.filter(|it| Some(*it) < last_early).unwrap_or(Index::MAX);
+        let early = self.catalog.ends().filter(|(index, ms)| *ms <= time_ms && *index < end);
+        early.map(|(index, _)| index).max()
+    }
+
+    fn known_after(&self, time_ms: u64) -> Index {
+        let logs = || self.catalog.logs.iter();
+        let last_early = logs().filter(|it| it.time_ms <= time_ms).map(|it| it.last).max();
+        logs().map(|it| it.last).filter(|last| Some(*last) > last_early).min().unwrap_or(Index::MAX)
     }
 }
 

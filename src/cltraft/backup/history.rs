@@ -1,6 +1,7 @@
 //! Rebuilds a past state from snapshots and the log after them, which a node's data directory or an
 //! archive has.
 
+use super::time_search::{Reached, TimeSearch};
 use crate::cltraft::archive::{Archive, is_url};
 use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::complain;
@@ -23,6 +24,10 @@ pub(in crate::cltraft) trait History {
     /// without reading them.
     fn known_before(&self, _time_ms: u64) -> Option<Index> {
         None
+    }
+    /// The index after which the log's time is not set back below this time.
+    fn known_after(&self, _time_ms: u64) -> Index {
+        self.last_index()
     }
     /// Forgets the oldest snapshots if their writer has removed them meanwhile. Returns whether it has.
     fn forget_removed(&mut self) -> bool;
@@ -149,24 +154,36 @@ fn gap(history: &dyn History, missing: Index, wanted: Index) -> String {
 fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
     let oldest = history.states()[0];
     let known = history.known_before(time_ms).filter(|index| *index >= oldest);
-    let (mut next, mut is_covered) = (known.unwrap_or(oldest) + 1, known.is_some());
+    let mut next = known.unwrap_or(oldest) + 1;
+    let mut search = TimeSearch::new(time_ms, known.is_some());
+    let settled = history.known_after(time_ms);
     let uncovered = |why: &str| format!("the log does not cover {}: {why}", shown(time_ms));
-    while next <= history.last_index() {
-        let entries = history.entries(next)?;
-        next = entries.last().ok_or_else(|| uncovered(&gap(history, next, next)))?.index + 1;
-        for entry in entries {
-            match Envelope::time_of(&entry.payload) {
-                Some(ms) if ms < time_ms => is_covered = true,
-                Some(_) if is_covered => return Ok(entry.index),
-                Some(ms) => return Err(uncovered(&format!("its first time is {}", shown(ms)))),
-                None => {}
-            }
+    while next <= history.last_index() && (search.reached.is_none() || next <= settled) {
+        let entries = history.entries(next);
+        // Damage after the wanted time does not matter.
+        if search.reached.is_some() && !entries.as_ref().is_ok_and(|it| !it.is_empty()) {
+            break;
         }
+        let entries = entries?;
+        next = entries.last().ok_or_else(|| uncovered(&gap(history, next, next)))?.index + 1;
+        entries.iter().for_each(|entry| search.note(entry));
+    }
+    if let Some(Reached::At(index)) = search.first_pass {
+        complain(&format!(
+            "the clocks were set back: by the earlier ones, that time is --before {index}"
+        ));
+    }
+    match search.reached {
+        Some(Reached::At(index)) => return Ok(index),
+        Some(Reached::BeforeLog { first_ms }) => {
+            return Err(uncovered(&format!("its first time is {}", shown(first_ms))));
+        }
+        None => {}
     }
     if time_ms > unix_ms() {
         return Err(uncovered("that time has not come yet"));
     }
-    if !is_covered || history.damage().is_some() {
+    if !search.is_covered || history.damage().is_some() {
         return Err(uncovered(&format!("--before {next} gives its newest state")));
     }
     complain(&format!(

@@ -16,6 +16,7 @@ mod restore;
 mod rewind;
 mod rotation;
 mod source;
+mod time_search;
 mod users;
 mod window;
 

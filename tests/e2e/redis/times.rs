@@ -1,6 +1,6 @@
 //! Expiry, transactions and sessions in real processes, as Redis's clients see them.
 
-use crate::support::processes::{Cluster, QUICK, await_condition};
+use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::config::{Config, Invocation, cluster_id};
 use raftkv::kv::{Command, Condition, Expiry, Request, TimedOp, WriteOp};
@@ -433,18 +433,22 @@ fn write_an_hour_ahead(cluster: &Cluster) {
 }
 
 #[test]
-fn a_log_time_ahead_of_the_clock_is_reported_everywhere() {
+fn a_log_time_ahead_of_the_clock_is_set_back_and_recovery_finds_later_times() {
     let mut cluster = Cluster::stopped(1, &QUICK);
     write_an_hour_ahead(&cluster);
     cluster.start_node(0);
     cluster.await_leader();
-    let ahead = "the time in the log is 3";
-    await_condition("the log to warn", || {
-        cluster.log(0).lines().any(|line| line.contains(" WARN ") && line.contains(ahead))
-    });
-    assert!(cluster.nc(0, "WHY\n").contains(ahead));
-    let ahead_ms = &cluster.info(0).expect("it answers")["log_time_ahead_milliseconds"];
-    assert!((3_500_000..=3_600_000).contains(&ahead_ms.parse::<u64>().expect("a number")));
-    let metrics = cluster.nc(0, "GET /metrics HTTP/1.0\r\n\r\n");
-    assert!(metrics.contains("raftkv_problems{problem=\"clock_behind\"} 1\n"), "{metrics}");
+    let mut client = Resp::connect(&cluster, 0);
+    await_condition("the key to expire", || client.ask("EXISTS k") == ":0");
+    assert_eq!(cluster.info(0).expect("it answers")["log_time_ahead_milliseconds"], "0");
+
+    client.expect(&[("SET a 1 EX 600", "+OK"), ("SET b 1 EX 600", "+OK")]);
+    let time = SystemTime::now() + Duration::from_millis(2);
+    await_condition("that time", || SystemTime::now() > time);
+    client.expect(&[("SET c 1 EX 600", "+OK"), ("SET d 1 EX 600", "+OK")]);
+    cluster.terminate(0);
+    let mut rewind = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    rewind.arg("rewind").arg(cluster.data_dir(0)).arg(cluster.data_dir(0).with_extension("backup"));
+    let (status, _, said) = run(rewind.args(["--before", &raftkv::util::stamp::utc(time)]));
+    assert!(status == Some(0) && said.contains(" has 2 keys"), "{said}");
 }
