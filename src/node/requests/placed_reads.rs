@@ -12,10 +12,15 @@
 //! acknowledged since.
 //!
 //! Only the leader removes a due key. If a read meets one, the node asks for that ahead of later writes.
+//! But the node may not have applied the key's expiry time yet, and a later write leaves no time to ask.
+//! So it also names the keys of all placed reads to the leader, in one message per turn.
 
 use super::failure;
 use super::own_reads::OwnRead;
-use crate::kv::{Answer, Failure, FailureCode, LEVEL_8};
+use crate::kv::{
+    Answer, Failure, FailureCode, LEVEL_8, LEVEL_9, READ_KEYS_MAX, ReadOp, Request, UsedKey,
+};
+use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
 use crate::node::snapshot::entry_at;
 use crate::node::{Node, PeerMessage};
 use crate::raft::{Index, NodeId, Term};
@@ -31,6 +36,16 @@ pub(in crate::node) struct PlacedReads {
     newest_read: u64,
     pub fresh_below: u64,
     reads: usize,
+    announcement: Announcement,
+}
+
+/// The newest message that names keys of placed reads. It takes more of them until it has left.
+#[derive(Debug, Default)]
+struct Announcement {
+    id: u64,
+    /// Its place among the node's outgoing messages.
+    position: usize,
+    names_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -227,6 +242,7 @@ impl Node {
 
     /// Adds a read to the end of its client's pipeline.
     pub(super) fn place_read(&mut self, read: OwnRead) {
+        self.announce_keys(&read.request);
         let (client, removal) = (read.client, self.ask_for_removal(&read));
         if let Some(id) = removal {
             self.own_reads.placed.push(client, PipelineStep::Removal(id));
@@ -235,13 +251,52 @@ impl Node {
         self.own_reads.placed.push(client, PipelineStep::Read { read, has_asked_removal });
     }
 
+    /// Has the leader remove what is due of the read's keys, before it takes any later write. Nothing
+    /// waits for its answer.
+    fn announce_keys(&mut self, read: &Request) {
+        let leader = self.present_leader().filter(|(id, _)| *id != self.raft.id());
+        let Some((leader, _)) = leader else { return };
+        let is_page = matches!(read, Request::Read(op) if op.is_page())
+            && self.raft.membership().level >= LEVEL_9;
+        let name_bytes_max = self.config.limits.key_bytes_max as usize;
+        read.visit_keys(&mut |key| match key {
+            UsedKey::Named(name) if name.len() > name_bytes_max => {}
+            UsedKey::Named(name) => self.announce_key(leader, name),
+            UsedKey::Any if is_page => self.announce_key(leader, LOG_TIME_KEY),
+            UsedKey::Values(..) | UsedKey::Any => {
+                self.send_read(leader, Request::Read(ReadOp::RandomKey));
+            }
+        });
+    }
+
+    fn announce_key(&mut self, leader: NodeId, name: &[u8]) {
+        let open = &mut self.own_reads.placed.announcement;
+        open.names_bytes += name.len();
+        if let Some((to, PeerMessage::Forward { id, request, .. })) =
+            self.messages.get_mut(open.position)
+            && (*to, *id) == (leader, open.id)
+            && let Request::Read(ReadOp::Versions(names)) = request
+            && names.len() < READ_KEYS_MAX
+            && open.names_bytes <= ASKED_NAMES_BYTES_MAX
+        {
+            return names.push(name.into());
+        }
+        let position = self.messages.len();
+        let id = self.send_read(leader, Request::Read(ReadOp::Versions(vec![name.into()])));
+        self.own_reads.placed.announcement = Announcement { id, position, names_bytes: name.len() };
+    }
+
     /// Returns the id of the request, if the read meets due keys.
     fn ask_for_removal(&mut self, read: &OwnRead) -> Option<u64> {
         let request = self.due_keys_of(&read.request)?.into_read();
         let (leader, _) = self.present_leader().filter(|(id, _)| *id != self.raft.id())?;
+        Some(self.send_read(leader, request))
+    }
+
+    fn send_read(&mut self, leader: NodeId, request: Request) -> u64 {
         let (id, users) = (self.next_id(), crate::kv::Grant::UNCONDITIONAL.encode());
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
-        Some(id)
+        id
     }
 
     /// The entry with this index is about to be applied.

@@ -138,3 +138,25 @@ fn amid_very_many_due_keys_a_scan_leaves_them_out_and_does_not_wait_for_their_re
         await_condition("all are removed", || client.ask("DBSIZE") == ":2");
     }
 }
+
+#[test]
+fn a_read_before_a_pipelined_write_meets_no_key_whose_time_its_follower_has_not_applied() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let [mut writer, mut reader] = [leader, (leader + 1) % 3].map(|it| Resp::connect(&cluster, it));
+    for (read, reply) in [
+        ("GET k", "(nil2)"),
+        ("MGET a k", "[(nil2) (nil2)]"),
+        ("GETRANGE k 0 1", ""),
+        ("SCAN 0 MATCH k", "[0 []]"),
+        ("KEYS k", "[]"),
+    ] {
+        writer.expect(&[("SET k 1 PX 50", "+OK")]);
+        cluster.pause(leader);
+        sleep(Duration::from_millis(120));
+        reader.send_at_once(&["GET a", "SET b 1", read, "SET b 2"]);
+        sleep(Duration::from_millis(20));
+        cluster.resume(leader);
+        assert_eq!([(); 4].map(|()| reader.hear()), ["(nil2)", "+OK", reply, "+OK"], "{read}");
+    }
+}
