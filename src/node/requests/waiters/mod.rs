@@ -241,6 +241,9 @@ impl Node {
             self.waiters.queues.list_postponed();
         }
         self.dismiss_silent_nodes();
+        if self.raft.is_removed() {
+            self.release_registrations();
+        }
     }
 
     fn serve_readers(&mut self) {

@@ -226,6 +226,13 @@ impl Node {
         }
     }
 
+    /// This node was removed, so it gets no more entries. The leader returns what it has popped.
+    pub(super) fn release_registrations(&mut self) {
+        for id in self.waiters.registrations.ids(|_, _| true) {
+            self.end_registration(id, self.release_answer());
+        }
+    }
+
     /// The first entry of this term was applied.
     pub(in crate::node) fn resolve_registrations_before(&mut self, term: Term) {
         if let Some(leader) = self.raft.leader().filter(|id| *id != self.raft.id()) {

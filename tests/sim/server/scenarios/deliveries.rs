@@ -166,6 +166,24 @@ fn a_pop_returns_if_the_disk_of_its_node_is_full() {
 }
 
 #[test]
+fn each_element_comes_once_while_the_node_of_its_waiter_is_removed() {
+    for quarters in 0..8 {
+        let (cluster, [leader, follower, _], mut writer) = distant_nodes(&STEADY);
+        let mut operator = Resp::connect(&cluster, leader);
+        let mut waiter = registered(&cluster, follower, "BLPOP l 0");
+        writer.send_line("RPUSH l a");
+        sleep(ROUND_TRIP * quarters / 4);
+        operator.expect(&[(&format!("RAFT REMOVE raft-{follower}"), "+OK")]);
+        sleep(LONG_SILENCE);
+        if operator.ask("LLEN l") == ":0" {
+            assert_eq!(waiter.hear(), "[l a]", "{quarters}");
+        } else {
+            assert!(waiter.is_over(), "{quarters}");
+        }
+    }
+}
+
+#[test]
 fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
     for (victim, is_killed) in [(0, false), (0, true), (1, false), (1, true)] {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);

@@ -52,6 +52,9 @@ impl Blocking {
         self.has_no_leader = is_long;
         self.is_paused = false;
         self.settlements.tick(node);
+        if node.raft().is_removed() {
+            self.close_all();
+        }
         if self.leaderless_since.is_none() || self.has_no_leader {
             self.due.append(&mut self.postponed);
         }
@@ -64,7 +67,8 @@ impl Blocking {
         }
     }
 
-    /// The node stops. Libraries connect again after a close, but take a null reply for a timeout.
+    /// The node stops, or was removed. Libraries connect again after a close, but take a null reply for
+    /// a timeout.
     fn close_all(&mut self) {
         for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.end.is_none()) {
             waiter.end = Some(End::Close);
