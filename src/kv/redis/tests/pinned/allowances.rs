@@ -5,8 +5,8 @@
 //! hash of the results with one more byte, and the case.
 
 use super::super::*;
-use super::{DIRECTORY, hash, machine_at_level_8, observe_entry};
-use crate::kv::Stamp;
+use super::{DIRECTORY, RECORDED_LEVEL, RELEASES, hash, machine_at, observe_entry};
+use crate::kv::{FeatureLevel, Stamp};
 
 const ALLOWANCE_BYTES: usize = 1 << 20;
 
@@ -42,7 +42,7 @@ const CASES: &str = "\
     xadd x 1 f v; xgroup|create x g 0 => xclaim x g @ 0 1 force
     SET a @ => bitop not b a
     SET a 1 => setrange a % x
-    SET a @ => setbit a 1 0; setbit a 2 0; bitfield a set u8 0 1
+    SET a @ => copy a b; setbit a 1 0; setbit a 2 0; bitfield a set u8 0 1
     SET a @; pfadd p[ m#] => copy a b; pfmerge q p";
 
 fn expand(line: &str, padding: usize) -> String {
@@ -80,9 +80,9 @@ fn entry(lines: &str, padding: usize) -> Vec<u8> {
 }
 
 /// Whether the entry has changed the state, and a hash of all its results.
-fn run(case: &str, padding: usize) -> (bool, u32) {
+fn run(level: FeatureLevel, case: &str, padding: usize) -> (bool, u32) {
     let (preparation, lines) = case.split_once(" => ").expect("a case has two parts");
-    let machine = &mut machine_at_level_8();
+    let machine = &mut machine_at(level);
     apply(machine, &entry(preparation, padding));
     let (digest, mut command) = (machine.digest(), entry(lines, padding));
     let stamp = Stamp { now_ms: 100, allowance_bytes: Some(ALLOWANCE_BYTES) };
@@ -92,8 +92,9 @@ fn run(case: &str, padding: usize) -> (bool, u32) {
     (machine.digest() != digest, hash(&results.concat()))
 }
 
-fn line_of(case: &str, padding: usize) -> String {
-    let ((fits, inside), (more_fits, outside)) = (run(case, padding), run(case, padding + 1));
+fn line_of(level: FeatureLevel, case: &str, padding: usize) -> String {
+    let ((fits, inside), (more_fits, outside)) =
+        (run(level, case, padding), run(level, case, padding + 1));
     assert_eq!((fits, more_fits), (true, false), "{case}: with {padding} bytes, and one more");
     format!("{padding} {inside:08x} {outside:08x} {case}")
 }
@@ -103,24 +104,26 @@ pub fn record() -> Vec<u8> {
         let (mut fitting, mut too_long) = (1_usize, ALLOWANCE_BYTES + 1);
         while fitting + 1 < too_long {
             let padding = fitting.midpoint(too_long);
-            if run(case, padding).0 {
+            if run(RECORDED_LEVEL, case, padding).0 {
                 fitting = padding;
             } else {
                 too_long = padding;
             }
         }
-        line_of(case, fitting) + "\n"
+        line_of(RECORDED_LEVEL, case, fitting) + "\n"
     });
     lines.collect::<String>().into_bytes()
 }
 
 #[test]
-fn the_entries_of_release_2287239b_exceed_their_allowance_at_the_same_byte() {
-    let file = std::fs::read_to_string(format!("{DIRECTORY}/2287239b.allowances"));
-    let file = file.expect("the fixture");
-    assert!(file.lines().count() >= 25);
-    for line in file.lines() {
-        let fields: Vec<&str> = line.splitn(4, ' ').collect();
-        assert_eq!(line_of(fields[3], fields[0].parse().expect("a length")), line);
+fn the_entries_of_each_release_exceed_their_allowance_at_the_same_byte() {
+    for (commit, level) in RELEASES {
+        let file = std::fs::read_to_string(format!("{DIRECTORY}/{commit}.allowances"));
+        let file = file.expect("the fixture");
+        assert!(file.lines().count() >= 25);
+        for line in file.lines() {
+            let fields: Vec<&str> = line.splitn(4, ' ').collect();
+            assert_eq!(line_of(level, fields[3], fields[0].parse().expect("a length")), line);
+        }
     }
 }

@@ -1,8 +1,8 @@
-//! Feature level 8 keeps all that release 2287239b showed: outcomes, digests, revisions, events, pages
+//! Each feature level keeps all that its release showed: outcomes, digests, revisions, events, pages
 //! of `SCAN`, the order within collections, and the bytes of snapshots.
 //!
 //! The recordings are in `tests/core/kv/pinned/`, with those of the earlier levels. The replay is here
-//! because events and the entries of level 8 are private to the crate.
+//! because events and the entries from level 8 on are private to the crate.
 //!
 //! A recording is a sequence of steps: the kind `u8`, an encoded input `blob`, and a hash `u32` of each
 //! observation. So the generator may change, and the recording stays valid.
@@ -11,7 +11,10 @@ mod allowances;
 mod recorder;
 
 use super::{load, snapshot};
-use crate::kv::{Budget, ChangeRef, CollectionEffect, EventClass, History, Machine, ReadOp};
+use crate::kv::{
+    Budget, ChangeRef, CollectionEffect, EventClass, FeatureLevel, History, LEVEL_8, LEVEL_9,
+    Machine, ReadOp,
+};
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32, put_u64};
 use std::rc::Rc;
@@ -19,7 +22,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/kv/pinned");
 
-/// The step replaces the machine with an empty one.
+/// The commit of each release that has recordings, and its feature level.
+const RELEASES: [(&str, FeatureLevel); 2] = [("2287239b", LEVEL_8), ("54a2f5e4", LEVEL_9)];
+/// New recordings are those of the newest release.
+const RECORDED_LEVEL: FeatureLevel = RELEASES[RELEASES.len() - 1].1;
+
+/// The step replaces the machine with an empty one of the same level.
 const RESET: u8 = 0;
 const ENTRY: u8 = 1;
 const READ: u8 = 2;
@@ -35,8 +43,8 @@ fn hash(bytes: &[u8]) -> u32 {
     xxh3_64(bytes) as u32
 }
 
-fn machine_at_level_8() -> Machine {
-    let payload = Payload::Members(Rc::new(Membership { level: 8, ..Membership::default() }));
+fn machine_at(level: FeatureLevel) -> Machine {
+    let payload = Payload::Members(Rc::new(Membership { level, ..Membership::default() }));
     let mut machine = Machine::default();
     machine.apply(&Entry { term: 1, index: 1, payload }).expect("the level is known");
     machine
@@ -45,7 +53,7 @@ fn machine_at_level_8() -> Machine {
 fn observe(machine: &mut Machine, kind: u8, input: &[u8]) -> Vec<Observation> {
     match kind {
         RESET => {
-            *machine = machine_at_level_8();
+            *machine = machine_at(machine.membership().level);
             Vec::new()
         }
         ENTRY => observe_entry(machine, input),
@@ -129,15 +137,20 @@ fn changes(machine: &Machine, revision: Index) -> Vec<u8> {
 }
 
 /// Calls `after_step` with the kind of each step that has given the recorded results.
-fn replay(ignored: &[&str], mut after_step: impl FnMut(&mut Machine, u8)) {
-    let file = std::fs::read(format!("{DIRECTORY}/2287239b.entries")).expect("the fixture");
-    let (mut reader, mut machine, mut steps) = (Reader::new(&file), Machine::default(), 0);
+fn replay(
+    commit: &str,
+    level: FeatureLevel,
+    ignored: &[&str],
+    mut after_step: impl FnMut(&mut Machine, u8),
+) {
+    let file = std::fs::read(format!("{DIRECTORY}/{commit}.entries")).expect("the fixture");
+    let (mut reader, mut machine, mut steps) = (Reader::new(&file), machine_at(level), 0);
     while let Ok(kind) = reader.u8("kind") {
         let input = reader.blob("input").expect("the fixture is whole");
         for (what, bytes) in observe(&mut machine, kind, input) {
             assert!(
                 Ok(hash(&bytes)) == reader.u32("hash") || ignored.contains(&what),
-                "step {steps}, {}: other {what}: {}",
+                "{commit}, step {steps}, {}: other {what}: {}",
                 input.escape_ascii(),
                 bytes[..bytes.len().min(2000)].escape_ascii()
             );
@@ -149,18 +162,22 @@ fn replay(ignored: &[&str], mut after_step: impl FnMut(&mut Machine, u8)) {
 }
 
 #[test]
-fn the_entries_of_release_2287239b_keep_their_results() {
-    replay(&[], |_, _| ());
+fn the_entries_of_each_release_keep_their_results() {
+    for (commit, level) in RELEASES {
+        replay(commit, level, &[], |_, _| ());
+    }
 }
 
 #[test]
 fn they_keep_them_at_a_node_that_loads_snapshots_and_pauses_often() {
-    replay(&[WITH_HISTORY], |machine, kind| {
-        if kind == SNAPSHOT {
-            *machine = load(snapshot(machine).chunks(1000)).expect("it is whole");
-            machine.limit_entry_work(1000);
-        }
-    });
+    for (commit, level) in RELEASES {
+        replay(commit, level, &[WITH_HISTORY], |machine, kind| {
+            if kind == SNAPSHOT {
+                *machine = load(snapshot(machine).chunks(1000)).expect("it is whole");
+                machine.limit_entry_work(1000);
+            }
+        });
+    }
 }
 
 /// Run it in a checkout of the release, and name the files after that. Earlier files never change.

@@ -1,11 +1,11 @@
 //! Generates the steps of a recording.
 
 use super::super::*;
-use super::{DIRECTORY, ENTRY, READ, RESET, SNAPSHOT, hash, observe};
+use super::{DIRECTORY, ENTRY, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe};
 use crate::kv::collections::Type;
 use crate::kv::{
-    AddPolicy, Candidate, Envelope, Eviction, Function, FunctionsChange, Holder, LEVEL_8, Library,
-    Protected, QueuesChange, Range, ReadOp, RemoveDue, Stamp, UsersChange,
+    AddPolicy, Candidate, Envelope, Eviction, Function, FunctionsChange, HeldPop, Holder, LEVEL_8,
+    Library, Protected, QueuesChange, Range, ReadOp, RemoveDue, Stamp, UsersChange,
 };
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
 use crate::util::resp::Version;
@@ -19,6 +19,16 @@ const POPS: &str =
 /// The digest does not depend on the order of a list, nor on that of any reply.
 const ORDERED: &str =
     "lrange l 0 -1; lrange l2 0 -1; hgetall h; smembers s; zrange z 0 -1; xrange x - +";
+/// How a library adds a job, takes it, and records that it has the job.
+const JOBS: [[&str; 3]; 3] = [
+    [
+        r#"lpush mail {"headers":{"task":"add"},"properties":{"delivery_tag":"t"}}"#,
+        "brpop mail 0",
+        "hset unacked t x",
+    ],
+    ["rpush rq:queue:a j", "blpop rq:queue:a 0", "zadd rq:wip:a 1 j:run"],
+    [r#"zadd retry 1 {"jid":"a"}"#, "zpopmin retry", r#"lpush queue:q {"jid":"a"}"#],
+];
 
 struct Recorder {
     machine: Machine,
@@ -28,8 +38,14 @@ struct Recorder {
 
 pub fn record() -> Vec<u8> {
     let rng = fastrand::Rng::with_seed(1);
-    let mut recorder = Recorder { machine: Machine::default(), rng, file: Vec::new() };
-    for part in [Recorder::earlier_entries, Recorder::random_entries, Recorder::many_keys] {
+    let mut recorder = Recorder { machine: machine_at(RECORDED_LEVEL), rng, file: Vec::new() };
+    for part in [
+        Recorder::earlier_entries,
+        Recorder::random_entries,
+        Recorder::many_keys,
+        Recorder::jobs,
+        Recorder::long_values,
+    ] {
         recorder.step(RESET, &[]);
         part(&mut recorder);
     }
@@ -63,7 +79,8 @@ impl Recorder {
         let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes }.encode();
         if self.rng.u32(0..10) == 0 {
             let envelope = Envelope { node: 1, id: stamp, reply: &[], command: &command };
-            return self.step(ENTRY, &envelope.seal(stamp));
+            let date_ms = self.rng.bool().then_some(self.now_ms());
+            return self.step(ENTRY, &envelope.seal_dated(stamp, date_ms));
         }
         Command::stamp_in_place(&mut command, stamp);
         self.step(ENTRY, &command)
@@ -140,8 +157,16 @@ impl Recorder {
                 Command::Users(UsersChange::Set { name: key, rules }).to_bytes()
             }
             6..10 => self.queues().to_bytes(),
-            10..15 => self.held_pop(),
+            10..15 => {
+                let line = self.rng.choice(POPS.split("; ").collect::<Vec<_>>());
+                self.held_pop(line.expect("there are some"))
+            }
             15..22 => self.script(),
+            22 => encode(RedisOp::to_write(
+                0,
+                Writing::Publish { channel: key.as_bytes(), message: b"m" },
+            )),
+            23 => self.returned_pop(),
             _ => any_command(&mut self.rng),
         }
     }
@@ -164,19 +189,33 @@ impl Recorder {
         match self.rng.u32(0..10) {
             0 => QueuesChange::Unprotect(queues),
             1..4 => QueuesChange::Protect(queues),
+            4 => QueuesChange::Release(self.holders()),
             _ => {
-                let holders = self.machine.queues().holds().map(|hold| hold.holder);
+                let holders = self.holders().into_iter();
                 let (confirmed, returned) = holders.partition(|_| self.rng.u32(0..4) == 0);
                 QueuesChange::Settle { confirmed, returned }
             }
         }
     }
 
-    fn held_pop(&mut self) -> Vec<u8> {
+    fn holders(&self) -> Vec<Holder> {
+        self.machine.queues().holds().map(|hold| hold.holder).collect()
+    }
+
+    fn returned_pop(&mut self) -> Vec<u8> {
+        let (line, reply) = [
+            ("blpop l 0", "*2\r\n$1\r\nl\r\n$1\r\nm\r\n"),
+            ("bzpopmax z 0", "*3\r\n$1\r\nz\r\n$1\r\nm\r\n$1\r\n7\r\n"),
+        ][self.rng.usize(..2)];
+        let origin = (Holder::default(), self.machine.applied());
+        let taken = with_words(line, |pop| HeldPop::of_reply(origin, (0, &pop), reply.as_bytes()));
+        QueuesChange::Return(taken.expect("the reply has an element")).to_bytes()
+    }
+
+    fn held_pop(&mut self, line: &str) -> Vec<u8> {
         let pop = self.machine.applied();
         let holder = Holder { node: 1, connection: self.rng.u64(1..4), pop };
         let holder = holder.to_bytes(self.rng.u64(0..2) * (pop - 1));
-        let line = self.rng.choice(POPS.split("; ").collect::<Vec<_>>()).expect("there are some");
         with_words(line, |plain| {
             let pop = Invocation { level: LEVEL_8, holder: Some(&holder), ..plain };
             encode(RedisOp::to_write(0, Writing::Command(pop)))
@@ -198,6 +237,42 @@ impl Recorder {
         let (watched, steps) = (watched.watched(), steps.steps());
         let transaction = Transaction { watched, answer_bytes_max: ANSWER_BYTES, steps, reply };
         encode(WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) })
+    }
+
+    /// The record of a job comes in time, after the job has returned, or after it was parked.
+    fn jobs(&mut self) {
+        let queues = Protected::parse_list("celery,rq,sidekiq").expect("they are libraries");
+        self.propose(QueuesChange::Protect(queues).to_bytes());
+        for [add, take, record] in JOBS {
+            for returns in [0, 1, 12] {
+                self.propose(single(0, add));
+                for _ in 0..returns.max(1) {
+                    let pop = self.held_pop(take);
+                    self.propose(pop);
+                    let returned = if returns > 0 { self.holders() } else { Vec::new() };
+                    self.propose(
+                        QueuesChange::Settle { confirmed: Vec::new(), returned }.to_bytes(),
+                    );
+                }
+                self.inspect();
+                self.propose(single(0, record));
+                self.propose(QueuesChange::Unpark(b"*".to_vec()).to_bytes());
+                self.inspect();
+            }
+        }
+    }
+
+    /// The digest hashes a long string by blocks, and a long list by the order of its elements.
+    fn long_values(&mut self) {
+        self.propose(single(0, &format!("SET a {}", "0123456".repeat(3000))));
+        let elements: String = (0..2000).map(|it| format!(" {}", it % 700)).collect();
+        self.propose(single(0, &format!("rpush l{elements}")));
+        for line in
+            ["setbit a 9 1", "setrange a 1000 x", "bitcount a", "lrem l 0 5", "ltrim l 3 40"]
+        {
+            self.propose(single(0, line));
+            self.inspect();
+        }
     }
 
     /// Enough keys and members for many pages. The keys expire at the same time, a few per entry.
