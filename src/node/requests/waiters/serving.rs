@@ -145,7 +145,7 @@ impl Node {
             return self.answer(origin, Answer::Failed(overloaded(what.to_owned())));
         }
         let (awaited, routing) = (Rc::new(awaited), Routing::Redirect);
-        let since_ms = self.now_ms().saturating_sub(waited_ms);
+        let since_ms = self.waiting_since_ms(waited_ms);
         self.park_pop(ServedPop { origin, routing, awaited, request, since_ms, own: None });
     }
 
@@ -156,9 +156,15 @@ impl Node {
             routing: pop.routing,
             awaited: pop.awaited.clone(),
             request: pop.request.clone(),
-            since_ms: self.now_ms().saturating_sub(pop.waited_ms),
+            since_ms: self.waiting_since_ms(pop.waited_ms),
             own: Some(id),
         })
+    }
+
+    /// On the steady clock, so that a jump of the time reorders nobody. A client may have waited since
+    /// before this machine started.
+    fn waiting_since_ms(&self, waited_ms: u64) -> u64 {
+        (u64::MAX / 2 + self.steady_ms()).saturating_sub(waited_ms)
     }
 
     fn park_pop(&mut self, pop: ServedPop) -> u64 {
