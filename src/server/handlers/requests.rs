@@ -141,7 +141,7 @@ impl Requests {
         let answer_bytes = ANSWER_BYTES
             + match login.must_defer(&request, node, &mut self.work) {
                 true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
-                false => node.request(ticket as Ticket, request, routing),
+                false => node.request_as(login.authority(node), ticket as Ticket, request, routing),
             };
         let work = work + node.checked_work().wrapping_sub(checked_work);
         self.work += if work > HEAVY_WORK { work } else { 0 };
@@ -163,13 +163,13 @@ impl Requests {
         &mut self,
         node: &mut Node,
         ticket: Ticket,
-        login: Login,
+        mut login: Login,
         request: Request,
         routing: Routing,
     ) -> usize {
         let answer_bytes = node.expected_answer_bytes(&request);
-        let users_version = node.machine().users().version();
-        self.deferred.insert(ticket, DeferredRequest { request, routing, login, users_version });
+        let authority = login.authority(node);
+        self.deferred.insert(ticket, DeferredRequest { request, routing, login, authority });
         node.request(ticket, Request::barrier(), routing);
         answer_bytes
     }

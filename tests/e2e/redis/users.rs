@@ -43,7 +43,7 @@ fn a_change_holds_at_all_nodes_and_for_open_connections() {
     for client in &mut open {
         let said = client.ask("SET a 2");
         // A node that is a moment behind is refused by the leader.
-        assert!(said.starts_with("-NOAUTH") || said.starts_with("-TRYAGAIN"), "{said}");
+        assert!(said.starts_with("-NOAUTH"), "{said}");
     }
     let mut root: Vec<Resp> = ALL.map(|node| log_in(&cluster, node, "root", ROOT)).into();
     let rules = format!("ACL SETUSER app on >{APP} ~app:* %R~shared +@all -@admin -@dangerous");

@@ -6,7 +6,7 @@
 
 use super::Login;
 use super::denials::Asker;
-use crate::kv::{Answer, Failure, FailureCode, Request, USERS_HAVE_CHANGED};
+use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
 use crate::protocol::acl::{Denial, LeaseUse};
@@ -23,8 +23,8 @@ pub struct DeferredRequest {
     pub request: Request,
     pub routing: Routing,
     pub login: Login,
-    /// The version of the users that allowed its command and its own keys.
-    pub users_version: Index,
+    /// What has allowed its command and its own keys ([`Login::authority`]).
+    pub authority: Index,
 }
 
 impl Login {
@@ -60,7 +60,7 @@ impl Handlers {
         let Some((recipient, deferred)) = self.requests.take_deferred(ticket) else {
             return Some(answer);
         };
-        let DeferredRequest { request, routing, login, users_version } = deferred;
+        let DeferredRequest { request, routing, login, authority } = deferred;
         let is_awaited = match recipient.reply {
             ReplyTo::Call(id, _) => self.etcd_calls().has_call(recipient.conn, id),
             _ => self.all.get(&recipient.conn).is_some(),
@@ -73,12 +73,11 @@ impl Handlers {
             (Answer::Found { index, .. }, _) if index > node.machine().applied() => {
                 try_again("this node is far behind the leader")
             }
-            _ if users_version != node.machine().users().version() => try_again(USERS_HAVE_CHANGED),
             (_, Some(remote)) => {
                 let work = &mut self.requests.work;
                 let used = LeaseUse::of(&request, node.machine().store());
                 let Some(Err(denial)) = used.map(|it| login.check_leases(&it, node, work)) else {
-                    node.request(ticket, request, routing);
+                    node.request_as(authority, ticket, request, routing);
                     return None;
                 };
                 let asker =

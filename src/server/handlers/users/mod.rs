@@ -13,7 +13,7 @@ mod revoke;
 use super::context::Context;
 use super::redis::RedisHandler;
 use super::redis::clients::ClientInfo;
-use crate::kv::{DEFAULT_USER, User, Users};
+use crate::kv::{DEFAULT_USER, Grant, User, Users};
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::binary::scripts::Caller;
@@ -66,6 +66,8 @@ pub struct Login {
     is_of_etcd: bool,
     /// The version of the users at which it was allowed to do everything.
     unrestricted_at: Option<Index>,
+    /// A version of the users, and the grant that it gives.
+    grant: Option<(Index, Grant)>,
     /// The start of the hash of the password with which it has logged in.
     password: Option<[u8; 8]>,
     /// The password was given while `default` needed none. It is checked once that user has one.
@@ -114,7 +116,7 @@ impl Login {
 
     /// This login, for calls of etcd's API.
     pub fn for_etcd(self) -> Self {
-        Login { is_of_etcd: true, ..self }
+        Login { is_of_etcd: true, grant: None, ..self }
     }
 
     /// Who it is, for the node that runs its script.
@@ -143,6 +145,7 @@ impl Login {
     pub fn keep(&mut self, users: &Users) {
         if let Some(user) = self.user(users) {
             self.named = Some(NamedUser::new(self.name(), user));
+            self.grant = None;
             self.is_password_unchecked = false;
         }
     }
@@ -173,6 +176,29 @@ impl Login {
             None => user.needs_no_password(),
         };
         is_same.then_some(user)
+    }
+
+    /// What this client's requests carry, so that the leader can tell whether they are still allowed: an
+    /// encoded grant, or the version of the users.
+    #[inline]
+    pub fn authority(&mut self, node: &Node) -> Index {
+        let version = node.machine().users().version();
+        if self.grant.is_none_or(|(granted_at, _)| granted_at != version) {
+            self.grant = self.new_grant(node).map(|grant| (version, grant));
+        }
+        self.grant.map_or(version, |(_, grant)| grant.encode())
+    }
+
+    fn new_grant(&self, node: &Node) -> Option<Grant> {
+        if self.is_operator {
+            return Some(Grant::UNCONDITIONAL);
+        }
+        let user = self.user(node.machine().users()).filter(|_| node.has_caught_up_once())?;
+        let is_named = self.named.as_ref().is_some_and(|it| it.created_at == user.created_at());
+        if is_named && !self.is_password_unchecked {
+            return Some(Grant::of_user(user));
+        }
+        Some(Grant::anonymous(user, self.password.as_ref().map_or(&[], |hash| &hash[..])))
     }
 
     /// Whether it may send anything but its password.

@@ -41,7 +41,7 @@ const HEAD_BYTES: usize = 1024;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const USERS_CHANGED: &str = "EXECABORT Transaction discarded because users have changed since \
-    MULTI, and may not be allowed to do this any more; nothing was done, try again";
+    MULTI, and this one may no longer run all of its commands; nothing was done";
 const NOT_ALLOWED: &str = "ERR Command not allowed inside a transaction";
 
 impl RedisHandler {
@@ -55,8 +55,8 @@ impl RedisHandler {
         match (command, self.collected.is_queueing()) {
             (Multi, true) => context.say_error(self, "ERR MULTI calls can not be nested"),
             (Multi, false) => {
-                let users = context.node.machine().users().version();
-                self.collected.queue = Some(Queue { users, ..Queue::default() });
+                let authority = self.info.login.authority(context.node);
+                self.collected.queue = Some(Queue { authority, ..Queue::default() });
                 context.say_ok(self)
             }
             (Watch(_), true) => context.say_error(self, "ERR WATCH inside MULTI is not allowed"),
@@ -155,6 +155,7 @@ impl RedisHandler {
         }
         let queue = self.collected.queue.as_mut().expect("MULTI came before");
         queue.has_collections_level |= context.node.has_collections_level();
+        queue.note_row(call.row);
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
         queue.pattern_listeners.extend(pattern_listeners);
@@ -175,7 +176,12 @@ impl RedisHandler {
             return context.say_error(self, ABORTED);
         }
         // Each command was checked when it was queued.
-        if queue.users != context.node.machine().users().version() {
+        let login = &mut self.info.login;
+        if queue.authority != login.authority(context.node)
+            && !login
+                .user(context.node.machine().users())
+                .is_some_and(|it| queue.is_allowed_for(it))
+        {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);
         }

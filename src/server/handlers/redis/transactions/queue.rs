@@ -3,9 +3,13 @@
 
 use super::apart::QueuedWords;
 use crate::kv::redis::Db;
-use crate::kv::{CreationWatch, Machine, Request, StepBuffer, TransactionStep, WatchedBuffer};
+use crate::kv::{
+    CreationWatch, Machine, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
+};
 use crate::node::RequestKind;
-use crate::protocol::redis::{Action, Format, Local, ScriptCall};
+use crate::protocol::acl::{readmit_ops, readmit_row};
+use crate::protocol::redis::shard_channels::channel_name;
+use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
 use crate::raft::Index;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -59,8 +63,10 @@ pub(super) struct Queue {
     /// For each `PUBLISH` that is a step instead: its place among the commands, its channel, and that
     /// number.
     pub(super) publishing_steps: Vec<(usize, Rc<[u8]>, usize)>,
-    /// The version of the users that allowed them.
-    pub(super) users: Index,
+    /// What has allowed the commands ([`crate::server::handlers::users::Login::authority`]).
+    pub(super) authority: Index,
+    /// The rows of the commands, each once.
+    pub(super) rows: Vec<&'static Row>,
     /// The database after the newest queued `SELECT`.
     pub(super) db: Option<Db>,
     /// See [`Collected::has_dependent_commands`].
@@ -75,6 +81,24 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    pub(super) fn note_row(&mut self, row: &'static Row) {
+        if !self.rows.iter().any(|known| known.name == row.name) {
+            self.rows.push(row);
+        }
+    }
+
+    /// Checks the commands again, after the user's permissions have changed.
+    pub(super) fn is_allowed_for(&self, user: &User) -> bool {
+        let may_publish = |command: &Queued| {
+            let Queued::Local(local) = command else { return true };
+            let Local::Publish { channel, .. } = &**local else { return true };
+            user.rule_sets().any(|rules| rules.may_use_channel(channel_name(channel)))
+        };
+        self.rows.iter().all(|row| readmit_row(user, row))
+            && self.steps.steps().iter().all(|step| readmit_ops(user, &step.ops()))
+            && self.commands.iter().all(may_publish)
+    }
+
     /// The error if its commands cannot be one entry or one call of a script.
     pub(super) fn conflict_of_commands(&self) -> Option<String> {
         let of_store = self.needs_store.filter(|_| self.has_scripts).map(|it| (it, "scripts"));
