@@ -47,7 +47,9 @@ use std::time::Instant;
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
     pub(super) fn read(&mut self, conn: ConnId, now: Instant) {
-        if self.net.inbox(conn).is_none() || !self.admission.admits(conn) {
+        if self.net.inbox(conn).is_none()
+            || !(self.admission.admits(conn) || self.admission.resume_on_input(conn))
+        {
             return;
         }
         // It is not among the others while it is read, so that it can look at them.
@@ -90,6 +92,7 @@ impl<D: Disk> Server<D> {
                 self.admission.queue(conn, unread, &mut self.net, now);
             }
             Pause::Stalled => self.admission.stall(conn, &mut self.net),
+            Pause::StalledUntilInput => self.admission.stall_until_input(conn),
             Pause::Refused(refused) => {
                 self.handlers.counts.rejected += 1;
                 self.peers.note_refused(&self.net, conn, None, &refused, now);

@@ -47,6 +47,8 @@ pub enum Pause {
     NeedMore,
     /// The client must first read its answers, or get those to its earlier commands.
     Stalled,
+    /// Like `Stalled`, but further input may also end the wait.
+    StalledUntilInput,
     /// The client has used its share of this turn.
     TurnIsOver,
     /// The client has to go. It speaks text, and hears why.

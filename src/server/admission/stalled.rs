@@ -20,6 +20,8 @@ const VISITS_PER_TICK: usize = 64;
 #[derive(Debug, Default)]
 pub struct Stalled {
     all: BTreeSet<ConnId>,
+    /// Those whose sockets are still read.
+    until_input: BTreeSet<ConnId>,
     /// Those that may be able to go on.
     changed: BTreeSet<ConnId>,
     /// The client that was resumed last. The next one comes after it.
@@ -38,6 +40,7 @@ impl Stalled {
 
     pub fn remove(&mut self, conn: ConnId) {
         self.all.remove(&conn);
+        self.until_input.remove(&conn);
         self.changed.remove(&conn);
     }
 
@@ -77,6 +80,21 @@ impl Admission {
     pub fn stall(&mut self, conn: ConnId, net: &mut Net) {
         self.stalled.insert(conn);
         net.pause_reading(conn, true);
+    }
+
+    /// Like [`Admission::stall`], but the client is also served again when it sends more.
+    pub fn stall_until_input(&mut self, conn: ConnId) {
+        self.stalled.insert(conn);
+        self.stalled.until_input.insert(conn);
+    }
+
+    /// A client that is not admitted has sent more. Returns whether that has ended its stall.
+    pub fn resume_on_input(&mut self, conn: ConnId) -> bool {
+        let is_resumed = self.stalled.until_input.contains(&conn);
+        if is_resumed {
+            self.stalled.remove(conn);
+        }
+        is_resumed
     }
 
     /// Some stalled clients. Repeated calls go round all of them.

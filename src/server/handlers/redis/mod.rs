@@ -62,8 +62,7 @@ pub struct RedisHandler {
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
-    /// So many of the unread bytes had arrived when a subscriber's barrier was sent.
-    covered_bytes: usize,
+    message_barrier: subscriptions::MessageBarrier,
     scripts: ScriptPipeline,
     /// The requests of pending slots, with their expected answers, in bytes.
     awaited_bytes: usize,
@@ -104,7 +103,7 @@ impl RedisHandler {
             written: 0,
             written_earlier: 0,
             caught_up: None,
-            covered_bytes: 0,
+            message_barrier: subscriptions::MessageBarrier::default(),
             scripts: ScriptPipeline::default(),
             awaited_bytes: 0,
             kept: Charge::new(all_kept),

@@ -41,7 +41,9 @@ impl RedisHandler {
             _ if self.collected.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),
             Action::Script(call) => Some(self.scripts.kind_of_next(call.request, context.node)),
-            Action::Scan { .. } => Some(RequestKind::Search),
+            Action::Scan { .. } | Action::Local(Local::Subscribe(_) | Local::ShardSubscribe(_)) => {
+                Some(RequestKind::Search)
+            }
             Action::Local(local) if self.follows_messages(local, context) => {
                 Some(RequestKind::Search)
             }
@@ -75,14 +77,14 @@ impl RedisHandler {
         if self.sequence.must_wait(kind, token) {
             return Err(self.stall());
         }
-        let covered_bytes = std::mem::take(&mut self.covered_bytes);
+        let barrier = std::mem::take(&mut self.message_barrier);
         if kind == RequestKind::Write {
             return Ok(());
         }
         if let Action::Local(local) = action
             && self.follows_messages(local, context)
         {
-            return self.await_messages(context, local, (bytes, covered_bytes), caught_up);
+            return self.await_messages(context, bytes, barrier);
         }
         if caught_up.is_none()
             && (self.must_catch_up(context, action) || self.may_lack_script(context, action))
@@ -118,6 +120,8 @@ impl RedisHandler {
             }
             Action::Scan { .. } => lacks_own_write && self.info.read_only,
             Action::Edit(_) | Action::Script(_) | Action::Transaction(_) => false,
+            // A subscription begins after the writes that this node has answered, applied or not.
+            Action::Local(Local::Subscribe(_) | Local::ShardSubscribe(_)) => false,
             Action::Local(Local::PubSub(_) | Local::ShardPubSub(_)) => {
                 lacks_own_write || context.shared.redis.counts_lag(context.node)
             }

@@ -102,6 +102,7 @@ impl RedisState {
         let mut answered = self.streamed.send(clients, node, net, now);
         answered.extend(self.rdb_transfers.send(clients, node, net, now));
         self.pass_on_key_events(node, spare_bytes);
+        self.pubsub.known_commit = node.raft().known_commit();
         self.tracking.invalidate(clients, node, net);
         self.deliver_published(clients, node.machine().applied(), net, now);
         answered

@@ -1,6 +1,6 @@
 //! Pub/sub is that of one server: one order, counts of all nodes, and no silent loss.
 
-use crate::support::processes::{Cluster, QUICK, await_condition};
+use crate::support::processes::{Cluster, QUICK, await_condition, sleep};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -152,4 +152,41 @@ fn a_transaction_counts_the_subscribers_at_its_exec() {
     client.expect(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("PUBLISH news a", "+QUEUED")]);
     let _listener = subscriber(&cluster, 0, "SUBSCRIBE news");
     client.expect(&[("EXEC", "[+PONG :1]")]);
+}
+
+#[test]
+fn a_subscription_holds_from_its_arrival_whatever_its_connection_waits_for() {
+    let cluster = Cluster::start(3, &["--election", "2s"]);
+    let [leader, follower, _] = roles(&cluster);
+    let mut publisher = Resp::connect(&cluster, leader);
+    cluster.set_latency(Duration::from_millis(20));
+    for is_stalled in [false, true] {
+        for earlier in ["SUBSCRIBE other", "UNSUBSCRIBE old", "UNSUBSCRIBE", "PING"] {
+            let mut listener = subscriber(&cluster, follower, "SUBSCRIBE old");
+            if is_stalled {
+                cluster.pause(follower);
+            }
+            for command in [earlier, "SUBSCRIBE news"] {
+                listener.send_line(command);
+                sleep(Duration::from_millis(1));
+            }
+            publisher.ask("PUBLISH news first");
+            sleep(Duration::from_millis(100));
+            cluster.resume(follower);
+            listener.hear();
+            assert!(listener.hear().starts_with("[subscribe news "), "{earlier}");
+            publisher.ask("PUBLISH news second");
+            assert_eq!(listener.hear(), "[message news first]", "{earlier}");
+        }
+    }
+}
+
+#[test]
+fn a_subscription_hears_nothing_that_its_own_node_has_acknowledged_before() {
+    let cluster = Cluster::start(3, &["--election", "2s"]);
+    let [_, follower, _] = roles(&cluster);
+    let [mut publisher, mut listener] = [follower; 2].map(|it| Resp::connect(&cluster, it));
+    listener.pipeline(&["PUBLISH news old", "SUBSCRIBE news"]);
+    publisher.ask("PUBLISH news new");
+    assert_eq!(listener.hear(), "[message news new]");
 }

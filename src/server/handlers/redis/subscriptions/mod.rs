@@ -7,6 +7,7 @@ mod counts;
 mod direct;
 mod losses;
 pub mod notifications;
+mod order;
 pub mod pubsub;
 mod sequencer;
 
@@ -22,6 +23,7 @@ use crate::raft::{Index, NodeId};
 use crate::server::admission::memory::{Charge, Total};
 pub(crate) use direct::Outbound;
 pub(super) use losses::Loss;
+pub(super) use order::MessageBarrier;
 use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -108,6 +110,9 @@ pub struct PubSub {
     /// Clients that have missed a message, and have to be closed.
     lost: Vec<(ConnId, Loss)>,
     sequencer: Sequencer,
+    /// The commit index that this node knew before it last read its sockets. What it has read together
+    /// with a `SUBSCRIBE` may have been published after that command arrived.
+    pub(super) known_commit: Index,
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
     kept: Charge,
@@ -221,6 +226,7 @@ impl PubSub {
             kept_for_members: Charge::new(all_kept),
             lost: Vec::new(),
             sequencer: Sequencer::new(stall_timeout),
+            known_commit: 0,
             waiting: VecDeque::new(),
             prepaid_bytes: 0,
             kept: Charge::new(all_kept),

@@ -52,62 +52,12 @@ pub(in crate::server::handlers::redis) fn count_format(count: usize) -> Format {
 }
 
 /// Whether the command is about messages that come through the log.
-fn concerns_log(command: &Subscribe) -> bool {
+pub(in crate::server::handlers::redis) fn concerns_log(command: &Subscribe) -> bool {
     let names = &command.names;
     command.by_pattern || names.is_empty() || !names.iter().all(|it| is_own_channel(it))
 }
 
 impl RedisHandler {
-    /// Whether the command must follow every message that was acknowledged before it. A new subscription
-    /// gets none of those, and an old one gets all before it ends, or before the reply to `PING`.
-    pub(in crate::server::handlers::redis) fn follows_messages(
-        &self,
-        local: &Local,
-        context: &Context<'_>,
-    ) -> bool {
-        let redis = &context.shared.redis;
-        match local {
-            Local::Subscribe(it) | Local::ShardSubscribe(it) if it.wanted => concerns_log(it),
-            Local::Subscribe(_)
-            | Local::ShardSubscribe(_)
-            | Local::Ping(_)
-            | Local::Quit
-            | Local::Reset => {
-                !self.subscriptions.is_empty()
-                    && redis.logs_messages(context.node)
-                    && redis.pubsub.names(context.conn).any(|it| it.1 || !is_own_channel(it.0))
-            }
-            _ => false,
-        }
-    }
-
-    /// Stalls such a command, of this length, until this node has applied those messages. One barrier
-    /// serves all such commands that have arrived behind each other.
-    pub(in crate::server::handlers::redis) fn await_messages(
-        &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        (bytes, covered_bytes): (usize, usize),
-        caught_up: Option<Index>,
-    ) -> Step {
-        let is_current = context.node.has_applied_all_answered();
-        let has_failed = caught_up == Some(Index::MAX) || context.node.is_cut_off();
-        let joins = matches!(local, Local::Subscribe(it) | Local::ShardSubscribe(it) if it.wanted);
-        if joins && !is_current && has_failed && context.shared.redis.logs_messages(context.node) {
-            return Err(Pause::Close(Loss::NoLeader.reason().into()));
-        }
-        if is_current || has_failed || caught_up.is_some() || bytes.max(1) <= covered_bytes {
-            self.covered_bytes = covered_bytes.saturating_sub(bytes);
-            return Ok(());
-        }
-        if self.sequence.must_wait(RequestKind::Alone, None) {
-            return Err(self.stall());
-        }
-        self.covered_bytes = context.unread.len();
-        self.catch_up(context);
-        Err(self.stall())
-    }
-
     pub fn subscribe(
         &mut self,
         context: &mut Context<'_>,
@@ -121,13 +71,15 @@ impl RedisHandler {
             return context.say_failed(self, failure);
         }
         let (node, mut reply) = (&*context.node, Vec::new());
-        // A node that has started without a leader has not applied the end of its log, which is old
-        // news.
-        let since = if node.is_cut_off() {
-            node.raft().log().last().index
-        } else {
-            node.machine().applied()
-        };
+        let redis = &context.shared.redis;
+        if command.wanted
+            && concerns_log(&command)
+            && node.is_cut_off()
+            && redis.logs_messages(node)
+        {
+            return Err(Pause::Close(Loss::NoLeader.reason().into()));
+        }
+        let since = redis.pubsub.known_commit.max(redis.pubsub.sequencer.newest_seen());
         let may_change = command.wanted || !self.subscriptions.is_empty();
         let tells_leader =
             may_change && concerns_log(&command) && context.shared.redis.counts_lag(node);

@@ -1,0 +1,97 @@
+//! Where a subscriber's commands stand among the messages.
+//!
+//! `SUBSCRIBE` takes effect when it arrives, because many libraries do not wait for its reply. So at a
+//! follower it may hear a message that another node has just acknowledged.
+//!
+//! `PING`, `UNSUBSCRIBE`, `RESET` and `QUIT` follow every message that was acknowledged before them, for
+//! which a follower needs a barrier. That wait ends early when a `SUBSCRIBE` arrives behind them.
+
+use super::losses::is_own_channel;
+use crate::kv::Request;
+use crate::node::RequestKind;
+use crate::protocol::redis::Local;
+use crate::protocol::redis::resp::{self, TextLimits, TextStep};
+use crate::server::admission::{Pause, Step};
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::pending::Pending;
+
+/// So many of a waiting subscriber's bytes are read, and searched for a `SUBSCRIBE`.
+const LOOK_AHEAD_BYTES: usize = 64 * 1024;
+
+/// The state of a connection's newest barrier.
+#[derive(Debug, Default, Clone, Copy)]
+pub(in crate::server::handlers::redis) struct MessageBarrier {
+    /// The commands in so many of the unread bytes need no further barrier.
+    covered_bytes: usize,
+    is_awaited: bool,
+}
+
+impl RedisHandler {
+    /// Whether the command must follow every message that was acknowledged before it.
+    pub(in crate::server::handlers::redis) fn follows_messages(
+        &self,
+        local: &Local,
+        context: &Context<'_>,
+    ) -> bool {
+        let redis = &context.shared.redis;
+        let follows = match local {
+            Local::Subscribe(it) | Local::ShardSubscribe(it) => !it.wanted,
+            _ => matches!(local, Local::Ping(_) | Local::Quit | Local::Reset),
+        };
+        follows
+            && !self.subscriptions.is_empty()
+            && redis.logs_messages(context.node)
+            && redis.pubsub.names(context.conn).any(|it| it.1 || !is_own_channel(it.0))
+    }
+
+    /// Stalls such a command, of this length, until this node has applied those messages. One barrier
+    /// serves all such commands that have arrived behind each other.
+    pub(in crate::server::handlers::redis) fn await_messages(
+        &mut self,
+        context: &mut Context<'_>,
+        bytes: usize,
+        barrier: MessageBarrier,
+    ) -> Step {
+        let mut covered_bytes = barrier.covered_bytes;
+        let is_waiting = barrier.is_awaited && !self.sequence.is_empty();
+        let may_lag = !context.node.has_applied_all_answered() && !context.node.is_cut_off();
+        if may_lag && (is_waiting || bytes.max(1) > covered_bytes) {
+            let Some(before) = bytes_before_subscription(context) else {
+                if !is_waiting {
+                    covered_bytes = context.unread.len();
+                    let no_reply = Pending::Shared(Vec::new());
+                    self.submit(context, no_reply, RequestKind::Search, Request::barrier());
+                }
+                self.message_barrier = MessageBarrier { covered_bytes, is_awaited: true };
+                let stalled = self.stall();
+                let looks_ahead = context.unread.len() < LOOK_AHEAD_BYTES;
+                return Err(if looks_ahead { Pause::StalledUntilInput } else { stalled });
+            };
+            covered_bytes = before;
+        }
+        self.message_barrier.covered_bytes = covered_bytes.saturating_sub(bytes);
+        Ok(())
+    }
+}
+
+/// Where the first unread command begins that subscribes to something.
+fn bytes_before_subscription(context: &Context<'_>) -> Option<usize> {
+    let unread = &context.unread[..context.unread.len().min(LOOK_AHEAD_BYTES)];
+    let (limits, mut start) = (TextLimits::new(&context.config.limits), 0);
+    let subscribes = |name: &[u8]| {
+        ["subscribe", "psubscribe", "ssubscribe"]
+            .iter()
+            .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+    };
+    while start < unread.len() {
+        match resp::next_command(&unread[start..], &mut Vec::new(), &limits) {
+            TextStep::Command { args, .. } if args.first().is_some_and(|it| subscribes(it)) => {
+                return Some(start);
+            }
+            TextStep::Command { consumed, .. } | TextStep::Empty { consumed } => start += consumed,
+            _ => break,
+        }
+    }
+    None
+}
