@@ -3,7 +3,7 @@
 
 use super::audit::Point;
 use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
-use super::{Node, Outgoing, Peer, PeerMessage};
+use super::{Node, Outgoing, Peer, PeerMessage, PresumedUntil};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};
 use std::fmt;
@@ -119,7 +119,7 @@ impl Node {
             lost_in_term: self.raft.term(),
             ..Restored::default()
         };
-        let mut machine = Machine::default();
+        let (users, mut machine) = (self.users().clone(), Machine::default());
         machine.free_slowly(std::mem::take(&mut self.machine));
         let mut fresh = Node::new(self.config.clone(), restored, machine);
         fresh.raft.keep_promises_of(&self.raft);
@@ -128,6 +128,7 @@ impl Node {
         fresh.capacity = self.capacity.with_empty_disk();
         fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.cache = std::mem::take(&mut self.cache);
+        fresh.presume_users(users, PresumedUntil::CaughtUp);
         fresh.acl_check = self.acl_check;
         fresh.ids = self.ids;
         fresh.order.epoch = self.order.epoch + 1;

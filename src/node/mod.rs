@@ -12,6 +12,7 @@
 //!
 //! - The inputs are in this file, and `turn.rs` is the flush: it applies entries and answers.
 //! - `requests/` checks a request, and proposes it, reads, or forwards it to the leader.
+//! - `service.rs` says whether this node can serve clients.
 //! - `members/` bootstraps a cluster, changes its members and transfers leadership.
 //! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
 //! - `cluster_time.rs` compares the voters' clocks, and `log_time.rs` corrects the log's time by them.
@@ -43,8 +44,8 @@ mod peers;
 mod read_lease;
 mod recency;
 mod requests;
+mod service;
 mod snapshot;
-mod start;
 #[cfg(test)]
 pub(crate) mod testing;
 mod throttling;
@@ -70,6 +71,7 @@ pub(crate) use requests::scripts::{
 };
 pub use requests::sequence::{RequestKind, Sequence};
 pub(crate) use requests::waiters::{ParkedCommand, REGISTRATION, WITHDRAWAL, WaitQueues, WaiterId};
+pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
 use crate::kv::{Answer, Limits, Machine, Request};
@@ -277,8 +279,7 @@ pub struct Node {
     /// Entries up to this one may change users.
     users_known_at: Index,
     acl_check: users::AclCheck,
-    /// `None` once it is applied.
-    start_backlog: Option<start::StartBacklog>,
+    service: service::ServiceState,
     /// When the present snapshot is on disk, the log after this position stays.
     keeps_log_after: Position,
     /// The term this node leads, as of the last input.
@@ -332,7 +333,7 @@ impl Node {
         let mut rng = fastrand::Rng::with_seed(config.raft.seed);
         assert_eq!(machine.applied(), raft.commit_index(), "the state is that of the snapshot");
         let mut node = Node {
-            start_backlog: Some(start::StartBacklog::new(raft.log().last().index)),
+            service: service::ServiceState::new(raft.log().last().index),
             raft,
             machine,
             ids: RequestIds::new(&mut rng),
@@ -487,6 +488,7 @@ impl Node {
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
         self.tick_cache();
+        self.tick_service();
     }
 
     /// A client sends a request, and the present users allow that. A later flush returns the answer

@@ -62,7 +62,10 @@ impl Node {
 
     /// Whether this node has a state that it may show.
     pub fn has_state(&self) -> bool {
-        self.machine.applied() > 0 && self.divergence.is_none() && self.knows_users()
+        self.machine.applied() > 0
+            && self.divergence.is_none()
+            && self.knows_users()
+            && !self.may_outrun_users()
     }
 
     /// Whether a connected member speaks only protocol versions before this one.

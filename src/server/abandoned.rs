@@ -1,4 +1,4 @@
-//! Drops the requests that wait for a leader, or for the end of a pause, once their client has left.
+//! Drops the requests that wait for a leader, a start or the end of a pause, once their client has left.
 //!
 //! Such a client has timed out, and goes on with another connection. Its write would run a second time,
 //! or replace a later one. A write that has reached a leader's log cannot be taken back, but it is not
@@ -59,7 +59,9 @@ impl<D: Disk> Server<D> {
     #[inline]
     pub(super) fn drop_abandoned(&mut self, has_tick: bool, now: Instant) {
         let before = self.waiting.since;
-        self.waiting.since = self.replica.node().awaits_leader().then(|| before.unwrap_or(now));
+        let is_waiting =
+            self.replica.node().awaits_leader() || self.handlers.access.penalties.has_deadlines();
+        self.waiting.since = is_waiting.then(|| before.unwrap_or(now));
         if self.waiting.since.is_some() && (has_tick || before.is_none()) {
             self.close_departed(now);
             self.abandon_writes();
@@ -72,7 +74,7 @@ impl<D: Disk> Server<D> {
     fn close_departed(&mut self, now: Instant) {
         let Server { handlers, net, replica, waiting, .. } = self;
         let is_short = waiting.since.is_some_and(|since| now < since + SHORT_WAIT);
-        let (users, mut departed) = (replica.node().machine().users(), Vec::new());
+        let (users, mut departed) = (replica.node().users(), Vec::new());
         for (conn, handler) in handlers.all.iter() {
             let awaits_leader = waiting.since.is_some() && handler.owed().answers > 0;
             if !awaits_leader && !handlers.access.penalties.holds(conn) {

@@ -220,9 +220,6 @@ impl<D: Disk> Server<D> {
                 let login = first_login(self.replica.node(), &self.net, conn);
                 let client = BinaryClient::new(&self.admission.memory.kept, login, version);
                 *handler = Handler::Binary(Box::new(client));
-                if self.handlers.access.lacks_required_password(self.replica.node()) {
-                    self.handlers.access.penalties.hold(conn);
-                }
             }
             Met::Peer(peer, evidence) => {
                 *handler = Handler::Peer { peer: peer.id };
@@ -537,6 +534,6 @@ fn take_report(
 
 /// Who a client is before it says anything. Its certificate may name a user.
 fn first_login(node: &Node, net: &Net, conn: ConnId) -> Login {
-    let users = node.machine().users();
+    let users = node.users();
     net.user_of(conn).map_or_else(Login::default, |name| Login::of_certificate(&name, users))
 }

@@ -74,7 +74,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn read_ahead(&mut self) {
         for conn in self.admission.next_stalled() {
             if let Some(Handler::Redis(client)) = self.handlers.all.get(&conn)
-                && client.info.login.is_known(self.replica.node().machine().users())
+                && client.info.login.is_known(self.replica.node().users())
             {
                 self.net.read_ahead_if_stuck(conn);
             }

@@ -32,6 +32,7 @@ mod publishing;
 mod redis_ports;
 mod resting;
 mod script_questions;
+mod service;
 mod signals;
 mod silence;
 mod slow_leader;
@@ -43,7 +44,7 @@ use crate::host;
 use crate::kv::Answer;
 use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
-use crate::node::{Outgoing, Ticket};
+use crate::node::{Outgoing, Service, Ticket};
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
@@ -91,6 +92,8 @@ pub struct Server<D: Disk> {
     next_look: Instant,
     rest: resting::Rest,
     waiting: abandoned::Waiting,
+    /// As of the last turn.
+    service: Service,
     terminal: Terminal,
     stopping: Option<Stopping>,
     stop_delay: Duration,
@@ -187,6 +190,7 @@ impl<D: Disk> Server<D> {
             pacing: Pacing::default(),
             disk_speeds: DiskSpeeds::default(),
             records: Records::new(syncs, now),
+            service: Service::Starting,
             terminal: Terminal::of_this_process(),
             stopping: None,
             stop_delay: Tuning::default().stop_delay,
@@ -207,6 +211,7 @@ impl<D: Disk> Server<D> {
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
         }
+        self.presume_users(logged.as_ref().map(|it| it.users.clone()), &tuning.passwords);
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let history = self.config.data_dir.join(PASSWORDS_FILE);
         access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
@@ -288,6 +293,7 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().keep_time();
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
+        self.follow_service();
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {
             self.stop();

@@ -153,7 +153,6 @@ impl Handler {
                     return Err(Pause::Refused(refused));
                 }
                 *self = Handler::Redis(Box::new(context.new_redis_client()));
-                context.hold_until_password_is_set();
             }
             Sniffed::Http if context.encryption.is_err() => {
                 put_error(Status::UpgradeRequired, context.out);

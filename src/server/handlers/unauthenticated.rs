@@ -34,7 +34,7 @@ impl Context<'_> {
     }
 
     pub fn is_unauthenticated(&self, login: &Login) -> bool {
-        !login.is_known(self.node.machine().users())
+        !login.is_known(self.node.users())
     }
 
     /// Whether [`UNAUTHENTICATED_REQUEST_BYTES_MAX`] has to be applied to the next request.
@@ -50,7 +50,7 @@ impl Context<'_> {
     }
 
     pub fn has_right_password(&self, request: &HttpRequest) -> bool {
-        let users = self.node.machine().users();
+        let users = self.node.users();
         request.credentials.as_ref().is_some_and(|it| acl::user_of(users, it).is_some())
     }
 }

@@ -1,6 +1,7 @@
 //! Whether this node can serve clients or pass them on, and in words why not.
 
 use super::{View, log_lines};
+use crate::node::Service;
 use crate::raft::{Index, Raft};
 use crate::server::observe::problems::ProblemKind;
 use std::time::{Duration, Instant};
@@ -77,7 +78,7 @@ impl View<'_> {
         if raft.is_leader() && self.is_out_of_space() {
             reasons.extend(self.own_disk());
         }
-        reasons.extend(self.unreached().or_else(|| self.lags()));
+        reasons.extend(self.unreached().or_else(|| self.lags()).or_else(|| self.holds_clients()));
         reasons
     }
 
@@ -100,6 +101,18 @@ impl View<'_> {
         let is_reached = leader == raft.id() || node.is_connected(leader);
         let what = || format!("it is not connected to the leader, {name}");
         (!is_reached).then(|| (ProblemKind::LeaderUnreached, what()))
+    }
+
+    fn holds_clients(&self) -> Option<(ProblemKind, String)> {
+        let what = match self.node.service() {
+            Service::Serving => return None,
+            Service::Starting if self.node.has_caught_up_once() => {
+                "the cluster does not have the password of --requirepass yet"
+            }
+            Service::Starting => "it has not caught up since its start",
+            Service::Stalled => "it has applied nothing for --request-timeout",
+        };
+        Some((ProblemKind::Behind, what.to_owned()))
     }
 
     fn lags(&self) -> Option<(ProblemKind, String)> {

@@ -31,7 +31,7 @@ impl View<'_> {
         };
         let redis = &self.handlers.redis;
         // Only the hash of a password is known, so the setting is left out if there is one.
-        let default = self.node.machine().users().get(DEFAULT_USER);
+        let default = self.node.users().get(DEFAULT_USER);
         let is_open = default.is_some_and(|user| user.needs_no_password());
         // A client that has set 0 expects to read 0, and not the limit that follows from it.
         let maxmemory = self.node.cache_settings().maxmemory.map(|it| it.value);

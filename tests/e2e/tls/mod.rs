@@ -327,9 +327,10 @@ fn a_node_that_has_just_restarted_calls_no_right_password_wrong() {
     cluster.start_node(0);
     await_condition("the node to answer", || cluster.info(0).is_some());
     let login = format!("AUTH admin {PASSWORD}\n");
-    assert!(cluster.nc(0, &login).starts_with("-TRYAGAIN "));
+    assert_eq!(cluster.nc(0, &login), "+OK\r\n");
+    assert!(cluster.nc(0, "AUTH admin newer\n").starts_with("-LOADING "));
     let call = cluster.nc(0, &as_admin("n", "/v3/maintenance/status", "{}"));
-    assert!(call.starts_with("HTTP/1.1 503 "), "{call}");
+    assert!(call.starts_with("HTTP/1.1 200 "), "{call}");
     cluster.start_node(1);
     let mut config = ClientConfig::new([cluster.address(0)]);
     config.user = Some(("admin".to_owned(), PASSWORD.to_owned()));

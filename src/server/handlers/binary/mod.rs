@@ -206,7 +206,7 @@ impl BinaryClient {
                     }
                 }
                 if let Some(restore) = &mut self.older_restore
-                    && let Err(failure) = restore.check(&request, context.node.machine().users())
+                    && let Err(failure) = restore.check(&request, context.node.users())
                 {
                     return reply_failed(context, id, failure);
                 }
@@ -244,7 +244,7 @@ impl BinaryClient {
     }
 
     fn log_in_binary(&mut self, context: &mut Context<'_>, id: u64, wanted: &Credentials) -> Step {
-        let Err(error) = self.login.log_in(context.node.machine().users(), wanted) else {
+        let Err(error) = self.login.log_in(context.node.users(), wanted) else {
             return reply(context, id, ReplyBody::LoggedIn);
         };
         if error == WRONG_PASSWORD {
@@ -274,7 +274,7 @@ fn check_body(
     login: &mut Login,
     body: &RequestBody,
 ) -> Result<(), NotAllowed> {
-    let users = context.node.machine().users();
+    let users = context.node.users();
     login.check(users, |user| match body {
         RequestBody::Ask(request) => acl::admit_request(user, request),
         RequestBody::Status => acl::check_status(user),

@@ -191,7 +191,7 @@ fn begin_stream(
 
 /// Whether this node may show what it has applied.
 fn can_stream(node: &Node, config: &Config) -> Result<(), Failure> {
-    if node.has_state() {
+    if node.has_state() && node.service() != crate::node::Service::Stalled {
         return Ok(());
     }
     let message = format!("{} has no state to read from; ask another", config.name);

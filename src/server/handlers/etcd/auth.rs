@@ -32,7 +32,7 @@ impl EtcdClient {
         message: &[u8],
     ) -> DispatchResult {
         if let Some(call) = self.calls.get_mut(&id) {
-            let users_version = context.node.machine().users().version();
+            let users_version = context.node.users().version();
             call.pending =
                 PendingCall::Deferred(DeferredRequest { users_version, message: message.into() });
         }
@@ -57,7 +57,7 @@ impl EtcdCalls<'_> {
             Answer::Found { index, .. } if index <= node.machine().applied() => {
                 let next = self.execute_auth((conn, id), &request.message, node, now);
                 // Its token may belong to a user that was new to this node.
-                let is_late = request.users_version != node.machine().users().version();
+                let is_late = request.users_version != node.users().version();
                 next.map_err(|status| match status == RpcStatus::NO_USER && is_late {
                     true => RpcStatus::NOT_DONE,
                     false => status,
@@ -83,7 +83,7 @@ impl EtcdCalls<'_> {
         node: &Node,
         now: Instant,
     ) -> Result<AuthStep, RpcStatus> {
-        let users = node.machine().users();
+        let users = node.users();
         let client = self.clients.get_mut(conn).ok_or(RpcStatus::STOPPED)?;
         let (remote, call) = (client.remote, client.calls.get_mut(&id).ok_or(RpcStatus::STOPPED)?);
         let method = call.method;
@@ -133,7 +133,7 @@ impl EtcdCalls<'_> {
         node: &Node,
         (remote, at): (SocketAddr, Instant),
     ) -> Result<String, RpcStatus> {
-        let users = node.machine().users();
+        let users = node.users();
         // Clients go on without a token then.
         if users.are_open() {
             return Err(RpcStatus::AUTH_NOT_ENABLED);
@@ -165,7 +165,7 @@ fn check(
     (method, message): (Method, &[u8]),
     change: &Option<Request>,
 ) -> Result<(), NotAllowed> {
-    let users = node.machine().users();
+    let users = node.users();
     let wanted = auth::requested_name(message).unwrap_or_default();
     let is_own = match method {
         Method::UserGet => wanted == login.name(),

@@ -68,7 +68,7 @@ impl EtcdCalls<'_> {
                 && client.may_have_more(outbox_max)
                 && let Some((id, request)) = client.deferred.pop_front()
             {
-                if client.may_still(id, &request, node.machine().users()) {
+                if client.may_still(id, &request, node.users()) {
                     self.submit_for_call((conn, id), request, node, now);
                 } else if let Some(outbox) = net.outbox(conn) {
                     client.end(id, &RpcStatus::PERMISSION_DENIED, outbox);

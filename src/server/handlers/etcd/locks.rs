@@ -316,7 +316,7 @@ impl EtcdCalls<'_> {
         let Some(client) = self.clients.get_mut(conn) else { return };
         let waiter = client.calls.get_mut(&id).and_then(|call| call.pending.waiter());
         let read = waiter.map(|waiter| read_leader(&waiter.name));
-        let may_hear = read.is_some_and(|read| client.may_still(id, &read, node.machine().users()));
+        let may_hear = read.is_some_and(|read| client.may_still(id, &read, node.users()));
         let Some(call) = client.calls.get_mut(&id) else { return };
         let Some(waiter) = call.pending.waiter() else { return };
         let now = host::now();

@@ -308,7 +308,7 @@ impl LongAnswer {
             Wanted::Read(_) if node.machine().is_incomplete() => {
                 Err(status_of_failure(&incomplete()))
             }
-            Wanted::Read(request) if !client.may_still(id, request, node.machine().users()) => {
+            Wanted::Read(request) if !client.may_still(id, request, node.users()) => {
                 Err(RpcStatus::PERMISSION_DENIED)
             }
             Wanted::Read(_) | Wanted::Written(_) => Ok(()),

@@ -425,6 +425,15 @@ impl EtcdClient {
         if options.needs_leader && context.shared.etcd.leaderless.is_long {
             return Err(leaderless::status_without_leader(method, context.node));
         }
+        let awaits_changes =
+            matches!(method, Method::Watch | Method::Lock | Method::Campaign | Method::Observe);
+        if awaits_changes && context.node.service() == crate::node::Service::Stalled {
+            return Err(if method.answers_many() {
+                RpcStatus::CATCHING_UP
+            } else {
+                RpcStatus::NOT_DONE
+            });
+        }
         let login = Self::caller(context, options.token, options.credentials)?;
         self.has_logged_in |= login.is_some();
         let deadline = wait.and_then(|wait| context.now.checked_add(wait));

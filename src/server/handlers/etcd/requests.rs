@@ -32,7 +32,7 @@ impl EtcdClient {
         token: Option<&str>,
         credentials: Option<&Credentials>,
     ) -> Result<Option<Login>, RpcStatus> {
-        let users = context.node.machine().users();
+        let users = context.node.users();
         if let Some(wanted) = credentials {
             return Login::of_password(users, wanted).map(Some).map_err(|error| {
                 if error == WRONG_PASSWORD {
@@ -275,7 +275,7 @@ impl EtcdClient {
         check: impl Fn(&User, &Store) -> Result<(), Denial>,
     ) -> Result<(), RpcStatus> {
         let (machine, login) = (context.node.machine(), self.login_of(id));
-        let checked = login.check(machine.users(), |user| check(user, machine.store()));
+        let checked = login.check(context.node.users(), |user| check(user, machine.store()));
         checked.map_err(|refused| {
             let user = login.name();
             let asker = Asker { user, client: None, remote: context.remote, at: context.now };

@@ -165,7 +165,7 @@ impl EtcdClient {
         if is_read && !is_behind {
             snapshot.asked_at = now;
             // It may have lost the permission meanwhile.
-            return match self.may_still(id, &Request::Backup(next), node.machine().users()) {
+            return match self.may_still(id, &Request::Backup(next), node.users()) {
                 true => Ok(Some(next)),
                 false => Err(RpcStatus::PERMISSION_DENIED),
             };

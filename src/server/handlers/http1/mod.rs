@@ -22,10 +22,6 @@ impl Context<'_> {
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
         let mut response = Vec::new();
-        if !request.is_probe() && self.shared.access.lacks_required_password(self.node) {
-            put_refusal(Status::Unavailable, request, &mut response);
-            return response;
-        }
         if let Some(route) = Route::of(&request.path) {
             let (status, content_type, body) = match read_data(self, route, request) {
                 Ok(json) => (Status::Ok, "application/json", json + "\n"),
@@ -85,14 +81,14 @@ impl Context<'_> {
 /// The user of the connection, if it may see the page. That shows what `INFO` shows.
 fn connection_user(context: &Context<'_>) -> Option<String> {
     let may = |user: &User| acl::check_sets(user, acl::check_status).is_ok();
-    let user = context.login.user(context.node.machine().users());
+    let user = context.login.user(context.node.users());
     user.is_some_and(may).then(|| context.login.name().to_owned())
 }
 
 /// The user that the request names with its password, if it may see the page.
 fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<String, Status> {
     let wanted = request.credentials.as_ref().ok_or(Status::Unauthorized)?;
-    let Some((name, user)) = acl::user_of(context.node.machine().users(), wanted) else {
+    let Some((name, user)) = acl::user_of(context.node.users(), wanted) else {
         context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         let knows_users = context.node.has_caught_up_once();
         return Err(if knows_users { Status::Unauthorized } else { Status::Unavailable });
@@ -130,11 +126,15 @@ fn read_data(
         })?,
     };
     let machine = context.node.machine();
+    if !context.node.has_state() {
+        let reason = "This node is catching up. Nothing was read: try again.";
+        return Err((Status::Unavailable, reason.to_owned()));
+    }
     if machine.is_applying() {
         let reason = "A large write is being applied. Nothing was read: try again.";
         return Err((Status::Unavailable, reason.to_owned()));
     }
-    let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
+    let user = context.node.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
     let mut viewer = Viewer::new(user, machine, context.node.wait_queues());
     let answer = viewer.answer(route, &request.query);
     let work = viewer.work();

@@ -215,7 +215,7 @@ impl RedisHandler {
                 return context.say_about(self, &Question::Clients(&clients));
             }
             ClientCommand::Kill(clients) => {
-                let users = context.node.machine().users();
+                let users = context.node.users();
                 if let Some(name) = clients.user.as_ref().filter(|name| users.get(name).is_none()) {
                     return context.say_error(self, &format!("ERR No such user '{name}'"));
                 }

@@ -11,7 +11,7 @@ use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::redis::signature::Flag;
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
-use crate::node::{Node, RequestKind};
+use crate::node::{Node, RequestKind, Service};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
@@ -20,7 +20,7 @@ use crate::protocol::redis::{
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
-use crate::server::handlers::users::NOT_LOGGED_IN;
+use crate::server::handlers::users::{NOT_LOGGED_IN, NotAllowed};
 use crate::util::stamp::unix_time;
 
 /// A command before it is parsed.
@@ -160,18 +160,27 @@ impl RedisHandler {
     }
 
     pub(super) fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
-        let checked = Call::new(&words.args).and_then(|call| {
-            self.check_command(context, &call)?;
-            Ok(call)
-        });
-        let call = match checked {
+        let call = match Call::new(&words.args) {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
+        let allowed = self.check_user(context, &call);
+        if matches!(allowed, Err(NotAllowed::Denied(_))) {
+            self.await_users(context, words)?;
+        }
+        if let Err(error) = self.check_command(context, &call, allowed) {
+            return self.refuse_command(context, words, &error);
+        }
+        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();
+        if (is_gated || call.command.has(redis::Flag::NoAuth))
+            && let Some(step) = self.pass_gate(context, words, &action)
+        {
+            return step;
+        }
         if context.node.machine().is_following() && self.is_refused_by_replica(context, &call)? {
             return self.refuse_command(context, words, READ_ONLY_REPLICA);
         }
-        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if self.collected.is_queueing()
             && let Some(step) = self.dispatch_in_transaction(context, words, &call, &action)
         {
@@ -286,7 +295,7 @@ impl RedisHandler {
         context.is_silent = self.info.note_command(CommandName::new(row, &words.args), context.now);
     }
 
-    fn refuse_command(
+    pub(super) fn refuse_command(
         &mut self,
         context: &mut Context<'_>,
         words: &Words<'_>,
@@ -509,7 +518,7 @@ impl RedisHandler {
         {
             return context.say_error(self, error);
         }
-        if !self.info.login.is_known(context.node.machine().users()) {
+        if !self.info.login.is_known(context.node.users()) {
             return context.say_error(self, HELLO_WITHOUT_LOGIN);
         }
         let info = &mut self.info;

@@ -106,7 +106,7 @@ impl RedisHandler {
     fn reads_plainly(&mut self, context: &Context<'_>) -> bool {
         let (node, info) = (&*context.node, &mut self.info);
         info.is_plain()
-            && info.login.is_unrestricted(node.machine().users())
+            && info.login.is_unrestricted(node.users())
             && node.reads_at_once(self.sequence.last_write())
             && !self.sequence.must_wait(RequestKind::Read, node.term_in_charge())
             && !self.collected.is_queueing()

@@ -10,6 +10,7 @@ pub mod blocking;
 pub mod clients;
 pub mod commands;
 pub mod edits;
+mod gate;
 mod get_runs;
 pub mod held_pops;
 mod key_events;
@@ -63,6 +64,8 @@ pub struct RedisHandler {
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
     message_barrier: subscriptions::MessageBarrier,
+    /// Since when the unread commands have waited for the node to start.
+    held_since: Option<std::time::Instant>,
     scripts: ScriptPipeline,
     /// The requests of pending slots, with their expected answers, in bytes.
     awaited_bytes: usize,
@@ -104,6 +107,7 @@ impl RedisHandler {
             written_earlier: 0,
             caught_up: None,
             message_barrier: subscriptions::MessageBarrier::default(),
+            held_since: None,
             scripts: ScriptPipeline::default(),
             awaited_bytes: 0,
             kept: Charge::new(all_kept),

@@ -25,7 +25,7 @@ impl RedisHandler {
             warn!("{}", short_password_warning(user));
         }
         if change.keeps_login {
-            self.info.login.keep(context.node.machine().users());
+            self.info.login.keep(context.node.users());
         }
         self.ask_store(context, change.request, Shape::Plain.into())
     }

@@ -31,7 +31,7 @@ impl Login {
     /// Whether the request has to be deferred. Adds the cost of the check to `work`.
     #[inline]
     pub fn must_defer(&mut self, request: &Request, node: &Node, work: &mut u64) -> bool {
-        if self.is_unrestricted(node.machine().users()) {
+        if self.is_unrestricted(node.users()) {
             return false;
         }
         let Some(used) = LeaseUse::of(request, node.machine().store()) else { return false };
@@ -39,7 +39,7 @@ impl Login {
     }
 
     pub fn check_leases(&self, used: &LeaseUse, node: &Node, work: &mut u64) -> Result<(), Denial> {
-        let user = self.user(node.machine().users()).ok_or(Denial::Command("lease".to_owned()))?;
+        let user = self.user(node.users()).ok_or(Denial::Command("lease".to_owned()))?;
         let mut steps = 0;
         let checked = used.check(user, node.machine().store(), &mut steps);
         *work += steps * KEY_CHECK_WORK;

@@ -14,7 +14,7 @@ use super::context::Context;
 use super::redis::RedisHandler;
 use super::redis::clients::ClientInfo;
 use crate::kv::{DEFAULT_USER, Grant, User, Users};
-use crate::node::Node;
+use crate::node::{Node, Service};
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::binary::scripts::Caller;
 use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag, unknown_command};
@@ -48,7 +48,7 @@ pub const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
 pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =
-    "TRYAGAIN this node has just started, and may not know the user yet: not done, try again";
+    "LOADING this node has just started, and may not know the user yet: not done, try again";
 pub const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
@@ -101,7 +101,7 @@ impl Login {
 
     /// `None`: the token is not valid, or no longer.
     pub fn of_token(token: &str, node: &Node) -> Option<Self> {
-        let users = node.machine().users();
+        let users = node.users();
         let legacy = || acl::user_of_token(users, token).filter(|_| uses_legacy_tokens(node));
         let (name, user) = acl::open_token(users, token).or_else(legacy)?;
         let named = Some(NamedUser::new(name, user));
@@ -182,23 +182,28 @@ impl Login {
     /// encoded grant, or the version of the users.
     #[inline]
     pub fn authority(&mut self, node: &Node) -> Index {
-        let version = node.machine().users().version();
+        let version = node.users().version();
         if self.grant.is_none_or(|(granted_at, _)| granted_at != version) {
             self.grant = self.new_grant(node).map(|grant| (version, grant));
         }
-        self.grant.map_or(version, |(_, grant)| grant.encode())
+        self.grant.map_or_else(|| node.known_users_version(), |(_, grant)| grant.encode())
     }
 
     fn new_grant(&self, node: &Node) -> Option<Grant> {
         if self.is_operator {
             return Some(Grant::UNCONDITIONAL);
         }
-        let user = self.user(node.machine().users()).filter(|_| node.has_caught_up_once())?;
+        let user = self.user(node.users()).filter(|_| node.service() != Service::Starting)?;
         let is_named = self.named.as_ref().is_some_and(|it| it.created_at == user.created_at());
         if is_named && !self.is_password_unchecked {
             return Some(Grant::of_user(user));
         }
         Some(Grant::anonymous(user, self.password.as_ref().map_or(&[], |hash| &hash[..])))
+    }
+
+    /// Whether it has shown a password or a certificate, or needs none because of `--local-admin`.
+    pub fn is_authenticated(&self) -> bool {
+        self.is_operator || (self.named.is_some() && !self.is_password_unchecked)
     }
 
     /// Whether it may send anything but its password.
@@ -303,29 +308,32 @@ impl NotAllowed {
 impl Context<'_> {
     /// Clients take a refused password for final, so a node that has just restarted must not say that.
     pub fn refusal_of_login(&self, error: &'static str) -> &'static str {
-        if self.node.has_caught_up_once() { error } else { USERS_NOT_LOADED }
+        if self.node.service() == Service::Starting { USERS_NOT_LOADED } else { error }
     }
 }
 
 impl RedisHandler {
-    /// Whether a Redis client may send this command now.
+    #[inline]
+    pub fn check_user(&mut self, context: &Context<'_>, call: &Call<'_>) -> Result<(), NotAllowed> {
+        if call.command.has(Flag::NoAuth) {
+            return Ok(());
+        }
+        self.info.login.check(context.node.users(), |user| acl::admit_call(user, call))
+    }
+
+    /// Whether a Redis client may send this command now. `allowed`: see [`RedisHandler::check_user`].
     pub fn check_command(
         &mut self,
         context: &mut Context<'_>,
         call: &Call<'_>,
+        allowed: Result<(), NotAllowed>,
     ) -> Result<(), String> {
         // StackExchange.Redis takes a server that answers this command for a sentinel.
         if self.info.port.is_standalone() && call.command.name == "sentinel" {
             return Err(unknown_command(call.words[0], &call.words[1..]));
         }
-        let users = context.node.machine().users();
-        let login = &mut self.info.login;
-        let checked = match call.command.has(Flag::NoAuth) {
-            true => Ok(()),
-            false => login.check(users, |user| acl::admit_call(user, call)),
-        };
-        if let Err(refused) = checked {
-            let mut error = refused.error(login.name());
+        if let Err(refused) = allowed {
+            let mut error = refused.error(self.info.login.name());
             if let NotAllowed::Denied(denial) = refused {
                 if let acl::Denial::Key(key) = &denial
                     && let Some(option) = call.searching_option()
@@ -368,7 +376,7 @@ impl RedisHandler {
         wanted: &Credentials,
     ) -> Result<(), &'static str> {
         let info = &mut self.info;
-        let result = info.login.log_in(context.node.machine().users(), wanted);
+        let result = info.login.log_in(context.node.users(), wanted);
         match result {
             Ok(()) => info.asks_sentinel |= wanted.name.as_deref() == Some(SENTINEL_USER),
             Err(WRONG_PASSWORD) => {

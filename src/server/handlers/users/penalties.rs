@@ -1,5 +1,6 @@
 //! Connections that are not read for a while, because they have sent a wrong password. So nobody tries
-//! many on one connection. Others are held until the node releases them, as during `CLIENT PAUSE`.
+//! many on one connection. Others are held until the node releases them, as during `CLIENT PAUSE`
+//! or its start.
 
 use crate::net::ConnId;
 use std::collections::{BTreeSet, VecDeque};
@@ -14,6 +15,8 @@ pub struct Penalties {
     ends: VecDeque<(Instant, ConnId)>,
     /// The paused connections that wait for [`Penalties::release`].
     held: BTreeSet<ConnId>,
+    /// When some of those go on at the latest.
+    deadlines: BTreeSet<(Instant, ConnId)>,
 }
 
 impl Penalties {
@@ -29,9 +32,21 @@ impl Penalties {
         }
     }
 
+    pub fn hold_until(&mut self, conn: ConnId, deadline: Instant) {
+        self.hold(conn);
+        self.deadlines.insert((deadline, conn));
+    }
+
+    /// Whether connections wait for the node to start.
+    #[inline]
+    pub fn has_deadlines(&self) -> bool {
+        !self.deadlines.is_empty()
+    }
+
     /// Returns the connections that were held.
     pub fn release(&mut self) -> BTreeSet<ConnId> {
         self.paused.retain(|conn| !self.held.contains(conn));
+        self.deadlines.clear();
         std::mem::take(&mut self.held)
     }
 
@@ -47,6 +62,11 @@ impl Penalties {
 
     /// The next connection whose pause is over.
     pub fn next_ended(&mut self, now: Instant) -> Option<ConnId> {
+        if self.deadlines.first().is_some_and(|(deadline, _)| *deadline <= now) {
+            let (_, conn) = self.deadlines.pop_first()?;
+            self.forget(conn);
+            return Some(conn);
+        }
         self.ends.front().filter(|(end, _)| *end <= now)?;
         let (_, conn) = self.ends.pop_front()?;
         self.paused.remove(&conn);

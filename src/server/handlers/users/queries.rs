@@ -11,7 +11,7 @@ use crate::server::handlers::redis::RedisHandler;
 
 impl RedisHandler {
     pub fn answer_acl(&mut self, context: &mut Context<'_>, query: AclQuery) -> Step {
-        let users = context.node.machine().users();
+        let users = context.node.users();
         let (mut reply, version) = (Vec::new(), self.version());
         let out = &mut reply;
         match query {
@@ -51,7 +51,7 @@ fn try_command(
     name: &str,
     args: &[Vec<u8>],
 ) -> Result<Option<String>, String> {
-    let user = context.node.machine().users().get(name);
+    let user = context.node.users().get(name);
     let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     if redis::find(args[0]).is_none() {

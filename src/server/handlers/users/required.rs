@@ -2,15 +2,15 @@
 //! user `default` these passwords, through the log. An unchanged setting replaces no password
 //! ([`super::password_history`]).
 //!
-//! Until that entry is applied, `default` may still be open to everybody. So the node holds its clients
-//! meanwhile, and answers only probes.
+//! Until that entry is applied, `default` may still be open to everybody. So the node presumes these
+//! passwords meanwhile, and does not serve (`node/service.rs`).
 
 use super::Login;
 use super::password_history::PasswordHistory;
 use crate::config::{Password, Tuning};
 use crate::kv::{Answer, DEFAULT_USER, PasswordHash};
 use crate::net::ConnId;
-use crate::node::{Node, Routing, Standing};
+use crate::node::{Node, Routing, Service, Standing};
 use crate::protocol::acl::{require_passwords, short_password_warning};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
@@ -172,6 +172,12 @@ impl Access {
         }
     }
 
+    /// Whether a password that this node refuses is wrong, unless it has just been set.
+    pub fn knows_passwords(&self, node: &Node) -> bool {
+        node.service() != Service::Starting
+            && self.required.as_ref().is_none_or(|it| it.stage == Stage::Settled)
+    }
+
     /// Whether a client would get in without the password of `--requirepass`.
     pub fn lacks_required_password(&self, node: &Node) -> bool {
         let default = || node.machine().users().get(DEFAULT_USER);
@@ -181,10 +187,11 @@ impl Access {
 }
 
 impl Context<'_> {
-    /// Called when a connection has shown its protocol, before its first request.
+    /// Holds a new client of etcd's API while the password is being set, which would fail its calls.
     pub fn hold_until_password_is_set(&mut self) {
-        if self.shared.access.lacks_required_password(self.node) {
-            self.shared.access.penalties.hold(self.conn);
+        if self.shared.access.lacks_required_password(self.node) && !self.node.is_cut_off() {
+            let deadline = self.now + self.config.request_timeout;
+            self.shared.access.penalties.hold_until(self.conn, deadline);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! could not begin that again. Redis does the same, and also closes the connections of deleted users.
 
 use crate::kv::User;
-use crate::node::Node;
+use crate::node::{Node, Service};
 use crate::protocol::acl;
 use crate::protocol::redis::Call;
 use crate::server::handlers::{Handler, Handlers};
@@ -13,9 +13,9 @@ const NO_LONGER: &str = "its user may no longer do what it does";
 impl Handlers {
     /// Once a turn: closes connections that have lost their user, or what they listen to.
     pub fn apply_users(&mut self, node: &Node) {
-        let users = node.machine().users();
+        let users = node.users();
         let had_caught_up =
-            std::mem::replace(&mut self.access.has_caught_up, node.has_caught_up_once());
+            std::mem::replace(&mut self.access.has_caught_up, node.service() != Service::Starting);
         if users.version() == std::mem::replace(&mut self.access.users_version, users.version()) {
             return;
         }

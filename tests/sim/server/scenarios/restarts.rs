@@ -14,9 +14,8 @@ fn a_transaction_at_a_starting_node_is_taken_by_a_leader_with_less_memory() {
     others.into_iter().for_each(|it| cluster.pause(it));
     cluster.start_node(node);
     let mut client = Resp::connect(&cluster, node);
-    client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
-    client.send(&["EXEC"]);
+    client.send_at_once(&["MULTI", "INCR n", "EXEC"]);
     sleep(Duration::from_millis(100));
     others.into_iter().for_each(|it| cluster.resume(it));
-    assert_eq!(client.hear(), "[:1]");
+    assert_eq!([(); 3].map(|()| client.hear()), ["+OK", "+QUEUED", "[:1]"]);
 }

@@ -229,7 +229,7 @@ impl Serving<'_> {
             unreachable!("a waiter ends with its connection")
         };
         let (login, command) = (&mut client.info.login, &blocking.waiters[&id].command);
-        let checked = login.check(self.node.machine().users(), |user| {
+        let checked = login.check(self.node.users(), |user| {
             Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
         });
         checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;

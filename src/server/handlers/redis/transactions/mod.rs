@@ -178,9 +178,7 @@ impl RedisHandler {
         // Each command was checked when it was queued.
         let login = &mut self.info.login;
         if queue.authority != login.authority(context.node)
-            && !login
-                .user(context.node.machine().users())
-                .is_some_and(|it| queue.is_allowed_for(it))
+            && !login.user(context.node.users()).is_some_and(|it| queue.is_allowed_for(it))
         {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);

@@ -145,6 +145,11 @@ impl Collected {
         }
     }
 
+    /// `WATCH` was refused, so the next transaction is not protected.
+    pub fn fail_watch(&mut self) {
+        self.watch_has_failed = true;
+    }
+
     /// As at the start of the connection. Keys that are still being looked up are not watched either.
     pub fn forget(&mut self) {
         self.queue = None;

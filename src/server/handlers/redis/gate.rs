@@ -1,0 +1,200 @@
+//! What a Redis client gets from a node that cannot serve, or that may not know its user yet.
+//!
+//! Such a node answers questions about itself, and stale reads. Any other command stays unread until
+//! the node has started, for at most `--request-timeout`. `LOADING` ends the connection: libraries repeat
+//! a whole pipeline after that error, so no later command of it may run.
+
+use super::RedisHandler;
+use super::commands::Words;
+use super::subscriptions::pubsub::concerns_log;
+use crate::node::{Node, Service};
+use crate::protocol::acl::{AclQuery, Credentials};
+use crate::protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
+use crate::server::admission::{Pause, Step};
+use crate::server::handlers::context::Context;
+use std::time::Instant;
+
+const LOADING: &str = "LOADING this node is catching up with the cluster; nothing was done, try again or ask another node";
+
+fn credentials_of(action: &Action) -> Option<&Credentials> {
+    match action {
+        Action::Local(Local::Auth(credentials)) => Some(credentials),
+        Action::Local(Local::Hello(greeting)) => greeting.credentials.as_ref(),
+        _ => None,
+    }
+}
+
+fn subscribes_to_log(action: &Action) -> bool {
+    matches!(action, Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) if it.wanted && concerns_log(it))
+}
+
+/// Whether the command only asks about this node, or only concerns its own connection.
+fn is_about_node(local: &Local) -> bool {
+    match local {
+        Local::Ok
+        | Local::Error(_)
+        | Local::Ping(_)
+        | Local::Echo(_)
+        | Local::Info { .. }
+        | Local::Help { .. }
+        | Local::Subcommands(_)
+        | Local::Select(_)
+        | Local::Quit
+        | Local::Reset
+        | Local::Hello(_)
+        | Local::Auth(_)
+        | Local::ReadOnly(_)
+        | Local::Time
+        | Local::Config(_)
+        | Local::SlowLog(_)
+        | Local::Commands(_)
+        | Local::Word(_)
+        | Local::Why
+        | Local::Raft(_)
+        | Local::Sentinel(_)
+        | Local::Role
+        | Local::Cluster(_) => true,
+        Local::Acl(query) => matches!(query, AclQuery::WhoAmI | AclQuery::Help),
+        Local::Admin(command) => {
+            matches!(
+                command,
+                Admin::LastSave | Admin::Latency(_) | Admin::MemoryStats | Admin::Modules
+            )
+        }
+        Local::Client(command) => !matches!(
+            command,
+            ClientCommand::Kill(_) | ClientCommand::KillAt(_) | ClientCommand::Tracking(Some(_))
+        ),
+        Local::Subscribe(it) | Local::ShardSubscribe(it) => !it.wanted || !concerns_log(it),
+        Local::SetPassword(_)
+        | Local::Tracking(_)
+        | Local::Unblock { .. }
+        | Local::Scripts(_)
+        | Local::Functions(_)
+        | Local::Queues
+        | Local::Wait { .. }
+        | Local::Configure(_)
+        | Local::ResetStats
+        | Local::Changes { .. }
+        | Local::Publish { .. }
+        | Local::PubSub(_)
+        | Local::ShardPubSub(_) => false,
+    }
+}
+
+impl RedisHandler {
+    /// `None`: the command goes on as usual.
+    #[cold]
+    pub(super) fn pass_gate(
+        &mut self,
+        context: &mut Context<'_>,
+        words: &Words<'_>,
+        action: &Action,
+    ) -> Option<Step> {
+        if credentials_of(action)
+            .is_some_and(|it| self.info.login.clone().log_in(context.node.users(), it).is_err())
+        {
+            return self.await_users(context, words).err().map(Err);
+        }
+        let service = context.node.service();
+        if service == Service::Serving || self.needs_no_service(action, context.node) {
+            let waited = context.now - self.end_hold(context, words)?;
+            let arrived_ms = context.node.now_ms().saturating_sub(waited.as_millis() as u64);
+            // The client may rely on the messages that were published while it was held.
+            let is_late =
+                subscribes_to_log(action) && context.node.machine().clock_ms() > arrived_ms;
+            return is_late.then(|| context.last_words(self, LOADING));
+        }
+        if service == Service::Starting
+            && let Err(pause) = self.hold(context, words)
+        {
+            return Some(Err(pause));
+        }
+        let raft = context.node.raft();
+        if raft.leader().is_some() || subscribes_to_log(action) {
+            return Some(context.last_words(self, LOADING));
+        }
+        if matches!(action, Action::Transaction(TransactionCommand::Watch(_))) {
+            self.collected.fail_watch();
+        }
+        let error = format!(
+            "CLUSTERDOWN no leader is known in term {}; nothing was done, try again",
+            raft.term()
+        );
+        Some(self.refuse_command(context, words, &error))
+    }
+
+    fn needs_no_service(&self, action: &Action, node: &Node) -> bool {
+        use TransactionCommand::{Discard, Multi, Unwatch};
+        let is_trusted = node.has_caught_up_once() || self.info.login.is_authenticated();
+        let reads_stale = self.info.read_only && node.has_state() && !self.collected.is_queueing();
+        match action {
+            Action::Store { request, .. } => reads_stale && !request.is_write(),
+            Action::Scan { .. } => reads_stale,
+            Action::Local(Local::Changes { from: Some(_), .. }) => {
+                node.has_state() && node.service() == Service::Starting
+            }
+            Action::Local(Local::Admin(Admin::Shutdown)) => is_trusted,
+            // The cluster may have got a password meanwhile, but monitoring must go on without a leader.
+            Action::Local(
+                Local::Config(_) | Local::SlowLog(_) | Local::Client(ClientCommand::List(_)),
+            ) => is_trusted || (node.is_cut_off() && !node.raft().membership().is_empty()),
+            Action::Local(local) => is_about_node(local),
+            // After a refused `MULTI`, the rest of its pipeline would run outside the transaction.
+            Action::Transaction(command) => matches!(command, Multi | Discard | Unwatch),
+            Action::Edit(_) | Action::Script(_) => false,
+        }
+    }
+
+    /// Clients take a refused password or permission for final. So this node first makes sure that it
+    /// has every acknowledged change of users, if it can.
+    #[cold]
+    pub(super) fn await_users(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+        let node = &*context.node;
+        if !node.is_cut_off() || node.raft().membership().is_empty() {
+            if !context.shared.access.knows_passwords(node) {
+                return self.hold(context, words);
+            }
+            let may_lag = node.reaches_leader() && !node.has_applied_all_answered();
+            if self.caught_up.take().is_none() && may_lag {
+                if self.sequence.is_empty() {
+                    self.catch_up(context);
+                }
+                return Err(self.stall());
+            }
+        }
+        self.end_hold(context, words);
+        Ok(())
+    }
+
+    /// Leaves the command unread, unless its time is over.
+    fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+        let deadline = *self.held_since.get_or_insert(context.now) + context.config.request_timeout;
+        if context.now < deadline {
+            context.shared.access.penalties.hold_until(context.conn, deadline);
+            return Err(Pause::Stalled);
+        }
+        self.end_hold(context, words);
+        Ok(())
+    }
+
+    /// Returns since when the command was held. The rest of its pipeline has waited just as long.
+    fn end_hold(&mut self, context: &Context<'_>, words: &Words<'_>) -> Option<Instant> {
+        if words.bytes < context.unread.len() { self.held_since } else { self.held_since.take() }
+    }
+
+    /// This node has stalled. Returns whether to close the connection at once. Otherwise it closes after
+    /// its replies, unless its client has asked for stale reads.
+    pub fn leave_stalled_node(&mut self, is_tracking: bool) -> bool {
+        let is_blocked = self.slots.waiter().is_some();
+        if !self.info.read_only
+            || is_blocked
+            || is_tracking
+            || self.listens()
+            || self.stream.is_some()
+        {
+            self.leave();
+        }
+        is_blocked || (self.is_leaving() && self.slots.len() == 0)
+    }
+}

@@ -1,0 +1,63 @@
+//! What becomes of clients when the node begins or ceases to serve (`node/service.rs`).
+
+use super::Server;
+use super::handlers::Handler;
+use crate::config::Password;
+use crate::kv::{DEFAULT_USER, Users, UsersChange, hex};
+use crate::node::{PresumedUntil, Service};
+use crate::raft::INDEX_MAX;
+use crate::wal::Disk;
+use log::{info, warn};
+
+impl<D: Disk> Server<D> {
+    /// `logged`: the users at the end of the log, if this node has its log.
+    pub(super) fn presume_users(&mut self, logged: Option<Users>, required: &[Password]) {
+        let node = self.replica.inputs();
+        let mut users = logged.unwrap_or_else(|| node.users().clone());
+        if required.is_empty() || users.get(DEFAULT_USER).is_some_and(|it| !it.needs_no_password())
+        {
+            return node.presume_users(users, PresumedUntil::LogApplied);
+        }
+        let rules: Vec<String> = required.iter().map(|it| format!("#{}", hex(&it.hash))).collect();
+        // No entry has this index, so every login is checked again when the applied users take over.
+        users.carry_out(
+            UsersChange::Set { name: DEFAULT_USER, rules: rules.join(" ").as_bytes() },
+            INDEX_MAX,
+        );
+        node.presume_users(users, PresumedUntil::PasswordSet);
+    }
+
+    /// Once a turn.
+    #[inline]
+    pub(super) fn follow_service(&mut self) {
+        let (service, name) = (self.replica.node().service(), &self.config.name);
+        match (std::mem::replace(&mut self.service, service), service) {
+            (Service::Starting, Service::Serving) => {
+                for conn in self.handlers.access.penalties.release() {
+                    self.admission.note(conn);
+                }
+            }
+            (Service::Serving, Service::Stalled) => {
+                warn!("{name} has applied nothing for --request-timeout, and closes its clients");
+                self.close_clients();
+            }
+            (Service::Stalled, Service::Serving) => info!("{name} serves clients again"),
+            _ => {}
+        }
+    }
+
+    /// A balancer moves no open connection. Binary clients go to the leader by themselves.
+    fn close_clients(&mut self) {
+        for conn in self.handlers.all.keys() {
+            let is_tracking = self.handlers.redis.tracking().redirect_id(conn) >= 0;
+            let closes = match self.handlers.all.get_mut(&conn) {
+                Some(Handler::Redis(client)) => client.leave_stalled_node(is_tracking),
+                Some(Handler::Etcd(_)) => true,
+                handler => handler.is_some_and(|it| it.has_stream()),
+            };
+            if closes {
+                self.let_go(conn);
+            }
+        }
+    }
+}

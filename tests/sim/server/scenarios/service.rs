@@ -1,0 +1,120 @@
+//! What clients get from a node that is starting, or that has stalled.
+
+use crate::support::processes::{Cluster, QUICK, await_condition, sleep};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+/// A cluster, its leader and a follower.
+fn start() -> (Cluster, usize, usize) {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    (cluster, leader, (leader + 1) % 3)
+}
+
+fn assert_refused(client: &mut Resp, command: &str, error: &str) {
+    let said = client.ask(command);
+    assert!(said.starts_with(error), "{command}: {said}");
+}
+
+#[test]
+fn a_starting_node_asks_for_the_password_of_its_log_or_its_flag_and_says_why_it_waits() {
+    for has_disk in [true, false] {
+        let (mut cluster, _, node) = start();
+        Resp::connect(&cluster, node).expect(&[("CONFIG SET requirepass secret", "+OK")]);
+        (0..3).for_each(|it| cluster.kill(it));
+        if !has_disk {
+            cluster.machine(node).replace_disk();
+            cluster.set_flags(node, &["--requirepass", "secret"]);
+        }
+        cluster.start_node(node);
+        let mut client = Resp::connect(&cluster, node);
+        for command in ["INFO", "CONFIG SET maxmemory 1", "SUBSCRIBE news", "SHUTDOWN"] {
+            assert_refused(&mut client, command, "-NOAUTH");
+        }
+        assert_refused(&mut client, "AUTH newer", "-LOADING");
+        client.expect(&[("AUTH secret", "+OK")]);
+        assert!(client.ask("INFO").contains("redis_version:"));
+        assert!(!client.ask("WHY").starts_with('-'));
+        assert_refused(&mut client, "CONFIG SET maxmemory 1", "-CLUSTERDOWN");
+    }
+}
+
+#[test]
+fn a_node_that_has_missed_the_password_does_nothing_without_it() {
+    for command in [
+        "CONFIG SET timeout 1",
+        "SCRIPT FLUSH",
+        "MONITOR",
+        "CLIENT PAUSE 1",
+        "SHUTDOWN",
+        "ACL LIST",
+        "SUBSCRIBE a",
+    ] {
+        let (mut cluster, leader, node) = start();
+        cluster.kill(node);
+        Resp::connect(&cluster, leader).expect(&[("CONFIG SET requirepass secret", "+OK")]);
+        cluster.start_node(node);
+        let [mut anonymous, mut known] = [node; 2].map(|it| Resp::connect(&cluster, it));
+        known.send_at_once(&["AUTH secret", "INCR n"]);
+        assert_refused(&mut anonymous, command, "-NOAUTH");
+        assert_eq!([known.hear(), known.hear()], ["+OK", ":1"]);
+    }
+}
+
+#[test]
+fn a_node_with_a_new_disk_holds_a_message_until_it_can_deliver_it() {
+    let (mut cluster, leader, node) = start();
+    let mut listener = Resp::connect(&cluster, leader);
+    listener.ask("SUBSCRIBE news");
+    cluster.kill(node);
+    cluster.machine(node).replace_disk();
+    cluster.set_flags(node, &[&QUICK[..], &["--request-timeout", "20s"]].concat());
+    cluster.start_node(node);
+    Resp::connect(&cluster, node).expect(&[("PUBLISH news a", ":1")]);
+    assert_eq!(listener.hear(), "[message news a]");
+}
+
+#[test]
+fn a_held_write_ends_with_its_client_and_a_held_subscriber_misses_nothing_silently() {
+    let (mut cluster, leader, node) = start();
+    cluster.kill(node);
+    let others = cluster.running();
+    others.iter().for_each(|it| cluster.pause(*it));
+    cluster.start_node(node);
+    let [mut writer, mut listener] = [node; 2].map(|it| Resp::connect(&cluster, it));
+    writer.send(&["SET", "late", "1"]);
+    listener.send(&["SUBSCRIBE", "news"]);
+    sleep(Duration::from_millis(600));
+    drop(writer);
+    sleep(Duration::from_millis(100));
+    cluster.pause(node);
+    others.iter().for_each(|it| cluster.resume(*it));
+    Resp::connect(&cluster, leader).expect(&[("PUBLISH news a", ":0")]);
+    cluster.resume(node);
+    assert!(listener.hear().starts_with("-LOADING") && listener.is_over());
+    Resp::connect(&cluster, node).expect(&[("EXISTS late", ":0")]);
+}
+
+#[test]
+fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stale_reads() {
+    let (cluster, leader, node) = start();
+    let [mut subscriber, mut worker, mut idle, mut stale] =
+        [node; 4].map(|it| Resp::connect(&cluster, it));
+    subscriber.ask("SUBSCRIBE news");
+    worker.send_line("BLPOP jobs 0");
+    idle.expect(&[("SET a 1", "+OK"), ("GET a", "1")]);
+    stale.expect(&[("READONLY", "+OK")]);
+    cluster.machine(node).disk.borrow().set_full(true);
+    let mut writer = Resp::connect(&cluster, leader);
+    for _ in 0..4 {
+        writer.expect(&[(&format!("SET ballast {}", "x".repeat(1 << 20)), "+OK")]);
+    }
+    assert!(subscriber.is_over() && worker.is_over() && idle.is_over());
+    stale.expect(&[("GET a", "1")]);
+    let mut late = Resp::connect(&cluster, node);
+    assert!(late.ask("WHY").contains("disk"));
+    assert_refused(&mut late, "BLPOP jobs 0", "-LOADING");
+    assert!(late.is_over());
+    cluster.machine(node).disk.borrow().set_full(false);
+    await_condition("the node to serve", || Resp::connect(&cluster, node).ask("GET a") == "1");
+}

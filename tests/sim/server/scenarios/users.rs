@@ -1,0 +1,104 @@
+//! A change of users holds at once, and fails only what it forbids.
+
+use crate::support::processes::{Cluster, sleep};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+const WORK: [(&str, &str); 9] = [
+    ("SETEX app:a 100 1", "+OK"),
+    ("INCR app:a", ":2"),
+    ("GET app:a", "2"),
+    ("RPUSH app:list x", ":1"),
+    ("LLEN app:list", ":1"),
+    ("MULTI", "+OK"),
+    ("LPOP app:list", "+QUEUED"),
+    ("EXEC", "[x]"),
+    ("EVAL return(redis.call('get',KEYS[1])) 1 app:a", "2"),
+];
+
+struct Scene {
+    cluster: Cluster,
+    follower: usize,
+    admin: Resp,
+    app: Resp,
+}
+
+impl Scene {
+    fn new(rules: &str) -> Scene {
+        let cluster = Cluster::start(3, &["--election", "1s"]);
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let follower = (leader + 1) % 3;
+        let [mut admin, mut app] = [leader, follower].map(|it| Resp::connect(&cluster, it));
+        admin.expect(&[(&format!("ACL SETUSER app on >one ~app:* {rules}"), "+OK")]);
+        cluster.await_same_applied();
+        app.expect(&[("AUTH app one", "+OK")]);
+        Scene { cluster, follower, admin, app }
+    }
+
+    /// The follower reads the commands before it has applied the acknowledged change.
+    fn after(&mut self, change: &str, commands: &[&str]) -> Vec<String> {
+        self.cluster.pause(self.follower);
+        assert!(!self.admin.ask(change).starts_with('-'), "{change}");
+        self.app.send_at_once(commands);
+        sleep(Duration::from_millis(10));
+        self.cluster.resume(self.follower);
+        commands.iter().map(|_| self.app.hear()).collect()
+    }
+}
+
+#[test]
+fn commands_that_stay_allowed_notice_no_change() {
+    for rules in ["+@all", "+setex +incr +get +@list +@transaction +eval"] {
+        let mut scene = Scene::new(rules);
+        for change in [
+            "ACL SETUSER other on >x +@all",
+            "ACL SETUSER other -get",
+            "ACL DELUSER other",
+            "ACL SETUSER app >two",
+            "ACL SETUSER app <one",
+            "ACL SETUSER app ~more:*",
+            "ACL SETUSER app -lrem",
+        ] {
+            assert_eq!(scene.after(change, &WORK.map(|it| it.0)), WORK.map(|it| it.1), "{change}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_lags_executes_nothing_that_an_acknowledged_change_forbids() {
+    for (rule, command, error) in [
+        ("-set", "SET app:a 1", "-NOPERM"),
+        ("-get", "GET app:a", "-NOPERM"),
+        ("-rpush", "RPUSH app:a 1", "-NOPERM"),
+        ("resetkeys", "LLEN app:a", "-NOPERM"),
+        ("-@scripting", "EVAL return(1) 0", "-NOPERM"),
+        ("off", "SET app:a 1", "-NOAUTH"),
+    ] {
+        let mut scene = Scene::new("+@all");
+        let said = scene.after(&format!("ACL SETUSER app {rule}"), &[command]);
+        assert!(said[0].starts_with(error), "{rule}: {said:?}");
+        scene.admin.expect(&[("DBSIZE", ":0")]);
+    }
+}
+
+#[test]
+fn a_queued_transaction_fails_only_if_it_has_lost_a_permission() {
+    let mut scene = Scene::new("+@all");
+    for (change, reply) in
+        [("other on", "[:1]"), ("app -keys", "[:2]"), ("app -incr", "-EXECABORT")]
+    {
+        scene.app.expect(&[("MULTI", "+OK"), ("INCR app:n", "+QUEUED")]);
+        scene.admin.expect(&[(&format!("ACL SETUSER {change}"), "+OK")]);
+        scene.cluster.await_same_applied();
+        assert!(scene.app.ask("EXEC").starts_with(reply), "{change}");
+    }
+}
+
+#[test]
+fn a_node_that_lags_refuses_nothing_that_an_acknowledged_change_allows() {
+    let mut scene = Scene::new("+get");
+    assert_eq!(scene.after("ACL SETUSER app +set", &["SET app:a 1"]), ["+OK"]);
+    assert_eq!(scene.after("ACL SETUSER app >two", &["AUTH app two", "GET app:a"]), ["+OK", "1"]);
+    assert!(scene.app.ask("DEL app:a").starts_with("-NOPERM"));
+    assert!(scene.app.ask("AUTH app three").starts_with("-WRONGPASS"));
+}
