@@ -1,6 +1,6 @@
-//! A *delivery* is the hold of a pop that the leader has made for a waiting client, from a key that is not
-//! protected. That client or its node may have gone, so the state keeps the elements until an entry says
-//! whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs feature level 10.
+//! A *delivery* is the hold of a pop that the leader has made for a waiting client, from a key that is
+//! not protected. That client or its node may have gone, so the state keeps the elements until an entry
+//! says whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs level 10.
 //!
 //! Held elements share the lifetime of their key, which the pop may have removed (`later_writes.rs`).
 //! They return in the order of their pops, whichever entry returns them (`elements.rs`, `entries.rs`).
