@@ -314,6 +314,10 @@ impl Node {
         *self.forwarded.entry(from).or_default() += bytes as usize;
         // A node that has just been removed still reports the replies that it has sent.
         let settles = || matches!(&request, Request::Write { command } if QueuesChange::settles_deliveries(command));
+        // A leader that has removed itself has a successor, at which the peer repeats the request.
+        if self.raft.is_removed() {
+            return self.fail_not_leader(origin);
+        }
         if self.raft.is_leader() && !self.raft.membership().contains(from) && !settles() {
             let what = "the node that passed this on is no member; nothing was done, ask another";
             let stranger = failure(FailureCode::ShuttingDown, what.to_string());
