@@ -226,13 +226,7 @@ impl<'a> WriteOp<'a> {
                 expected: expected(reader)?,
                 get: reader.bool("whether the old value is wanted")?,
             },
-            Opcode::PutMany => {
-                let pairs = Blobs::read(reader)?;
-                if !pairs.count().is_multiple_of(2) {
-                    return Err(Malformed("number of keys: the last one has no value"));
-                }
-                WriteOp::PutMany { pairs }
-            }
+            Opcode::PutMany => WriteOp::PutMany { pairs: read_pairs(reader)? },
             Opcode::DeleteMany => WriteOp::DeleteMany { keys: Blobs::read(reader)? },
             Opcode::Append => WriteOp::Append {
                 key: reader.blob("key")?,
@@ -262,6 +256,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::ShiftTime
             | Opcode::Evict
             | Opcode::ChangeFunctions
+            | Opcode::Configure
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
             | Opcode::ReturnPop
@@ -391,6 +386,8 @@ impl<'a> Command<'a> {
             Load::decode(bytes).map(drop)
         } else if FunctionsChange::is_one(bytes) {
             FunctionsChange::decode(bytes).map(drop)
+        } else if super::SettingChange::is_entry(bytes) {
+            super::SettingChange::of_entry(bytes).map(drop)
         } else if Eviction::is_one(bytes) {
             Eviction::decode(bytes).map(drop)
         } else if TimeShift::is_one(bytes) {
@@ -427,6 +424,7 @@ impl<'a> Command<'a> {
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
             Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
             Family::Queues => return Err(Malformed("command kind: it changes queues")),
+            Family::Settings => return Err(Malformed("command kind: it changes settings")),
             Family::Functions => return Err(Malformed("command kind: it changes functions")),
             Family::RemoveDue | Family::Eviction => {
                 return Err(Malformed("command kind: only a leader makes it"));
@@ -445,6 +443,11 @@ impl<'a> Command<'a> {
         }
         Ok(Command::Write { request, op })
     }
+}
+
+fn read_pairs<'a>(reader: &mut Reader<'a>) -> Result<Blobs<'a>, Malformed> {
+    let pairs = Some(Blobs::read(reader)?).filter(|it| it.count().is_multiple_of(2));
+    pairs.ok_or(Malformed("number of keys: the last one has no value"))
 }
 
 /// What the bytes of a command tell without being decoded.
@@ -526,6 +529,7 @@ impl<'a> Command<'a> {
             | Family::Eviction
             | Family::Functions
             | Family::Queues
+            | Family::Settings
             | Family::Lease => false,
         })
     }

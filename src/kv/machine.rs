@@ -20,7 +20,7 @@ use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
     FreeBudget, Functions, FunctionsChange, HeldPop, History, LARGE_LEVEL, LEVEL_8, LeaseChange,
     LeaseRequest, Outcome, Queues, QueuesChange, ReadOp, Refusal, RemoveDue, Request, RequestId,
-    Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
+    SettingChange, Settings, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -33,6 +33,7 @@ pub struct Machine {
     users: Users,
     pub(super) functions: Functions,
     pub(super) queues: Queues,
+    pub(super) settings: Settings,
     applied: Index,
     /// The latest stamp that was applied, in milliseconds of Unix time: the time of the log. A new
     /// leader's clock may be behind its predecessor's. Its earlier stamps count as this one, so only a
@@ -111,6 +112,9 @@ impl Machine {
                 let outcome = self.change_functions(bytes, !self.is_following())?;
                 Some(Executed { index: entry.index, outcome })
             }
+            Payload::Command(_) if SettingChange::is_entry(bytes) => {
+                Some(self.configure(bytes, entry.index)?)
+            }
             Payload::Command(_) if QueuesChange::is_one(bytes) => {
                 let at = EntryMoment { index: revision, now_ms: self.clock_ms };
                 let outcome = self.queues.apply(QueuesChange::decode(bytes)?, &mut self.store, at);
@@ -187,6 +191,11 @@ impl Machine {
             self.queues.drop_all_holds();
         }
         Ok(outcome)
+    }
+
+    fn configure(&mut self, entry: &[u8], index: Index) -> Result<Executed, Malformed> {
+        self.settings.apply(&SettingChange::of_entry(entry)?);
+        Ok(Executed { index, outcome: Outcome::Put })
     }
 
     fn change_functions(&mut self, change: &[u8], may_write: bool) -> Result<Outcome, Malformed> {
@@ -268,6 +277,9 @@ impl Machine {
         // Older nodes could not read how the last import has ended.
         if membership.level < super::LEVEL_9 && !self.is_following() {
             self.forget_import();
+        }
+        if membership.level < super::LEVEL_10 {
+            self.settings = Settings::default();
         }
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
@@ -663,6 +675,11 @@ impl Machine {
         let holders: Vec<_> = self.queues.holds().map(|hold| hold.holder).collect();
         let at = EntryMoment { index: self.applied_revision(), now_ms: self.clock_ms };
         self.queues.give_back(&holders, &mut self.store, at);
+    }
+
+    #[inline]
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     pub(crate) fn functions(&self) -> &Functions {

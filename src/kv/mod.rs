@@ -70,6 +70,7 @@ mod resumed;
 mod rope;
 mod scan_hash;
 mod session;
+mod settings;
 mod snapshot;
 mod stamp;
 mod steps;
@@ -142,6 +143,7 @@ pub use request::{
 };
 pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
+pub(crate) use settings::{ClusterSetting, Override, SettingChange, Settings};
 pub(crate) use snapshot::Downgrade;
 #[cfg(feature = "server")]
 pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};

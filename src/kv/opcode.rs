@@ -88,6 +88,8 @@ opcodes! {
         Unpark = 46,
         /// Confirms or returns what pops for waiting clients have taken.
         SettleDeliveries = 56,
+        /// Changes settings of the cluster.
+        Configure = 58,
     }
 }
 
@@ -133,6 +135,8 @@ pub(super) enum Family {
     Load,
     /// No variant: it decodes to a [`super::FunctionsChange`].
     Functions,
+    /// No variant: it decodes to some [`super::SettingChange`]s.
+    Settings,
     /// No variant: it decodes to a [`super::QueuesChange`].
     Queues,
     /// No variant: it decodes to an [`super::Eviction`].
@@ -221,6 +225,7 @@ impl Opcode {
             }
             Opcode::SettleDeliveries => (Family::Queues, LEVEL_10, Other, ByLength),
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
+            Opcode::Configure => (Family::Settings, LEVEL_10, Other, ByLength),
             Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };

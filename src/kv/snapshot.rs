@@ -22,7 +22,9 @@
 //!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
 //!   collection unfinished? 1. If the number of databases has the flag 0x40, which needs feature level
 //!   8: libraries (length 4, then as in `functions.rs`). With the flag 0x20, also of level 8: the
-//!   protected queues and their holds (`queues/mod.rs`). Then the unfinished collection, and
+//!   protected queues and their holds (`queues/mod.rs`).
+//! from level 10 of the members on, before the holds: the settings of the cluster (`settings.rs`)
+//! from version 6 on: the unfinished collection, and
 //!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
 //! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
 //!   it stays 8 (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
@@ -62,7 +64,10 @@ use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
 use super::table::{Meta, Table};
-use super::{FIRST_LEVEL, Functions, LARGE_LEVEL, Leases, Machine, Queues, Stay, Store, Users};
+use super::{
+    FIRST_LEVEL, Functions, LARGE_LEVEL, LEVEL_10, Leases, Machine, Queues, Settings, Stay, Store,
+    Users,
+};
 use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
@@ -118,6 +123,9 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             store.intake.unfinished.is_some(),
             (machine.functions(), machine.queues()),
         );
+    }
+    if machine.membership().level >= LEVEL_10 {
+        machine.settings().encode(out);
     }
 }
 
@@ -214,6 +222,7 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()
         + machine.functions().bytes()
+        + machine.settings().encoded_bytes()
         + store.leases().encoded_bytes()
         + machine.queues().bytes()
         + usize::from(has_databases(machine)) * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
@@ -254,6 +263,7 @@ struct Head {
     queues: Queues,
     /// The holds that are still to be read.
     missing_holds: u64,
+    settings: Settings,
 }
 
 impl Head {
@@ -267,6 +277,9 @@ impl Head {
                 self.has_unfinished,
                 (&self.functions, &self.queues),
             );
+        }
+        if self.membership.level >= LEVEL_10 {
+            self.settings.encode(out);
         }
     }
 }
@@ -386,6 +399,7 @@ impl Loader {
         } = head;
         let mut machine =
             Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads);
+        machine.settings = head.settings;
         (machine.functions, machine.queues) = (functions, queues);
         Ok(match self.history.finish(machine.store().revision())? {
             Some(history) => machine.with_history(history),
@@ -433,6 +447,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         functions: Functions::default(),
         queues: Queues::default(),
         missing_holds: 0,
+        settings: Settings::default(),
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -447,26 +462,37 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         head.figures.loads = Loads::decode(reader).map_err(missing)?;
     }
     if version >= VERSION {
-        let flagged = reader.u8("number of databases").map_err(missing)?;
-        let count = usize::from(flagged & !(HAS_FUNCTIONS | HAS_QUEUES));
-        if count > DATABASES {
-            return Err(Incomplete::Malformed(Malformed("number of databases")));
-        }
-        let mut counts = |_| Ok((reader.u64("collections")?, reader.u64("strings")?));
-        head.databases = (0..count).map(&mut counts).collect::<Result<_, _>>().map_err(missing)?;
-        let id = reader.u64("id of a load").map_err(missing)?;
-        head.intake = (id, reader.u64("sequence number").map_err(missing)?.min(INDEX_MAX));
-        head.has_unfinished = reader.bool("unfinished collection").map_err(missing)?;
-        if flagged & HAS_FUNCTIONS != 0 {
-            let libraries = reader.blob("libraries").map_err(missing)?;
-            head.functions = Functions::decode(libraries).map_err(Incomplete::Malformed)?;
-        }
-        if flagged & HAS_QUEUES != 0 {
-            let queues = Queues::decode_head(reader.blob("queues").map_err(missing)?);
-            (head.queues, head.missing_holds) = queues.map_err(Incomplete::Malformed)?;
-        }
+        read_databases(reader, &mut head)?;
+    }
+    if head.membership.level >= LEVEL_10 {
+        let changes = reader.blob("settings").map_err(missing)?;
+        head.settings = Settings::decode(changes).map_err(Incomplete::Malformed)?;
     }
     Ok(head)
+}
+
+/// Reads what [`put_databases`] has written.
+fn read_databases(reader: &mut Reader<'_>, head: &mut Head) -> Result<(), Incomplete> {
+    let missing = |_: Malformed| Incomplete::NeedMore;
+    let flagged = reader.u8("number of databases").map_err(missing)?;
+    let count = usize::from(flagged & !(HAS_FUNCTIONS | HAS_QUEUES));
+    if count > DATABASES {
+        return Err(Incomplete::Malformed(Malformed("number of databases")));
+    }
+    let mut counts = |_| Ok((reader.u64("collections")?, reader.u64("strings")?));
+    head.databases = (0..count).map(&mut counts).collect::<Result<_, _>>().map_err(missing)?;
+    let id = reader.u64("id of a load").map_err(missing)?;
+    head.intake = (id, reader.u64("sequence number").map_err(missing)?.min(INDEX_MAX));
+    head.has_unfinished = reader.bool("unfinished collection").map_err(missing)?;
+    if flagged & HAS_FUNCTIONS != 0 {
+        let libraries = reader.blob("libraries").map_err(missing)?;
+        head.functions = Functions::decode(libraries).map_err(Incomplete::Malformed)?;
+    }
+    if flagged & HAS_QUEUES != 0 {
+        let queues = Queues::decode_head(reader.blob("queues").map_err(missing)?);
+        (head.queues, head.missing_holds) = queues.map_err(Incomplete::Malformed)?;
+    }
+    Ok(())
 }
 
 /// Moves the string at the front of `bytes` into the store. Returns false if it is not complete yet.

@@ -323,6 +323,7 @@ impl<'a> TransactionStep<'a> {
             | Family::Eviction
             | Family::Functions
             | Family::Queues
+            | Family::Settings
             | Family::Load => Err(REFUSED),
         }
     }

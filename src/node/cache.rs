@@ -1,13 +1,13 @@
 //! What eviction depends on besides the state: its settings, and which keys clients read.
 //!
-//! Neither changes a key, so the log has neither. Each node reports both to all members, because any of
-//! them may be the next leader. A report may be lost: settings are repeated, and a key that matters is
-//! read again.
+//! Each node reports the reads to all members, because any of them may be the next leader. Below feature
+//! level 10 the log has no settings, so the report has those too. A report may be lost: settings are
+//! repeated, and a key that matters is read again.
 
 use super::recency::{Recency, key_hash};
 use super::{Node, store_share};
 use crate::kv::redis::Db;
-use crate::kv::{Evictable, EvictionPolicy};
+use crate::kv::{ClusterSetting, Evictable, EvictionPolicy};
 use crate::raft::Index;
 use std::time::Duration;
 
@@ -92,7 +92,23 @@ impl Node {
     }
 
     pub(crate) fn eviction_policy(&self) -> EvictionPolicy {
-        self.cache.settings.policy.map_or(self.cache.policy_of_flag, |it| it.value)
+        let configured = self.configured(ClusterSetting::Policy);
+        configured.map_or(self.cache.policy_of_flag, |it| EvictionPolicy::ALL[it as usize].0)
+    }
+
+    pub(crate) fn policy_of_flag(&self) -> EvictionPolicy {
+        self.cache.policy_of_flag
+    }
+
+    /// The value from `CONFIG SET`. One from the log is newer than any that was reported.
+    pub(crate) fn configured(&self, setting: ClusterSetting) -> Option<u64> {
+        let reported = &self.cache.settings;
+        self.machine.settings().get(setting).or(match setting {
+            ClusterSetting::MaxMemory => reported.maxmemory.map(|it| it.value as u64),
+            ClusterSetting::Policy => reported.policy.map(|it| it.value as u64),
+            ClusterSetting::ScriptTime => reported.script_time_ms.map(|it| it.value),
+            ClusterSetting::Notifications => None,
+        })
     }
 
     /// `--store-bytes-max`, until `CONFIG SET maxmemory` changes it.
@@ -104,28 +120,30 @@ impl Node {
         self.cache.settings
     }
 
-    /// Takes each setting, unless a newer one is known.
-    pub(crate) fn adopt_cache_settings(
-        &mut self,
-        settings: CacheSettings,
-        memory_limit: Option<usize>,
-    ) {
+    /// Takes each reported setting, unless a newer one is known. Returns whether any was new.
+    pub(crate) fn adopt_cache_settings(&mut self, settings: CacheSettings) -> bool {
         let known = self.cache.settings;
         let newest = CacheSettings {
             maxmemory: known.maxmemory.max(settings.maxmemory),
             policy: known.policy.max(settings.policy),
             script_time_ms: known.script_time_ms.max(settings.script_time_ms),
         };
-        if newest == known {
-            return;
-        }
         self.cache.settings = newest;
-        self.cache.is_report_due = true;
-        match newest.maxmemory.map(|it| it.value) {
-            Some(0) => self.limit_store(memory_limit.map(store_share)),
-            Some(bytes) => self.limit_store(Some(bytes)),
-            None => {}
-        }
+        self.cache.is_report_due |= newest != known;
+        newest != known
+    }
+
+    /// The configured values may have changed. The parameters are this node's flags.
+    pub(crate) fn follow_cache_settings(
+        &mut self,
+        store_bytes_max: Option<usize>,
+        memory_limit: Option<usize>,
+    ) {
+        self.limit_store(match self.configured(ClusterSetting::MaxMemory) {
+            Some(0) => memory_limit.map(store_share),
+            Some(bytes) => Some(bytes as usize),
+            None => store_bytes_max,
+        });
         self.switch_eviction();
     }
 

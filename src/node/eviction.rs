@@ -123,7 +123,8 @@ impl Node {
     /// Call this before the turn is written, and not while an entry is partly applied.
     #[inline]
     pub(super) fn evict_cache(&mut self) {
-        if self.is_eviction_on() {
+        // A node that replays its log passes through settings that were replaced since.
+        if self.is_eviction_on() && self.has_caught_up_once() {
             let has_cache = self.try_to_evict();
             self.capacity.follow_eviction(has_cache, self.machine.store().stored_bytes());
         }

@@ -1,8 +1,8 @@
 //! Whether this node can serve clients. Every protocol and the readiness probe ask [`Node::service`].
 //!
 //! A node begins with the state of its snapshot, or with none. Until it has caught up, it knows neither
-//! the cluster's users nor its feature level. It judges those who ask about it by *presumed* users: those
-//! at the end of its log, with the passwords of `--requirepass`.
+//! the cluster's users nor its feature level. It judges those who ask about it by *presumed* users:
+//! those at the end of its log, with the passwords of `--requirepass`.
 
 use super::Node;
 use crate::kv::{DEFAULT_USER, Users};

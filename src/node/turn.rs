@@ -7,8 +7,8 @@ use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
 use crate::kv::{
-    Command, Envelope, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load,
-    LoggedMessage, Outcome, Progress, check_members,
+    Command, Envelope, Eviction, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
+    LOOK_AHEAD_KEYS, Load, LoggedMessage, Outcome, Progress, SettingChange, check_members,
 };
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
@@ -36,6 +36,17 @@ const LONGER_LOG_FRACTION: usize = 8;
 const SNAPSHOT_HISTORY_FRACTION: usize = 2;
 /// Costly entries count as a longer log, so that a start replays only a few seconds of them.
 const WORK_PER_LOG_BYTE: u64 = 64;
+
+/// The level that the log needs up to this entry, before which the members had agreed on `agreed`.
+#[inline]
+fn level_of_entry(payload: &Payload, agreed: FeatureLevel) -> FeatureLevel {
+    match payload {
+        // What came before the end of a level may also need it.
+        Payload::Members(members) => agreed.max(members.level),
+        Payload::Command(sealed) => Command::level(sealed),
+        Payload::Noop => FIRST_LEVEL,
+    }
+}
 
 impl Node {
     /// Whether the flush has any work, apart from what is deferred.
@@ -121,6 +132,11 @@ impl Node {
         self.raft.tell_commit_to_all();
     }
 
+    /// As [`Node::spread_commit`], for one follower.
+    pub(crate) fn send_commit_to(&mut self, follower: NodeId) {
+        self.raft.tell_commit(follower);
+    }
+
     /// See [`crate::kv::Machine::take_events`].
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         let events = self.machine.take_events(keeps_listening);
@@ -162,7 +178,7 @@ impl Node {
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
         let work_before = self.machine.store().work();
         // A turn that completes a large entry begins no other. So readers and snapshots get their turn.
-        let upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
+        let mut upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto
             && bytes < bytes_max
             && self.machine.store().work() < work_before + work_max
@@ -193,14 +209,10 @@ impl Node {
                 self.tally.expired += u64::from(Command::removes_expired(command)) * keys as u64;
                 self.evictions.count += u64::from(Eviction::is_one(command)) * keys as u64;
             }
-            if let Payload::Members(members) = &entry.payload {
-                // What came before the end of a level may also need it.
-                self.newer.applied(index, level.max(members.level));
-                has_members = true;
-            }
-            if let Payload::Command(sealed) = &entry.payload {
-                self.newer.applied(index, Command::level(sealed));
-            }
+            self.newer.applied(index, level_of_entry(&entry.payload, level));
+            has_members |= matches!(entry.payload, Payload::Members(_));
+            // The caller follows new settings between two turns, and they hold from the next entry on.
+            upto = if SettingChange::is_entry(command) { index } else { upto };
             let changes_leases = Command::changes_leases(command) || Load::is_one(command);
             let is_long =
                 executed.as_ref().is_some_and(|it| long_outcomes::is_long(command, &it.outcome));

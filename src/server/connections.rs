@@ -27,6 +27,7 @@ use crate::protocol::binary::clock::ClockMessage;
 use crate::protocol::binary::credentials::read_known_members;
 use crate::protocol::binary::durability::Durability;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::binary::listeners::HasListeners;
 use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::protocol::binary::memory_limit::MemoryReport;
@@ -512,6 +513,8 @@ fn take_report(
         peers.note_memory(from, report);
     } else if let Some(port) = SentinelPort::decode(payload)? {
         peers.note_sentinel_port(from, port);
+    } else if let Some(listeners) = HasListeners::decode(payload)? {
+        peers.note_listeners(from, listeners);
     } else if let Some(counts) = SubscriberCounts::decode(payload)? {
         redis.pubsub_mut().note_elsewhere(from, counts);
     } else if let Some(message) = Durability::decode(payload)? {

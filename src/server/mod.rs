@@ -33,6 +33,7 @@ mod redis_ports;
 mod resting;
 mod script_questions;
 mod service;
+mod settings;
 mod signals;
 mod silence;
 mod slow_leader;
@@ -94,6 +95,8 @@ pub struct Server<D: Disk> {
     waiting: abandoned::Waiting,
     /// As of the last turn.
     service: Service,
+    /// The request with [`settings::SETTINGS_TICKET`] is in flight.
+    is_ending_overrides: bool,
     terminal: Terminal,
     stopping: Option<Stopping>,
     stop_delay: Duration,
@@ -191,6 +194,7 @@ impl<D: Disk> Server<D> {
             disk_speeds: DiskSpeeds::default(),
             records: Records::new(syncs, now),
             service: Service::Starting,
+            is_ending_overrides: false,
             terminal: Terminal::of_this_process(),
             stopping: None,
             stop_delay: Tuning::default().stop_delay,
@@ -293,6 +297,7 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().keep_time();
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
+        self.follow_settings();
         self.follow_service();
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {
@@ -301,6 +306,7 @@ impl<D: Disk> Server<D> {
         }
         self.serve_waiting(flushed);
         self.share_durability(flushed);
+        self.share_listeners();
         self.push();
         let ended = host::now();
         self.turned(now, ended);
@@ -381,6 +387,7 @@ impl<D: Disk> Server<D> {
         handlers.redis.blocking.tick(replica.node(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);
+        self.end_outdated_overrides();
         self.tick_sentinel(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
@@ -464,6 +471,8 @@ impl<D: Disk> Server<D> {
                 has_scripts = true;
             } else if ticket == SETTLE_TICKET {
                 self.handlers.redis.held_pops.note_settled();
+            } else if ticket == settings::SETTINGS_TICKET {
+                self.is_ending_overrides = false;
             } else {
                 self.answer(ticket, answer, now);
             }
@@ -501,7 +510,9 @@ impl<D: Disk> Server<D> {
 
     /// Sends what clients get without asking: changes, messages, news of old keys.
     fn send_unasked(&mut self, now: Instant) {
-        self.handlers.apply_users(self.replica.node());
+        if self.handlers.apply_users(self.replica.node()) {
+            self.replica.inputs().spread_commit();
+        }
         // Users who have lost a permission get nothing more.
         self.do_what_clients_want(now);
         let Server { handlers, replica, net, config, admission, .. } = self;

@@ -4,6 +4,7 @@
 use super::Server;
 use super::handlers::redis::Outbound;
 use crate::host;
+use crate::protocol::binary::listeners::HasListeners;
 use crate::protocol::binary::publication::Publication;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -71,6 +72,15 @@ impl<D: Disk> Server<D> {
                 (|| subscribers.shared_topics(), |it: &_| subscribers.count_here(it));
             self.peers.share_subscribers(&mut self.net, &changed, all, count_of);
         }
+    }
+
+    /// Once a turn: caches, watches and notifications at a follower wait until it learns of a commit.
+    #[inline]
+    pub(super) fn share_listeners(&mut self) {
+        let Server { handlers, peers, net, replica, .. } = self;
+        let watches = handlers.etcd.watches().len() + handlers.streams.len();
+        let own = HasListeners(watches > 0 || handlers.redis.has_key_listeners());
+        peers.share_listeners(net, own, |peer| replica.inputs().send_commit_to(peer));
     }
 
     /// Once a turn: serves the clients that are in `WAIT`, at this node and at others.

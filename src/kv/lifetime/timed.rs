@@ -185,6 +185,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::ShiftTime
             | Opcode::Evict
             | Opcode::ChangeFunctions
+            | Opcode::Configure
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
             | Opcode::ReturnPop

@@ -232,6 +232,9 @@ impl Downgrade {
         out.extend_from_slice(&bytes[..BEFORE_MEMBERS_BYTES]);
         put_sized(out, |out| put_membership(out, &membership));
         out.extend_from_slice(after_members.rest());
+        if head.membership.level >= LEVEL_10 {
+            out.truncate(out.len() - head.settings.encoded_bytes());
+        }
         self.missing = self.source_bytes.saturating_sub(bytes.len() as u64);
         let bytes = (out.len() - before) as u64 + self.missing;
         self.outline = Some(Outline { index: head.figures.applied, bytes });

@@ -5,7 +5,7 @@ use super::outcomes::{TermTag, Trace};
 use super::scripts::is_newer_call;
 use crate::kv::{
     Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, QueuesChange,
-    Request,
+    Request, SettingChange,
 };
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
@@ -249,6 +249,7 @@ impl Node {
                 || matches!(&forwarded.request, Request::Write { command }
                 if Command::changes_users(command)
                     || Command::changes_leases(command)
+                    || SettingChange::is_entry(command)
                     || QueuesChange::changes_patterns(command))
         });
         match answer {

@@ -23,8 +23,8 @@ pub(in crate::node) mod waiters;
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
     FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
-    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen, Stamp,
-    USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
+    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::growth::counted_bytes;
 use crate::node::{
@@ -313,7 +313,10 @@ impl Node {
         let origin = Origin::Peer { node: from, id, bytes, users, term };
         *self.forwarded.entry(from).or_default() += bytes as usize;
         // A node that has just been removed still reports the replies that it has sent.
-        let settles = || matches!(&request, Request::Write { command } if QueuesChange::settles_deliveries(command));
+        let settles = || match &request {
+            Request::Write { command } => QueuesChange::settles_deliveries(command),
+            _ => false,
+        };
         // A leader that has removed itself has a successor, at which the peer repeats the request.
         if self.raft.is_removed() {
             return self.fail_not_leader(origin);
@@ -385,6 +388,13 @@ impl Node {
                 // A key that a delivery brings back may be due at once.
                 let earliest_expiry_ms = Command::may_set_times(command).then_some(0);
                 Checked { earliest_expiry_ms, ..Checked::default() }
+            }
+            Request::Write { command } if SettingChange::is_entry(command) => {
+                self.check_agreed_level(Command::level(command))?;
+                SettingChange::of_entry(command).map_err(|it| {
+                    failure(FailureCode::Malformed, format!("{it}; nothing was done"))
+                })?;
+                Checked::default()
             }
             Request::Write { command } => self.check_command(command)?,
             read => {

@@ -4,10 +4,12 @@
 //! same in the binary protocol, or as a synonym that the user's rules allow by name.
 
 use super::permissions::{Denial, Subject, admit_call, check_sets};
-use super::requests::{admit_request, check_keys, check_name, check_step, name_of};
+use super::requests::{
+    admit_request, check_keys, check_name, check_step, check_subcommand, name_of,
+};
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Invocation, Reading};
-use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
+use crate::kv::{Command, KeyAccess, ReadOp, Request, SettingChange, TransactionStep, User};
 use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
 use crate::protocol::binary::scripts::{self, Body, Part};
 use crate::protocol::redis::{Call, Row};
@@ -42,6 +44,9 @@ pub(crate) fn readmit_request(user: &User, request: &Request) -> bool {
                 Body::Script(script) => readmit_script(user, &script.keys),
                 Body::Transaction { parts, .. } => parts.iter().all(|it| readmit_part(user, it)),
             })
+        }
+        Request::Write { command } if SettingChange::is_entry(command) => {
+            check_sets(user, |rules| check_subcommand(rules, "config", "set")).is_ok()
         }
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Write { op, .. }) => readmit_ops(user, &op.ops()),

@@ -14,6 +14,8 @@ pub(crate) mod durability;
 pub mod frame;
 pub mod hello;
 mod limits;
+#[cfg(feature = "server")]
+pub(crate) mod listeners;
 pub(crate) mod loaded_script;
 pub(crate) mod long_turn;
 pub(crate) mod memory_limit;

@@ -2,7 +2,7 @@
 
 use super::View;
 use crate::kv::redis::DATABASES;
-use crate::kv::{DEFAULT_USER, glob};
+use crate::kv::{ClusterSetting, DEFAULT_USER, glob};
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::protocol::redis::{ConfigQuery, Setting};
 
@@ -34,10 +34,10 @@ impl View<'_> {
         let default = self.node.users().get(DEFAULT_USER);
         let is_open = default.is_some_and(|user| user.needs_no_password());
         // A client that has set 0 expects to read 0, and not the limit that follows from it.
-        let maxmemory = self.node.cache_settings().maxmemory.map(|it| it.value);
+        let maxmemory = self.node.configured(ClusterSetting::MaxMemory).map(|it| it as usize);
         let stats = &self.handlers.counts.commands;
         let percentiles: Vec<String> = stats.percentiles.iter().map(f64::to_string).collect();
-        let script_ms = self.node.cache_settings().script_time_ms.map(|it| it.value);
+        let script_ms = self.node.configured(ClusterSetting::ScriptTime);
         let script_ms =
             script_ms.unwrap_or(redis.script_runner().time_max(self.node).as_millis() as u64);
         let mut settings: Vec<_> = [
@@ -53,7 +53,7 @@ impl View<'_> {
             ("maxclients", self.config.connections_max.to_string()),
             (Setting::MAX_MEMORY, maxmemory.or(self.node.maxmemory()).unwrap_or(0).to_string()),
             (Setting::POLICY, self.node.eviction_policy().name().to_owned()),
-            (Setting::NOTIFICATIONS, redis.setting().notifications.to_string()),
+            (Setting::NOTIFICATIONS, redis.notifications().to_string()),
             ("port", self.port.address(self.net.local_addr()).port().to_string()),
             ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),
             (Setting::SLOWER_THAN, redis.slow_log().slower_than().to_string()),

@@ -7,6 +7,7 @@ use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::protocol::binary::frame;
+use crate::protocol::binary::listeners::{HasListeners, LISTENERS_VERSION};
 use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
 use crate::protocol::binary::sentinel_port::{SENTINEL_PORT_VERSION, SentinelPort};
@@ -54,6 +55,9 @@ pub struct Traffic {
     pub sentinel_port: Option<u16>,
     /// Whether that of this node was sent on the present connection.
     has_sent_sentinel_port: bool,
+    /// What this node, and what the peer, has said last on the present connection.
+    sent_listeners: HasListeners,
+    listeners: HasListeners,
 }
 
 impl Traffic {
@@ -76,6 +80,8 @@ impl Traffic {
             memory_pressure: 0,
             sentinel_port: None,
             has_sent_sentinel_port: false,
+            sent_listeners: HasListeners(false),
+            listeners: HasListeners(false),
         }
     }
 
@@ -87,6 +93,7 @@ impl Traffic {
         self.memory_pressure = 0;
         self.sentinel_port = None;
         self.has_sent_sentinel_port = false;
+        (self.sent_listeners, self.listeners) = Default::default();
         (self.unsent_topics, self.durable) = Default::default();
     }
 
@@ -169,6 +176,40 @@ impl Peers {
     pub(crate) fn note_sentinel_port(&mut self, peer: NodeId, SentinelPort(port): SentinelPort) {
         if let Some(link) = self.peers.get_mut(&number(peer)) {
             link.traffic.sentinel_port = Some(port);
+        }
+    }
+
+    /// Tells the peers that do not know it yet. Calls `visit` for each peer that has listeners.
+    #[inline]
+    pub(crate) fn share_listeners(
+        &mut self,
+        net: &mut Net,
+        own: HasListeners,
+        mut visit: impl FnMut(NodeId),
+    ) {
+        for link in self.peers.values_mut() {
+            let (Some(id), Some(conn), traffic) = (link.id, link.conn, &mut link.traffic) else {
+                continue;
+            };
+            if traffic.listeners.0 {
+                visit(id);
+            }
+            if traffic.sent_listeners != own
+                && traffic.protocol >= Some(LISTENERS_VERSION)
+                && net.outbox_len(conn) < IN_OUTBOX_BYTES
+                && let Some(outbox) = net.outbox(conn)
+            {
+                let before = outbox.len();
+                frame::put_frame(outbox, |out| own.encode(out));
+                traffic.sent_bytes += (outbox.len() - before) as u64;
+                traffic.sent_listeners = own;
+            }
+        }
+    }
+
+    pub(crate) fn note_listeners(&mut self, peer: NodeId, listeners: HasListeners) {
+        if let Some(link) = self.peers.get_mut(&number(peer)) {
+            link.traffic.listeners = listeners;
         }
     }
 

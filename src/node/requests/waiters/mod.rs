@@ -44,6 +44,8 @@ pub(crate) struct ParkedCommand {
     /// The command as it is executed without waiting.
     pub request: Request,
     pub routing: Routing,
+    /// What has allowed it (`node/users.rs`).
+    pub users: crate::raft::Index,
     /// For how long its client has waited already. So it keeps its place after a release.
     pub waited_ms: u64,
 }
@@ -131,7 +133,8 @@ impl Node {
     /// The client waits until the answer with this ticket comes. This node must have applied the state
     /// in which the command has found nothing.
     pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) {
-        let (origin, is_pop) = (self.client_origin(ticket), command.request.is_write());
+        let origin = Origin::Client { ticket, users: command.users };
+        let is_pop = command.request.is_write();
         let place = match self.present_leader().filter(|_| is_pop && self.registers_pops()) {
             None => Place::Here,
             Some((leader, _)) if leader == self.raft.id() => {

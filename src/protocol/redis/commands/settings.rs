@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::server::ConfigQuery;
-use crate::kv::{DEFAULT_USER, EvictionPolicy, parse_integer};
+use crate::kv::{ClusterSetting, DEFAULT_USER, EvictionPolicy, parse_integer};
 use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
 use crate::protocol::redis::Notifications;
 
@@ -100,6 +100,17 @@ impl Setting {
         ("port", "--port"),
         ("proto-max-bulk-len", "--value-bytes-max"),
     ];
+
+    /// The setting and its value in the log, if it concerns all nodes.
+    pub fn of_cluster(&self) -> Option<(ClusterSetting, u64)> {
+        match *self {
+            Setting::MaxMemory(bytes) => Some((ClusterSetting::MaxMemory, bytes as u64)),
+            Setting::Policy(policy) => Some((ClusterSetting::Policy, policy as u64)),
+            Setting::ScriptTime(ms) => Some((ClusterSetting::ScriptTime, ms)),
+            Setting::Notifications(it) => Some((ClusterSetting::Notifications, it.0.into())),
+            _ => None,
+        }
+    }
 
     /// The name in lower case, if it is one of these.
     pub fn known_name(word: &[u8]) -> Option<&'static str> {

@@ -432,11 +432,7 @@ impl RedisHandler {
             Local::Tracking(options) => self.set_tracking(context, Some(options)),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
-            Local::Queues => {
-                let mut reply = Vec::new();
-                redis::put_queues(context.node.machine().queues(), &mut reply, self.version());
-                context.said(self, reply)
-            }
+            Local::Queues => self.list_queues(context),
             Local::Functions(command) => self.function_command(context, command),
             Local::ReadOnly(read_only) => {
                 // A master has no stale values to offer.
@@ -472,6 +468,12 @@ impl RedisHandler {
                 context.say_about(self, &Question::Role { as_sentinel })
             }
         }
+    }
+
+    fn list_queues(&mut self, context: &mut Context<'_>) -> Step {
+        let mut reply = Vec::new();
+        redis::put_queues(context.node.machine().queues(), &mut reply, self.version());
+        context.said(self, reply)
     }
 
     fn help(&mut self, context: &mut Context<'_>, topics: &[Vec<u8>]) -> Step {

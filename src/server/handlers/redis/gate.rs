@@ -1,8 +1,8 @@
 //! What a Redis client gets from a node that cannot serve, or that may not know its user yet.
 //!
 //! Such a node answers questions about itself, and stale reads. Any other command stays unread until
-//! the node has started, for at most `--request-timeout`. `LOADING` ends the connection: libraries repeat
-//! a whole pipeline after that error, so no later command of it may run.
+//! the node has started, for at most `--request-timeout`. `LOADING` ends the connection: libraries
+//! repeat a whole pipeline after that error, so no later command of it may run.
 
 use super::RedisHandler;
 use super::commands::Words;
@@ -14,7 +14,8 @@ use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::Context;
 use std::time::Instant;
 
-const LOADING: &str = "LOADING this node is catching up with the cluster; nothing was done, try again or ask another node";
+const LOADING: &str = "LOADING this node is catching up with the cluster; nothing was done, \
+    try again or ask another node";
 
 fn credentials_of(action: &Action) -> Option<&Credentials> {
     match action {
@@ -25,7 +26,10 @@ fn credentials_of(action: &Action) -> Option<&Credentials> {
 }
 
 fn subscribes_to_log(action: &Action) -> bool {
-    matches!(action, Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) if it.wanted && concerns_log(it))
+    let Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) = action else {
+        return false;
+    };
+    it.wanted && concerns_log(it)
 }
 
 /// Whether the command only asks about this node, or only concerns its own connection.

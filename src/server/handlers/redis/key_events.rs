@@ -15,7 +15,13 @@ pub(super) struct Listening {
 impl RedisState {
     fn wanted(&self) -> Listening {
         let messages = self.pubsub.clients() > 0;
-        Listening { messages, notifications: messages && self.setting.notifications.is_on() }
+        Listening { messages, notifications: messages && self.notifications().is_on() }
+    }
+
+    /// Whether clients wait to be told of changed keys.
+    #[inline]
+    pub fn has_key_listeners(&self) -> bool {
+        self.tracking.clients() > 0 || self.listening.notifications
     }
 
     /// Before entries are applied. A client that has just subscribed must not miss their events.
@@ -50,7 +56,7 @@ impl RedisState {
             self.pubsub.drop_one();
         }
         let events = events.filter(|_| wanted.notifications).unwrap_or_default();
-        let events = (events, self.setting.notifications);
+        let events = (events, self.notifications());
         lacks_events |=
             !self.pubsub.take_applied(events, messages.unwrap_or_default(), spare_bytes);
         if !self.logs_messages(node) {

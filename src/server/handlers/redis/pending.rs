@@ -19,7 +19,7 @@ use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
 use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
-use crate::protocol::redis::{Formatter, Published, Reply, Shape, answer_to_resp};
+use crate::protocol::redis::{Formatter, Published, Reply, Setting, Shape, answer_to_resp};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::{Asked, Recipient, ReplyTo, Requests};
@@ -48,6 +48,8 @@ pub enum Pending {
     Disk,
     /// `SYNC`. After the answer to its barrier, it keeps its slot until the file is sent.
     Rdb,
+    /// `CONFIG SET`. Its settings for this node change only together with those of the cluster.
+    Configure(Box<[Setting]>),
     Watch(Box<PendingWatch>),
     Exec(Box<PendingExec>),
     /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
@@ -92,6 +94,7 @@ impl Pending {
             Pending::Shape(_)
             | Pending::Format(_)
             | Pending::CatchUp
+            | Pending::Configure(_)
             | Pending::Disk
             | Pending::Rdb
             | Pending::Watch(_)
@@ -108,6 +111,7 @@ impl Pending {
             | Pending::Gets(_)
             | Pending::Publish(_)
             | Pending::CatchUp
+            | Pending::Configure(_)
             | Pending::Disk
             | Pending::Rdb
             | Pending::Shared(_) => 0,
@@ -176,6 +180,7 @@ impl RedisHandler {
                 self.send_reply(context, Vec::new());
             }
             Pending::Shared(reply) => self.send_reply(context, reply),
+            Pending::Configure(settings) => self.finish_configuring(context, &settings, answer),
             Pending::Watch(watch) => {
                 let reply = watch.finish(&answer, form, &mut self.collected);
                 self.recount();
@@ -203,6 +208,19 @@ impl RedisHandler {
             }
         }
         published
+    }
+
+    #[cold]
+    fn finish_configuring(
+        &mut self,
+        context: &mut AnswerContext<'_>,
+        settings: &[Setting],
+        answer: Answer,
+    ) {
+        if matches!(answer, Answer::Written { .. }) {
+            context.redis.configure_node(settings, context.access, context.counts);
+        }
+        self.write_reply(context, |out| answer_to_resp(&answer, Reply::default(), out));
     }
 
     /// The slot keeps its place until [`super::streamed_replies`] completes it.

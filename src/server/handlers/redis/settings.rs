@@ -1,16 +1,22 @@
-//! `CONFIG SET`. The settings of the slow log stay at this node, and those of notifications,
-//! eviction and scripts are shared with all members ([`SharedSetting`], [`CacheSettings`]).
+//! `CONFIG SET`. The settings of notifications, eviction and scripts are an entry of the log, and the
+//! others stay at this node. Below feature level 10, the members tell each other the former instead
+//! ([`SharedSetting`], [`CacheSettings`]).
 
+use super::pending::Pending;
 use super::{RedisHandler, RedisState};
 use crate::config::Config;
-use crate::node::{CacheSettings, Configured, Node};
+use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange};
+use crate::node::{CacheSettings, Configured, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::resp::{Version, put_array, put_bulk};
-use crate::protocol::redis::{ConfigQuery, PasswordChange, Setting, Shape};
+use crate::protocol::redis::{ConfigQuery, Notifications, PasswordChange, Setting, Shape};
+use crate::raft::number;
 use crate::server::admission::Step;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
+use crate::server::handlers::counts::ClientCounts;
+use crate::server::handlers::users::Access;
 use crate::util::stamp::unix_ms;
 use log::{info, warn};
 use std::time::Duration;
@@ -38,36 +44,23 @@ impl RedisHandler {
                 return context.say_error(self, error);
             }
         }
-        let Handlers { redis: state, counts, access, .. } = &mut *context.shared;
-        let mut cache = context.node.cache_settings();
-        for setting in settings {
-            match setting.clone() {
-                Setting::Notifications(notifications) => {
-                    // It replaces the present one, even if that came from a clock that is ahead.
-                    let set_at_ms = unix_ms().max(state.setting.set_at_ms.saturating_add(1));
-                    state.adopt_setting(SharedSetting { set_at_ms, notifications });
-                }
-                Setting::MaxMemory(bytes) => {
-                    cache.maxmemory = Some(Configured::after(cache.maxmemory, bytes, unix_ms()));
-                }
-                Setting::Policy(policy) => {
-                    cache.policy = Some(Configured::after(cache.policy, policy, unix_ms()));
-                }
-                Setting::SlowerThan(micros) => state.slow_log.set_slower_than(micros),
-                Setting::SlowEntriesMax(entries) => state.slow_log.set_entries_max(entries),
-                Setting::LatencyThreshold(ms) => state.latency.threshold_ms = ms,
-                Setting::IdleTimeout(seconds) => state.idle_timeout = Duration::from_secs(seconds),
-                Setting::ScriptTime(ms) => {
-                    cache.script_time_ms =
-                        Some(Configured::after(cache.script_time_ms, ms, unix_ms()));
-                }
-                Setting::DenialsMax(entries) => access.denials.set_entries_max(entries),
-                Setting::TracksLatency(is_on) => counts.commands.tracks_latency = is_on,
-                Setting::Percentiles(percentiles) => counts.commands.percentiles = percentiles,
-                Setting::Fixed { .. } => {}
+        if context.node.raft().membership().level < LEVEL_10 {
+            report_settings(context, settings);
+        } else if let Some(request) = entry_of(settings, context) {
+            if self.aside.is_none() {
+                self.submit(
+                    context,
+                    Pending::Configure(settings.into()),
+                    RequestKind::Alone,
+                    request,
+                );
+                return Ok(());
             }
+            // The entry goes ahead of that of its transaction, whose reply tells if the leader is lost.
+            self.submit(context, Pending::Shared(Vec::new()), RequestKind::Alone, request);
         }
-        adopt_cache_settings(context.node, cache, context.config);
+        let Handlers { redis, counts, access, .. } = &mut *context.shared;
+        redis.configure_node(settings, access, counts);
         context.say_ok(self)
     }
 
@@ -82,10 +75,69 @@ impl RedisHandler {
     }
 }
 
+/// The value that this node's flags give the setting.
+pub(crate) fn flag_of(setting: ClusterSetting, config: &Config, node: &Node) -> u64 {
+    match setting {
+        ClusterSetting::MaxMemory
+            if config.store_bytes_max == config.memory_limit.map(store_share) =>
+        {
+            0
+        }
+        ClusterSetting::MaxMemory => config.store_bytes_max.unwrap_or(0) as u64,
+        ClusterSetting::Policy => node.policy_of_flag() as u64,
+        // A longer `--script-timeout` holds in any case.
+        ClusterSetting::ScriptTime => 0,
+        ClusterSetting::Notifications => config.notify_keyspace_events.0.into(),
+    }
+}
+
+/// `None`: all of the settings stay at this node.
+fn entry_of(settings: &[Setting], context: &Context<'_>) -> Option<Request> {
+    let node = number(context.node.raft().id());
+    let change = |(setting, value)| {
+        SettingChange::Set(Override {
+            setting,
+            value,
+            node,
+            flag: flag_of(setting, context.config, context.node),
+        })
+    };
+    let changes: Vec<_> = settings.iter().filter_map(Setting::of_cluster).map(change).collect();
+    (!changes.is_empty())
+        .then(|| Request::Write { command: SettingChange::to_entry(&changes).into() })
+}
+
+/// Changes the settings of a cluster whose log cannot have them.
+fn report_settings(context: &mut Context<'_>, settings: &[Setting]) {
+    let (state, mut cache) = (&mut context.shared.redis, context.node.cache_settings());
+    for setting in settings {
+        match *setting {
+            Setting::Notifications(notifications) => {
+                // It replaces the present one, even if that came from a clock that is ahead.
+                let set_at_ms = unix_ms().max(state.setting.set_at_ms.saturating_add(1));
+                state.adopt_setting(SharedSetting { set_at_ms, notifications });
+            }
+            Setting::MaxMemory(bytes) => {
+                cache.maxmemory = Some(Configured::after(cache.maxmemory, bytes, unix_ms()));
+            }
+            Setting::Policy(policy) => {
+                cache.policy = Some(Configured::after(cache.policy, policy, unix_ms()));
+            }
+            Setting::ScriptTime(ms) => {
+                cache.script_time_ms = Some(Configured::after(cache.script_time_ms, ms, unix_ms()));
+            }
+            _ => {}
+        }
+    }
+    adopt_cache_settings(context.node, cache, context.config);
+}
+
 /// Takes the settings of a client or a member, and logs a change.
 pub(crate) fn adopt_cache_settings(node: &mut Node, settings: CacheSettings, config: &Config) {
     let before = (node.maxmemory(), node.eviction_policy());
-    node.adopt_cache_settings(settings, config.memory_limit);
+    if node.adopt_cache_settings(settings) {
+        node.follow_cache_settings(config.store_bytes_max, config.memory_limit);
+    }
     if before != (node.maxmemory(), node.eviction_policy()) {
         info!(
             "after CONFIG SET, maxmemory is {} and maxmemory-policy is {}. That holds until all nodes \
@@ -97,6 +149,36 @@ pub(crate) fn adopt_cache_settings(node: &mut Node, settings: CacheSettings, con
 }
 
 impl RedisState {
+    /// Takes those of the settings that stay at this node.
+    pub(super) fn configure_node(
+        &mut self,
+        settings: &[Setting],
+        access: &mut Access,
+        counts: &mut ClientCounts,
+    ) {
+        for setting in settings {
+            match setting.clone() {
+                Setting::SlowerThan(micros) => self.slow_log.set_slower_than(micros),
+                Setting::SlowEntriesMax(entries) => self.slow_log.set_entries_max(entries),
+                Setting::LatencyThreshold(ms) => self.latency.threshold_ms = ms,
+                Setting::IdleTimeout(seconds) => self.idle_timeout = Duration::from_secs(seconds),
+                Setting::DenialsMax(entries) => access.denials.set_entries_max(entries),
+                Setting::TracksLatency(is_on) => counts.commands.tracks_latency = is_on,
+                Setting::Percentiles(percentiles) => counts.commands.percentiles = percentiles,
+                Setting::Notifications(_)
+                | Setting::MaxMemory(_)
+                | Setting::Policy(_)
+                | Setting::ScriptTime(_)
+                | Setting::Fixed { .. } => {}
+            }
+        }
+    }
+
+    pub(crate) fn notifications(&self) -> Notifications {
+        let logged = self.logged_settings.get(ClusterSetting::Notifications);
+        logged.map_or(self.setting.notifications, |bits| Notifications(bits as u16))
+    }
+
     pub fn setting(&self) -> SharedSetting {
         self.setting
     }

@@ -27,6 +27,8 @@ pub struct RedisState {
     pub is_closed: bool,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
+    /// Those of the state, as of the end of the last turn.
+    pub logged_settings: crate::kv::Settings,
     pub(super) listening: Listening,
     /// `--direct-messages`.
     pub has_direct_messages: bool,
@@ -60,6 +62,7 @@ impl RedisState {
             is_closed: false,
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
+            logged_settings: Default::default(),
             listening: Listening::default(),
             has_direct_messages: false,
             slow_log: SlowLog::default(),

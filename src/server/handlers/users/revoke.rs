@@ -12,12 +12,13 @@ const NO_LONGER: &str = "its user may no longer do what it does";
 
 impl Handlers {
     /// Once a turn: closes connections that have lost their user, or what they listen to.
-    pub fn apply_users(&mut self, node: &Node) {
+    /// Returns whether the users have changed.
+    pub fn apply_users(&mut self, node: &Node) -> bool {
         let users = node.users();
         let had_caught_up =
             std::mem::replace(&mut self.access.has_caught_up, node.service() != Service::Starting);
         if users.version() == std::mem::replace(&mut self.access.users_version, users.version()) {
-            return;
+            return false;
         }
         for conn in self.all.keys() {
             match self.all.get_mut(&conn) {
@@ -52,6 +53,7 @@ impl Handlers {
         });
         let lost: Vec<_> = lost.collect();
         lost.into_iter().for_each(|(conn, why)| self.all.close(conn, why));
+        true
     }
 
     fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {

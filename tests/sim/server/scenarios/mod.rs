@@ -13,6 +13,7 @@ mod nesting;
 mod restarts;
 mod round_trips;
 mod service;
+mod settings;
 mod timing;
 mod tracking;
 mod users;

@@ -249,7 +249,8 @@ impl Blocking {
         let waited_ms = waited.as_micros().div_ceil(1000) as u64;
         let (ticket, awaited) =
             (requests.enter(recipient, &request), waiter.command.awaited.clone());
-        node.park(id, ticket, ParkedCommand { awaited, request, routing, waited_ms });
+        let users = client.info.login.authority(node);
+        node.park(id, ticket, ParkedCommand { awaited, request, routing, users, waited_ms });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares the holds in the state with what this node knows, and proposes the difference.
 
 use super::HeldPops;
-use crate::kv::{Confirmation, HeldPop, Holder, LEVEL_9, QueuesChange, Recorder, Request};
+use crate::kv::{Confirmation, Grant, HeldPop, Holder, LEVEL_9, QueuesChange, Recorder, Request};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
 use crate::raft::{Index, NodeId};
@@ -64,7 +64,8 @@ impl HeldPops {
         if let Some(change) = self.missing_patterns(node).or_else(|| self.settlement(node, now)) {
             self.is_settling = true;
             let request = Request::Write { command: change.to_bytes().into() };
-            node.request(
+            node.request_as(
+                Grant::UNCONDITIONAL.encode(),
                 SETTLE_TICKET,
                 request,
                 Routing::Forward { client: u64::MAX - 1, after: 0 },

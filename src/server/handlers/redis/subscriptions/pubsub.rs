@@ -14,9 +14,7 @@ use crate::net::Net;
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
-use crate::protocol::redis::{
-    Action, Format, Local, PubSubQuery, Reply, Subscribe, answer_to_resp,
-};
+use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
 use crate::raft::Index;
 use crate::server::admission::{Admission, Pause, Step};
 use crate::server::handlers::context::Context;

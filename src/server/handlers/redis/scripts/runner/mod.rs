@@ -166,7 +166,7 @@ impl ScriptRunner {
 
     /// `--script-timeout`, unless `CONFIG SET` has allowed more.
     pub fn time_max(&self, node: &Node) -> Duration {
-        let configured = node.cache_settings().script_time_ms.map_or(0, |it| it.value);
+        let configured = node.configured(crate::kv::ClusterSetting::ScriptTime).unwrap_or(0);
         self.time_max.max(Duration::from_millis(configured))
     }
 

@@ -1,0 +1,64 @@
+//! Follows the settings in the log, and ends those whose flag the operator has changed since.
+
+use super::Server;
+use super::handlers::redis::held_pops::SETTLE_TICKET;
+use super::handlers::redis::settings::flag_of;
+use crate::kv::{Grant, Override, Request, SettingChange};
+use crate::node::{Routing, Service, Ticket};
+use crate::raft::number;
+use crate::wal::Disk;
+use log::info;
+
+/// The ticket of the node's own request to end overrides. No client's request has it.
+pub(super) const SETTINGS_TICKET: Ticket = SETTLE_TICKET - 1;
+
+impl<D: Disk> Server<D> {
+    /// Once a turn, after the events of its entries were passed on under the earlier settings.
+    #[inline]
+    pub(super) fn follow_settings(&mut self) {
+        let (node, redis) = (self.replica.inputs(), &mut self.handlers.redis);
+        if redis.logged_settings == *node.machine().settings() {
+            return;
+        }
+        redis.logged_settings = *node.machine().settings();
+        node.follow_cache_settings(self.config.store_bytes_max, self.config.memory_limit);
+        node.spread_commit();
+        info!(
+            "after CONFIG SET, maxmemory is {}, maxmemory-policy is {} \
+             and notify-keyspace-events is '{}'",
+            node.maxmemory().unwrap_or(0),
+            node.eviction_policy().name(),
+            redis.notifications()
+        );
+    }
+
+    /// Once a tick. Nodes may have different flags, so only the node that took the command can tell a
+    /// change, as long as it is a member.
+    pub(super) fn end_outdated_overrides(&mut self) {
+        let (node, config) = (self.replica.node(), &self.config);
+        if self.is_ending_overrides || node.service() != Service::Serving || !node.reaches_leader()
+        {
+            return;
+        }
+        let is_outdated = |it: &Override| {
+            let mut members = node.raft().membership().members.keys();
+            it.flag != flag_of(it.setting, config, node)
+                && !members.any(|id| *id != node.raft().id() && number(*id) == it.node)
+        };
+        let outdated = node.machine().settings().overrides().filter(is_outdated);
+        let changes: Vec<_> = outdated.map(SettingChange::Remove).collect();
+        if changes.is_empty() {
+            return;
+        }
+        info!("a flag has changed since CONFIG SET replaced its value, so the flag holds again");
+        self.is_ending_overrides = true;
+        let request = Request::Write { command: SettingChange::to_entry(&changes).into() };
+        let routing = Routing::Forward { client: 0, after: 0 };
+        self.replica.inputs().request_as(
+            Grant::UNCONDITIONAL.encode(),
+            SETTINGS_TICKET,
+            request,
+            routing,
+        );
+    }
+}
