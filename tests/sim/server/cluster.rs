@@ -2,6 +2,7 @@
 //!
 //! A client, a fault or a whole test is an `async` block, only so that it reads from top to bottom.
 
+use super::excuses::Excuses;
 use super::journal::Journal;
 use super::machine::Machine;
 use super::tcp::{CLIENTS, PORT, Tcp, address};
@@ -40,6 +41,9 @@ pub struct Node {
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
+    /// So many nodes are in `--peers`. The others join when they start.
+    pub initial_members: usize,
+    pub excuses: RefCell<Excuses>,
     pub tcp: Rc<RefCell<Tcp>>,
     pub journal: RefCell<Journal>,
     now: Cell<Micros>,
@@ -61,8 +65,9 @@ impl Cluster {
             paused_until: Cell::new(0),
             turns: Cell::new(0),
         };
-        let (journal, now, clients_wake_at) = Default::default();
-        Cluster { nodes: (0..size).map(node).collect(), tcp, journal, now, clients_wake_at }
+        let (excuses, journal, now, clients_wake_at) = Default::default();
+        let nodes = (0..size).map(node).collect();
+        Cluster { nodes, initial_members: size, excuses, tcp, journal, now, clients_wake_at }
     }
 
     pub fn start(size: usize, flags: &[&str]) -> Self {
@@ -83,6 +88,15 @@ impl Cluster {
         self.nodes[node].server.borrow().is_some()
     }
 
+    /// `None`: the node does not run.
+    pub fn inspect<T>(
+        &self,
+        node: usize,
+        look: impl FnOnce(&raftkv::node::Node) -> T,
+    ) -> Option<T> {
+        self.nodes[node].server.borrow().as_ref().map(|server| look(server.node()))
+    }
+
     /// The node that leads the highest term.
     pub fn leader(&self) -> Option<usize> {
         let led_term = |(number, node): (usize, &Node)| {
@@ -100,13 +114,17 @@ impl Cluster {
         self.journal.borrow_mut().leaderless.remove(&number);
         node.machine.disk.borrow_mut().process_ended();
         node.machine.rest_until(self.now());
-        let peers: Vec<_> =
-            (0..self.nodes.len()).map(|it| format!("raft-{it}={}", address(it, PORT))).collect();
+        let peers: Vec<_> = (0..self.initial_members)
+            .map(|it| format!("raft-{it}={}", address(it, PORT)))
+            .collect();
         // The few files that do not go through the disk are never found there.
-        let line = format!(
+        let mut line = format!(
             "raft-{number} --peers {} --data-dir /dev/null/data --segment-bytes 64KiB",
             peers.join(",")
         );
+        if number >= self.initial_members {
+            line += &format!(" --advertise {}", address(number, PORT));
+        }
         let flags = node.flags.borrow();
         let args: Vec<OsString> =
             line.split(' ').chain(flags.iter().map(|it| &**it)).map(Into::into).collect();
@@ -137,6 +155,12 @@ impl Cluster {
     /// SIGTERM. Does not wait.
     pub fn ask_to_stop(&self, number: usize) {
         simulation::on(self.nodes[number].machine.clone(), raftkv::net::ask_this_process_to_stop);
+    }
+
+    pub async fn stop(&self, number: usize) {
+        self.tell(|| format!("raft-{number} is asked to stop"));
+        self.ask_to_stop(number);
+        self.await_condition("a node to stop", async || !self.is_running(number)).await;
     }
 
     fn turn(&self, number: usize) {

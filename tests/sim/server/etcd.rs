@@ -4,16 +4,33 @@ use super::Run;
 use super::client::Lost;
 use super::grpc::{Grpc, message, number, parts};
 use super::journal::{last_tag, tag};
+use super::logins::PASSWORD;
 use super::oracle::Outcome;
+use super::plan::Password;
 use crate::world::{MS, Micros, SECOND};
 
 /// How late a lease may end under a steady leader, even if its disk is slow.
 const LEASE_DELAY_MAX: Micros = SECOND;
 
+async fn connect(run: &Run) -> Grpc<'_> {
+    loop {
+        let mut grpc = Grpc::over(run.connect().await);
+        grpc.client.login = None;
+        if run.plan.password == Password::Never {
+            return grpc;
+        }
+        let login = message(&[(1, b"default"), (2, PASSWORD.as_bytes())], &[]);
+        if let Ok(Some(answer)) = grpc.call("Auth/Authenticate", &login).await {
+            grpc.token = Some(String::from_utf8_lossy(parts(&answer, 2)[0]).into_owned());
+            return grpc;
+        }
+    }
+}
+
 /// The oracle gets the Redis command that does the same. Calls have no order, so each counts as a
 /// connection of its own.
 pub async fn put_and_get(run: &Run) {
-    let mut grpc = Grpc::over(run.connect().await);
+    let mut grpc = connect(run).await;
     while !run.is_healed() {
         let (key, writes) = (["s0", "watched"][fastrand::usize(..2)], fastrand::bool());
         let connection = usize::MAX - run.history.borrow().len();
@@ -22,7 +39,6 @@ pub async fn put_and_get(run: &Run) {
         run.cluster.tell(|| {
             format!("c{} > raft-{}: gRPC for {lines:?}", grpc.client.id, grpc.client.node)
         });
-        let is_faultless = run.is_faultless();
         let answer = if writes {
             grpc.call(
                 "KV/Put",
@@ -45,10 +61,7 @@ pub async fn put_and_get(run: &Run) {
                 grpc.cancel();
                 run.abandon(grpc.client.node, [operation]).await;
             }
-            Ok(None) | Err(Lost::Closed) => {
-                assert!(!is_faultless, "gRPC for {lines:?} fails without a fault");
-                grpc = Grpc::over(run.connect().await);
-            }
+            Ok(None) | Err(Lost::Closed) => grpc = connect(run).await,
         }
         run.cluster.sleep(fastrand::u64(..=4 * run.swarm.think)).await;
     }
@@ -59,8 +72,9 @@ pub async fn put_and_get(run: &Run) {
 pub async fn watch(run: &Run) {
     let (mut seen, mut next_revision, mut is_compacted) = (Vec::new(), 1, false);
     while !is_compacted {
-        let mut grpc = Grpc::over(run.connect().await);
+        let mut grpc = connect(run).await;
         grpc.client.timeout = 500 * MS;
+        grpc.client.is_listening = true;
         let create = message(&[(1, b"watched")], &[(3, next_revision)]);
         let mut answer = grpc.call("Watch/Watch", &message(&[(1, &create)], &[])).await;
         loop {
@@ -97,7 +111,7 @@ pub async fn watch(run: &Run) {
 pub async fn own_leases(run: &Run) {
     let cluster = &run.cluster;
     for id in (1..).take_while(|_| !run.is_healed()) {
-        let (mut grpc, seconds) = (Grpc::over(run.connect().await), fastrand::u64(1..=2));
+        let (mut grpc, seconds) = (connect(run).await, fastrand::u64(1..=2));
         grpc.client.timeout = 2 * SECOND;
         let mut sent_at = cluster.now();
         let Ok(Some(_)) =

@@ -1,6 +1,7 @@
 //! Just enough gRPC for a client of etcd's API that makes one call at a time.
 
 use super::client::{Client, Lost};
+use super::excuses::Harm;
 use raftkv::protobuf::{Fields, put_bytes, put_number};
 
 const DATA: u8 = 0;
@@ -19,6 +20,9 @@ pub struct Grpc<'a> {
     stream: u32,
     is_open: bool,
     body: Vec<u8>,
+    /// The last headers of the call, in which its status is plain text.
+    trailers: String,
+    pub token: Option<String>,
 }
 
 struct Frame {
@@ -58,7 +62,14 @@ pub fn number(message: &[u8], field: u64) -> u64 {
 impl<'a> Grpc<'a> {
     pub fn over(mut client: Client<'a>) -> Self {
         client.send_bytes(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-        let mut grpc = Grpc { client, stream: 1, is_open: false, body: Vec::new() };
+        let mut grpc = Grpc {
+            client,
+            stream: 1,
+            is_open: false,
+            body: Vec::new(),
+            trailers: String::new(),
+            token: None,
+        };
         grpc.send(SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]);
         grpc.send(WINDOW_UPDATE, 0, 0, &[0x40, 0, 0, 0]);
         grpc
@@ -89,7 +100,7 @@ impl<'a> Grpc<'a> {
             [":path", &path],
             ["content-type", "application/grpc"],
         ];
-        for pair in pairs {
+        for pair in pairs.into_iter().chain(self.token.as_deref().map(|it| ["token", it])) {
             headers.push(0);
             headers.extend(
                 pair.iter().flat_map(|text| [&[text.len() as u8], text.as_bytes()].concat()),
@@ -113,16 +124,29 @@ impl<'a> Grpc<'a> {
             if let Some(length) = length.filter(|it| self.body.len() >= 5 + it) {
                 return Ok(Some(self.body.drain(..5 + length).skip(5).collect()));
             } else if !self.is_open {
+                // A client resumes a watch that has ended as it does after a closed connection.
+                let is_watch = self.client.is_listening;
+                self.client.complain(if is_watch {
+                    Harm::Closed
+                } else {
+                    Harm::Refusal(&self.trailers)
+                });
                 return Ok(None);
             }
             let Frame { kind, flags, stream, payload } = self.client.take(parse_frame).await?;
             match kind {
                 SETTINGS if flags == 0 => self.send(SETTINGS, END_STREAM, 0, &[]),
                 PING if flags == 0 => self.send(PING, END_STREAM, 0, &payload),
-                GOAWAY => return Err(Lost::Closed),
+                GOAWAY => {
+                    self.client.complain(Harm::Closed);
+                    return Err(Lost::Closed);
+                }
                 _ if stream != self.stream => {}
                 DATA => self.body.extend(payload),
-                _ => self.is_open = kind != RST_STREAM && flags & END_STREAM == 0,
+                _ => {
+                    self.is_open = kind != RST_STREAM && flags & END_STREAM == 0;
+                    self.trailers = String::from_utf8_lossy(&payload).into_owned();
+                }
             }
         }
     }

@@ -24,6 +24,8 @@ pub struct Journal {
     pub leaderless: BTreeMap<usize, Range<Micros>>,
     /// The last time that a node knew no leader, or a term began.
     pub unsettled_at: Micros,
+    /// The last time that each node led, or began an election.
+    pub led_at: BTreeMap<usize, Micros>,
     term: Term,
     /// The digest of `state` after each entry.
     digests: BTreeMap<Index, u64>,
@@ -93,6 +95,9 @@ impl Journal {
     }
 
     pub fn observe(&mut self, node: usize, raft: &Raft, turn: Range<Micros>) {
+        if raft.is_leader() || raft.term() > self.term {
+            self.led_at.insert(node, turn.end);
+        }
         if raft.leader().is_none() || raft.term() > self.term {
             self.unsettled_at = turn.end.max(self.unsettled_at);
             self.term = raft.term().max(self.term);

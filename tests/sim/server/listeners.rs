@@ -2,7 +2,11 @@
 
 use super::Run;
 use super::client::Lost;
-use super::cluster::{Task, join};
+use super::cluster::{TIMEOUT, Task, join};
+use super::excuses::{Complaint, Harm, is_refusal};
+use super::operator::{await_applied, insist};
+use super::plan::any;
+use super::tcp::EndId;
 use crate::world::{MS, Micros, SECOND};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,16 +14,24 @@ use std::collections::BTreeSet;
 /// How often a client that waits looks whether the run is over.
 const LOOK_EVERY: Micros = 200 * MS;
 
-/// Sends one command after the other, with a rising number for `#`. Returns the acknowledged numbers,
-/// each with the time of its sending.
-async fn produce(run: &Run, templates: &[&str]) -> Vec<(usize, Micros)> {
+struct Produced {
+    number: usize,
+    sent_at: Micros,
+    acknowledged_at: Micros,
+    /// Below level 9, messages bypass the log, so a fault can lose them.
+    is_logged: bool,
+}
+
+/// Sends one command after the other, with a rising number for `#`. Returns the acknowledged ones.
+async fn produce(run: &Run, templates: &[&str]) -> Vec<Produced> {
     let (mut acknowledged, mut client) = (Vec::new(), run.connect().await);
     for number in (0..).take_while(|_| !run.is_healed()) {
-        let (template, sent_at) =
-            (templates[fastrand::usize(..templates.len())], run.cluster.now());
-        match client.try_ask(&template.replace('#', &number.to_string())).await {
-            Ok(reply) if reply.starts_with(':') => acknowledged.push((number, sent_at)),
-            _ => client = run.connect().await,
+        let (sent_at, is_logged) = (run.cluster.now(), run.level.get() >= 9);
+        if client.attempt(&any(templates).replace('#', &number.to_string())).await.is_some() {
+            let acknowledged_at = run.cluster.now();
+            acknowledged.push(Produced { number, sent_at, acknowledged_at, is_logged });
+        } else {
+            client = run.connect().await;
         }
         run.cluster.sleep(fastrand::u64(..100 * MS)).await;
     }
@@ -52,49 +64,106 @@ const NOTIFICATIONS: Topic = Topic {
     subscribe: &["PSUBSCRIBE __keyspace@0__:noted:*"],
 };
 
-/// A subscriber gets each message once and in order, or loses its connection.
-pub async fn publish_and_subscribe(run: &Run) {
-    let (mut published, mut subscriptions) = (Vec::new(), Vec::new());
-    let topic = if run.has_notifications && fastrand::bool() { NOTIFICATIONS } else { MESSAGES };
-    let subscribe = async {
-        while !run.is_calm() {
-            let mut client = run.connect().await;
-            let line = topic.subscribe[fastrand::usize(..topic.subscribe.len())];
-            if !client.try_ask(line).await.is_ok_and(|reply| reply.starts_with('[')) {
-                continue;
+struct Subscription {
+    node: usize,
+    connection: EndId,
+    since: Micros,
+    /// Each number with the time of its arrival.
+    received: Vec<(usize, Micros)>,
+    closed_at: Option<Micros>,
+}
+
+impl Subscription {
+    async fn listen(run: &Run, topic: &Topic) -> Option<Subscription> {
+        let mut client = run.connect().await;
+        client.attempt(any(topic.subscribe)).await?;
+        let (since, mut received) = (run.cluster.now(), Vec::new());
+        client.timeout = LOOK_EVERY;
+        client.is_listening = true;
+        let closed_at = loop {
+            match client.receive().await {
+                Ok(error) if is_refusal(&error) => {}
+                Ok(message) => received.push((last_number(&message), run.cluster.now())),
+                Err(Lost::TimedOut) if !run.is_calm() => {}
+                Err(lost) => break (lost == Lost::Closed).then(|| run.cluster.now()),
             }
-            let (since, mut received) = (run.cluster.now(), Vec::new());
-            client.timeout = LOOK_EVERY;
-            let is_open = loop {
-                match client.receive().await {
-                    Ok(message) => received.push(last_number(&message)),
-                    Err(Lost::TimedOut) if !run.is_calm() => {}
-                    Err(lost) => break lost == Lost::TimedOut,
+        };
+        Some(Subscription { node: client.node, connection: client.id, since, received, closed_at })
+    }
+
+    fn check(&self, run: &Run, published: &[Produced]) {
+        let Subscription { node, connection, since, ref received, closed_at } = *self;
+        let numbers = BTreeSet::from_iter(received.iter().map(|it| it.0));
+        assert_eq!(numbers.len(), received.len(), "a message came twice: {received:?}");
+        let due: Vec<_> =
+            published.iter().filter(|it| it.is_logged && it.sent_at > since).collect();
+        let mut heard = received.iter().filter(|it| due.iter().any(|due| due.number == it.0));
+        for Produced { number, acknowledged_at, .. } in &due {
+            let silent_until = match (heard.next(), closed_at) {
+                (Some((next, at)), _) if next == number => *at,
+                (None, Some(at)) => at,
+                (next, _) => {
+                    panic!("the subscriber c{connection} misses {number}, and gets {next:?}")
                 }
             };
-            subscriptions.push((since, received, is_open));
+            let during = *acknowledged_at..silent_until;
+            run.cluster.demand_excuse(&Complaint { harm: Harm::Silence, node, connection, during });
+        }
+    }
+}
+
+/// A subscriber gets each message once, in order and soon, or loses its connection.
+pub async fn publish_and_subscribe(run: &Run) {
+    let (mut published, subscriptions) = (Vec::new(), RefCell::new(Vec::new()));
+    let topic =
+        if run.plan.has_notifications && fastrand::bool() { NOTIFICATIONS } else { MESSAGES };
+    let subscribe = async || {
+        while !run.is_calm() {
+            let subscription = Subscription::listen(run, &topic).await;
+            subscriptions.borrow_mut().extend(subscription);
         }
     };
-    join(vec![
-        Box::pin(subscribe),
-        Box::pin(async { published = produce(run, &topic.publish).await }),
-    ])
-    .await;
-    for (since, mut received, is_open) in subscriptions {
-        assert_eq!(
-            BTreeSet::from_iter(&received).len(),
-            received.len(),
-            "a message came twice: {received:?}"
-        );
-        assert!(is_open || !run.swarm.strikes.is_empty(), "a subscriber is closed without a fault");
-        let mut due: Vec<usize> =
-            published.iter().filter(|it| it.1 > since).map(|it| it.0).collect();
-        received.retain(|it| due.contains(it));
-        due.truncate(if is_open { due.len() } else { received.len() });
-        assert_eq!(received, due, "a subscriber gets each message in order");
-        if !due.is_empty() {
+    let publish = async { published = produce(run, &topic.publish).await };
+    join(vec![Box::pin(subscribe()), Box::pin(subscribe()), Box::pin(publish)]).await;
+    for subscription in subscriptions.take() {
+        subscription.check(run, &published);
+        if !subscription.received.is_empty() {
             run.count(&format!("a subscriber has all {}", topic.name));
         }
+    }
+}
+
+/// A subscription holds from its arrival at the node, so its client need not wait for the reply.
+pub async fn subscribe_without_waiting(run: &Run) {
+    let subscribe = async || {
+        let (mut subscriber, mut publisher) = (run.connect().await, run.connect().await);
+        let (channel, node) = (format!("result:{}", subscriber.id), subscriber.node);
+        // A node that has only just started would hold the commands.
+        subscriber.attempt("EXISTS unused").await?;
+        publisher.attempt("PING").await?;
+        let channels = &["unused", &channel][fastrand::usize(..2)..];
+        for channel in channels {
+            subscriber.send(&[format!("{} {channel}", any(&["SUBSCRIBE", "PSUBSCRIBE"]))]);
+            run.cluster.sleep(run.swarm.latency.1).await;
+        }
+        publisher.attempt(&format!("PUBLISH {channel} 1")).await?;
+        subscriber.timeout = TIMEOUT;
+        for _ in channels {
+            subscriber.receive().await.ok().filter(|it| !is_refusal(it))?;
+        }
+        publisher.attempt(&format!("PUBLISH {channel} 2")).await?;
+        let first = subscriber.receive().await.ok().filter(|it| !is_refusal(it))?;
+        assert!(
+            last_number(&first) == 1,
+            "a subscription at raft-{node} begins late, with {first}"
+        );
+        Some(())
+    };
+    while !run.is_healed() {
+        if run.level.get() >= 9 && subscribe().await.is_some() {
+            run.count("a subscription holds from its arrival");
+        }
+        run.rest(fastrand::u64(..200 * MS)).await;
     }
 }
 
@@ -105,8 +174,9 @@ pub async fn cache(run: &Run) {
     while !run.is_calm() {
         let step = async {
             client.timeout = LOOK_EVERY;
+            client.is_listening = cached.is_some();
             if !is_tracking {
-                client.try_ask("HELLO 3").await?;
+                client.attempt("HELLO 3").await.ok_or(Lost::Closed)?;
                 is_tracking = client.try_ask("CLIENT TRACKING ON").await? == "+OK";
             } else if cached.is_none() {
                 let mut reply = client.try_ask("GET s0").await?;
@@ -127,7 +197,7 @@ pub async fn cache(run: &Run) {
         }
     }
     if let Some(cached) = cached {
-        assert_eq!(cached, run.cluster.connect(0).ask("GET s0").await, "a cache is stale for good");
+        assert_eq!(cached, run.connect_to(0).ask("GET s0").await, "a cache is stale for good");
         run.count("a cache is right");
     }
 }
@@ -139,21 +209,15 @@ pub async fn work_on_protected_queue(run: &Run) {
     let protect =
         format!("QUEUES PROTECT {}:jobs", if needs_pop { "next-pop" } else { "delivered" });
     let leaves = || !run.is_healed() && fastrand::u8(..20) == 0;
-    while !run.connect().await.try_ask(&protect).await.is_ok_and(|reply| !reply.starts_with('-')) {}
+    insist(run, &protect).await;
     // A node protects only the pops that it gets after it has learned of the setting.
-    for node in 0..run.cluster.nodes.len() {
-        let knows = async || {
-            let mut client = run.cluster.connect(node);
-            client.timeout = SECOND;
-            client.try_ask("QUEUES LIST").await.is_ok_and(|reply| reply.contains("jobs"))
-        };
-        run.cluster.await_condition("every node knows the protected queue", knows).await;
-    }
+    await_applied(run).await;
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
     let work = async || {
         while !is_over.get() {
             let mut client = run.connect().await;
             client.timeout = fastrand::u64(10 * MS..LOOK_EVERY);
+            client.is_listening = true;
             client.send(&["BRPOP jobs 0"]);
             while !(is_over.get() || needs_pop && leaves()) {
                 match client.receive().await {
@@ -171,13 +235,14 @@ pub async fn work_on_protected_queue(run: &Run) {
         }
     };
     let check = async {
-        let mut jobs = produce(run, &["LPUSH jobs #"]).await;
+        let pushes = produce(run, &["LPUSH jobs #"]).await;
+        let mut jobs: Vec<_> = pushes.iter().map(|it| it.number).collect();
         run.await_calm().await;
         let deadline = run.cluster.now() + 15 * SECOND;
         while !jobs.is_empty() {
             assert!(run.cluster.now() < deadline, "workers wait, and never get the jobs {jobs:?}");
             run.cluster.sleep(LOOK_EVERY).await;
-            jobs.retain(|(job, _)| !received.borrow().contains(job));
+            jobs.retain(|job| !received.borrow().contains(job));
         }
         run.count("workers have all jobs");
         is_over.set(true);

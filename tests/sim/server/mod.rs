@@ -25,44 +25,66 @@
 
 mod client;
 mod cluster;
+mod departures;
 mod etcd;
+mod excuses;
+mod expiry;
 mod grpc;
 mod journal;
 mod listeners;
 mod logging;
+mod logins;
 mod machine;
 mod nemesis;
+mod operator;
 mod oracle;
 mod pipelines;
+mod plan;
 pub mod processes;
 mod scenarios;
+mod store;
 mod tcp;
 mod waiters;
 
-use crate::faults::Swarm;
+use crate::faults::{Strike, Swarm};
 use crate::seeds::{self, say};
 use crate::trace::Trace;
 use crate::world::{MS, Micros};
 use client::Client;
 use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
+use plan::{NEWEST_LEVEL, Password, Plan};
+use raftkv::kv::FeatureLevel;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// Runs if `SIM_RUNS` does not say otherwise.
 const RUNS: u64 = 100;
 /// What so many runs must have seen, or else a check never applies.
-const EXPECTED: [&str; 11] = [
+const EXPECTED: &[&str] = &[
+    "a cache is evicted",
     "a cache is right",
+    "a client leaves without its replies",
+    "a client without the password is refused",
+    "a full store refuses a write",
+    "a job outlasts its departed worker",
+    "a key expires on time",
     "a lease ends on time",
+    "a lost disk is replaced",
+    "a member joins",
+    "a member leaves",
+    "a password is rotated",
     "a pop times out on an empty key",
     "a subscriber has all messages",
     "a subscriber has all notifications",
+    "a subscription holds from its arrival",
     "a transaction is aborted",
     "a waiter gets its element",
     "a watch has all changes",
     "an abandoned operation",
     "an answered operation",
+    "the level is raised",
     "workers have all jobs",
 ];
 
@@ -72,8 +94,14 @@ type Counts = BTreeMap<String, u64>;
 struct Run {
     cluster: Cluster,
     swarm: Swarm,
-    has_unequal_memory: bool,
-    has_notifications: bool,
+    plan: Plan,
+    /// The level that all nodes know of.
+    level: Cell<FeatureLevel>,
+    /// Clients connect to the nodes below this number.
+    members: Cell<usize>,
+    is_changing_members: Cell<bool>,
+    /// The `AUTH` with which new connections begin.
+    login: RefCell<Option<Rc<str>>>,
     history: RefCell<Vec<Operation>>,
     counts: RefCell<Counts>,
     /// From then on, no fault begins, and no write until all clients have ended.
@@ -89,50 +117,95 @@ impl Run {
     fn draw(seed: u64, is_told: bool) -> Run {
         let mut swarm = Swarm::draw(&mut fastrand::Rng::with_seed(seed));
         swarm.strikes.retain(|(strike, _)| nemesis::STRIKES.contains(strike));
-        let cluster = Cluster::stopped(seed, swarm.nodes as usize, &[], Trace::new(is_told));
+        let members = swarm.nodes as usize;
+        // One machine is spare.
+        let mut cluster = Cluster::stopped(seed, members + 1, &[], Trace::new(is_told));
+        cluster.initial_members = members;
         cluster.tcp.borrow_mut().latency = swarm.latency;
-        // One kind alone leaves the checks of time in force for longer.
-        if fastrand::u8(..4) == 0 {
-            swarm.strikes = Vec::from_iter(fastrand::choice(nemesis::STRIKES).zip(Some(50 * MS)));
+        // With many kinds of faults, nearly every error has an excuse.
+        match fastrand::u8(..8) {
+            0 | 1 => swarm.strikes = vec![(plan::any(&nemesis::STRIKES), 50 * MS)],
+            2 => swarm.strikes = vec![(Strike::Transfer, 200 * MS), (Strike::Stop, 200 * MS)],
+            3 => {
+                let lasting = plan::any(&[Strike::ClockJumps, Strike::DiskFull, Strike::Wipe]);
+                swarm.strikes = vec![(Strike::Transfer, 300 * MS), (lasting, 200 * MS)];
+            }
+            _ => {}
         }
-        let has_unequal_memory = swarm.nodes > 1 && fastrand::u8(..6) == 0;
-        let has_notifications = fastrand::bool();
-        let any = |choices: [&'static str; 2]| choices[fastrand::usize(..2)];
-        let flags = [
-            ["--lease-reads", if swarm.lease_reads { "on" } else { "off" }],
-            ["--snapshot-log-bytes", any(["16KiB", "1MiB"])],
-            ["--request-timeout", any(["1s", "5s"])],
-            ["--notify-keyspace-events", if has_notifications { "KEA" } else { "Ex" }],
-        ];
+        let plan = Plan::draw(&swarm);
+        cluster.tell(|| format!("{plan:?}, latency {:?}, {:?}", swarm.latency, swarm.strikes));
+        let excuses = cluster.excuses.get_mut();
+        excuses.request_timeout = plan.request_timeout;
+        excuses.silence_max = 800 * MS + 20 * swarm.latency.1;
         for (number, node) in cluster.nodes.iter().enumerate() {
-            let is_small = has_unequal_memory && number == 1;
-            let memory = ["--memory-limit", if is_small { "96MiB" } else { "1GiB" }];
-            node.flags.replace(
-                flags.iter().chain([&memory]).flatten().map(|it| it.to_string()).collect(),
-            );
-            node.machine.resident_bytes.set(if is_small { 70 << 20 } else { 86 << 20 });
+            node.flags.replace(plan.flags(&swarm, number));
+            node.machine.resident_bytes.set(if plan.is_small(number) {
+                70 << 20
+            } else {
+                86 << 20
+            });
             node.machine
                 .disk_latency
                 .set(fastrand::u64(swarm.disk_latency.0..=swarm.disk_latency.1));
-            cluster.start_node(number);
         }
-        cluster.run(cluster.await_leader());
-        // A second of whole servers costs more than one of the faster simulator.
-        let healed_at = cluster.now() + swarm.duration * 3 / 4;
-        let (history, counts, is_calm, disturbances, recovered_at, restarting) = Default::default();
-        Run {
+        let login = format!("AUTH default {}", logins::PASSWORD);
+        let mut run = Run {
+            login: RefCell::new((plan.password != Password::Never).then(|| login.into())),
             cluster,
             swarm,
-            has_unequal_memory,
-            has_notifications,
-            history,
-            counts,
-            healed_at,
-            is_calm,
-            disturbances,
-            recovered_at,
-            restarting,
+            plan,
+            level: Cell::new(NEWEST_LEVEL),
+            members: Cell::new(members),
+            is_changing_members: Cell::new(false),
+            history: RefCell::default(),
+            counts: RefCell::default(),
+            healed_at: 0,
+            is_calm: Cell::new(false),
+            disturbances: Cell::new(0),
+            recovered_at: Cell::new(0),
+            restarting: RefCell::default(),
+        };
+        run.cluster.run(run.bootstrap());
+        // A second of whole servers costs more than one of the faster simulator.
+        run.healed_at = run.cluster.now() + run.swarm.duration * 3 / 4;
+        run
+    }
+
+    async fn bootstrap(&self) {
+        for node in 0..self.members.get() {
+            self.cluster.start_node(node);
         }
+        self.cluster.await_leader().await;
+        assert_eq!(self.cluster.journal.borrow().state.level(), NEWEST_LEVEL);
+        if self.plan.password == Password::ByCommand {
+            logins::require_password(self).await;
+        }
+        operator::set_level(self, self.plan.first_level).await;
+    }
+
+    /// The faults and the operator's work, and then the recovery.
+    async fn disturb(&self) {
+        join(vec![
+            Box::pin(nemesis::strike_and_heal(self)),
+            Box::pin(operator::raise_level(self)),
+            Box::pin(operator::change_members(self)),
+            Box::pin(logins::change_users(self)),
+            Box::pin(logins::ask_without_password(self)),
+            Box::pin(store::reach_limit(self)),
+        ])
+        .await;
+        self.cluster.sleep(excuses::RECOVERY).await;
+        self.cluster.await_leader().await;
+        self.is_calm.set(true);
+    }
+
+    /// Sleeps, but not beyond the time of faults.
+    async fn rest(&self, time: Micros) {
+        self.cluster.sleep(time.min(self.healed_at.saturating_sub(self.cluster.now()))).await;
+    }
+
+    async fn rest_until_midway(&self) {
+        self.rest(fastrand::u64(..self.swarm.duration / 2)).await;
     }
 
     fn count(&self, what: &str) {
@@ -148,11 +221,6 @@ impl Run {
         self.is_calm.get()
     }
 
-    /// Whether no fault can excuse the failure of a request that begins now.
-    fn is_faultless(&self) -> bool {
-        self.swarm.strikes.is_empty() || self.is_calm()
-    }
-
     async fn await_calm(&self) {
         self.cluster.await_condition("the end of the faults", async || self.is_calm()).await;
     }
@@ -163,11 +231,23 @@ impl Run {
         recovered_at.max(self.cluster.journal.borrow().unsettled_at)
     }
 
+    fn any_node(&self) -> usize {
+        fastrand::usize(..self.members.get())
+    }
+
+    /// A client of the application: it logs in, and accepts no error without an excuse.
+    fn connect_to(&self, node: usize) -> Client<'_> {
+        let mut client = self.cluster.connect(node);
+        client.needs_excuses = true;
+        client.login = self.login.borrow().clone();
+        client
+    }
+
     /// As through a balancer, after a short delay.
     async fn connect(&self) -> Client<'_> {
         assert!(self.cluster.now() < self.healed_at + 2 * TIMEOUT, "a client retries for ever");
         self.cluster.sleep(fastrand::u64(MS..50 * MS)).await;
-        let mut client = self.cluster.connect(fastrand::usize(..self.cluster.nodes.len()));
+        let mut client = self.connect_to(self.any_node());
         client.timeout = [100 * MS, 300 * MS, 1000 * MS, TIMEOUT][fastrand::usize(..4)];
         client
     }
@@ -221,18 +301,25 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
         Box::pin(listeners::cache(run)),
         Box::pin(listeners::work_on_protected_queue(run)),
         Box::pin(waiters::wait_for_elements(run)),
-        Box::pin(etcd::put_and_get(run)),
-        Box::pin(etcd::watch(run)),
-        Box::pin(etcd::own_leases(run)),
+        Box::pin(listeners::subscribe_without_waiting(run)),
+        Box::pin(departures::leave_jobs_behind(run)),
+        Box::pin(expiry::expire_keys(run)),
     ];
-    tasks.retain(|_| fastrand::u8(..3) > 0);
+    // etcd's clients cannot log in before there is a password.
+    if run.plan.password != Password::Midway {
+        tasks.push(Box::pin(etcd::put_and_get(run)));
+        tasks.push(Box::pin(etcd::watch(run)));
+        tasks.push(Box::pin(etcd::own_leases(run)));
+    }
+    tasks.retain(|_| fastrand::bool());
     tasks.extend(
         (0..run.swarm.clients.min(4)).map(|_| Box::pin(pipelines::send_pipelines(run)) as Task<'_>),
     );
     tasks.push(Box::pin(pipelines::read_everything(run)));
-    tasks.push(Box::pin(nemesis::strike_and_heal(run)));
+    tasks.push(Box::pin(run.disturb()));
     run.cluster.run(join(tasks));
     run.cluster.run(pipelines::write_everywhere(run));
+    run.cluster.run(store::check_setting(run));
     logging::print_lines(false);
     let mut history = run.history.borrow_mut();
     let writes = oracle::add_returns(&mut history, &run.cluster.journal.borrow());

@@ -2,12 +2,16 @@
 
 use super::Run;
 use super::cluster::{Task, join};
+use super::excuses::{Event, RECOVERY};
+use super::operator;
+use super::plan::any;
+use super::tcp::CLIENTS;
 use crate::disk::Failure;
 use crate::faults::Strike;
 use crate::world::{MS, Micros, SECOND};
 
 /// Only the faster simulator has the other kinds.
-pub const STRIKES: [Strike; 14] = [
+pub const STRIKES: [Strike; 15] = [
     Strike::Partition,
     Strike::Depose,
     Strike::Reset,
@@ -20,26 +24,22 @@ pub const STRIKES: [Strike; 14] = [
     Strike::Pause,
     Strike::SlowDisk,
     Strike::ClockJumps,
+    Strike::Wipe,
     Strike::Transfer,
     Strike::Stop,
 ];
 /// The timeouts of a server are longer than those of the faster simulator, so faults are rarer.
 const SLOWING: u64 = 3;
-/// By then, each node has reconnected, and nothing that a client has sent is still on its way.
-const SETTLING: Micros = 2 * SECOND;
 
 pub async fn strike_and_heal(run: &Run) {
     let cluster = &run.cluster;
-    let rest = async |time: Micros| {
-        cluster.sleep(time.min(run.healed_at.saturating_sub(cluster.now()))).await
-    };
     let repeat = async |strike, every| loop {
-        rest(fastrand::u64(..=2 * SLOWING * every)).await;
+        run.rest(fastrand::u64(..=2 * SLOWING * every)).await;
         if run.is_healed() {
             return;
         }
         let node = cluster.leader().filter(|_| fastrand::bool() || strike == Strike::Depose);
-        let node = node.unwrap_or_else(|| fastrand::usize(..cluster.nodes.len()));
+        let node = node.unwrap_or_else(|| run.any_node());
         cluster.tell(|| format!("{strike:?} strikes raft-{node}"));
         run.count(&format!("fault: {strike:?}"));
         strike_at(run, strike, node).await;
@@ -47,10 +47,7 @@ pub async fn strike_and_heal(run: &Run) {
     let strikes = run.swarm.strikes.iter();
     join(strikes.map(|(strike, every)| Box::pin(repeat(*strike, *every)) as Task<'_>).collect())
         .await;
-    rest(Micros::MAX).await;
-    cluster.sleep(SETTLING).await;
-    cluster.await_leader().await;
-    run.is_calm.set(true);
+    run.rest(Micros::MAX).await;
 }
 
 /// Ends when the fault has healed.
@@ -61,20 +58,24 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
     run.disturbances.set(run.disturbances.get() + u32::from(disturbs));
     match strike {
         Strike::Partition | Strike::Depose => {
+            let _fault = cluster.begin_event(Event::Fault(node));
             let others = (0..size).filter(|_| strike == Strike::Depose || fastrand::bool());
             let cuts: Vec<_> = others.map(|other| (node, other)).collect();
             cluster.tcp.borrow_mut().cuts.extend(&cuts);
             cluster.sleep(length).await;
             cluster.tcp.borrow_mut().cuts.retain(|it| !cuts.contains(it));
         }
-        Strike::Reset => cluster.tcp.borrow_mut().reset_any(node),
+        Strike::Reset => reset_connection(run, node),
         Strike::Pause => {
+            let _fault = cluster.begin_event(Event::Fault(node));
             cluster.nodes[node].paused_until.set(cluster.now() + length);
             cluster.sleep(length).await;
         }
         Strike::SlowDisk => {
-            let slow =
-                if fastrand::bool() { &cluster.nodes[..] } else { &cluster.nodes[node..=node] };
+            let slow = if fastrand::bool() { 0..size } else { node..node + 1 };
+            let _faults: Vec<_> =
+                slow.clone().map(|it| cluster.begin_event(Event::Fault(it))).collect();
+            let slow = &cluster.nodes[slow];
             let (usual, latency) = (machine.disk_latency.get(), fastrand::u64(10 * MS..30 * MS));
             slow.iter().for_each(|it| it.machine.disk_latency.set(latency));
             cluster.sleep(fastrand::u64(..6 * SECOND)).await;
@@ -89,23 +90,12 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
             )
             .await;
         }
-        Strike::DiskFull => {
-            machine.disk.borrow().set_full(true);
-            cluster.sleep(length).await;
-            machine.disk.borrow().set_full(false);
-        }
-        Strike::ClockJumps => machine.wall_offset_ms.set(fastrand::i64(-5000..5000)),
-        Strike::Transfer => {
-            // A transfer may fail in any way while other faults strike.
-            run.connect().await.try_ask(&format!("RAFT TRANSFER raft-{node}")).await.ok();
-        }
+        Strike::DiskFull => fill_disk(run, node, length).await,
+        Strike::ClockJumps => shift_clocks(run, node, length).await,
+        Strike::Wipe => operator::lose_disk(run, node, length / 2).await,
+        Strike::Transfer => operator::propose(run, &format!("RAFT TRANSFER raft-{node}")).await,
         _ if cluster.is_running(node) && run.restarting.borrow_mut().insert(node) => {
-            end_process(run, strike, node).await;
-            cluster.sleep(length / 2).await;
-            // A process may refuse to start on a full disk.
-            machine.disk.borrow().set_full(false);
-            cluster.start_node(node);
-            run.restarting.borrow_mut().remove(&node);
+            restart(run, strike, node, length / 2).await;
         }
         _ => {}
     }
@@ -115,17 +105,74 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
     }
 }
 
+fn reset_connection(run: &Run, node: usize) {
+    let cluster = &run.cluster;
+    let Some(end) = cluster.tcp.borrow_mut().reset_any(node) else { return };
+    let is_client = cluster.tcp.borrow().ends[end].machine == CLIENTS;
+    drop(cluster.begin_event(if is_client { Event::Reset(end) } else { Event::Fault(node) }));
+}
+
+async fn fill_disk(run: &Run, node: usize, length: Micros) {
+    let (cluster, disk) = (&run.cluster, &run.cluster.nodes[node].machine.disk);
+    let _full = cluster.begin_event(Event::FullDisk(node));
+    disk.borrow().set_full(true);
+    // Sometimes the log's reserve runs out too, and for longer than a client may be left in silence.
+    if run.plan.request_timeout == SECOND && fastrand::bool() {
+        let ballast = vec![format!("DEL {}", "b".repeat(16 * 1024)); 12];
+        let mut client = run.connect().await;
+        client.send(&ballast);
+        client.receive_many(ballast.len()).await.ok();
+        cluster.sleep(4 * run.plan.request_timeout).await;
+    } else {
+        cluster.sleep(length).await;
+    }
+    disk.borrow().set_full(false);
+}
+
+async fn shift_clocks(run: &Run, node: usize, length: Micros) {
+    let cluster = &run.cluster;
+    let struck: Vec<usize> = match run.plan.bad_clock {
+        Some(only) => vec![only],
+        None => (0..cluster.nodes.len()).filter(|it| *it == node || fastrand::bool()).collect(),
+    };
+    let _wrong: Vec<_> =
+        struck.iter().map(|it| cluster.begin_event(Event::WrongClock(*it))).collect();
+    let shift = |offset_ms| {
+        cluster.tell(|| format!("the clocks of {struck:?} are off by {offset_ms} ms"));
+        for node in &struck {
+            cluster.nodes[*node].machine.wall_offset_ms.set(offset_ms);
+        }
+    };
+    shift(any(&[-1, 1]) * any(&[fastrand::i64(0..5000), 7_200_000]));
+    run.rest(any(&[length, 4 * length])).await;
+    shift(0);
+}
+
+async fn restart(run: &Run, strike: Strike, node: usize, downtime: Micros) {
+    let cluster = &run.cluster;
+    // A cluster of one or two has no majority without the node.
+    let is_planned = strike == Strike::Stop && cluster.initial_members >= 3;
+    let _event =
+        cluster.begin_event(if is_planned { Event::PlannedStop(node) } else { Event::Fault(node) });
+    end_process(run, strike, node).await;
+    cluster.sleep(downtime).await;
+    // A process may refuse to start on a full disk.
+    cluster.nodes[node].machine.disk.borrow().set_full(false);
+    cluster.start_node(node);
+    run.restarting.borrow_mut().remove(&node);
+    // A rolling restart goes on when the node is back.
+    let deadline = cluster.now() + RECOVERY;
+    while is_planned && !operator::is_voting(run, node) && cluster.now() < deadline {
+        cluster.sleep(10 * MS).await;
+    }
+}
+
 async fn end_process(run: &Run, strike: Strike, node: usize) {
     let cluster = &run.cluster;
     let failure = match strike {
         Strike::Kill => return cluster.kill(node),
         Strike::PowerCut => return cluster.cut_power(node),
-        Strike::Stop => {
-            cluster.ask_to_stop(node);
-            return cluster
-                .await_condition("a node to stop", async || !cluster.is_running(node))
-                .await;
-        }
+        Strike::Stop => return cluster.stop(node).await,
         Strike::CrashAtDisk => Failure::Crash,
         _ => [Failure::Write, Failure::Sync][fastrand::usize(..2)],
     };

@@ -3,7 +3,9 @@
 use super::Run;
 use super::client::{Client, Lost};
 use super::cluster::{Task, join};
+use super::excuses::{Event, NOT_DONE};
 use super::oracle::{Operation, Outcome};
+use super::plan::Memory;
 use crate::world::{MS, Micros};
 
 /// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
@@ -116,7 +118,7 @@ fn judge(lines: &[String], replies: Vec<String>, run: &Run) -> Outcome {
         replies.iter().any(|it| it.starts_with('-') && codes.iter().any(|code| it.contains(code)))
     };
     let last = replies.last().expect("an operation has a command");
-    let has_failed = has(&["TRYAGAIN", "CLUSTERDOWN", "OOM", "EXECABORT", "nothing was done"]);
+    let has_failed = has(&NOT_DONE);
     // A read between `WATCH` and `MULTI` may fail by itself.
     if has(&["INDETERMINATE"])
         || (has_failed && lines[0].starts_with("WATCH") && last.starts_with('['))
@@ -154,18 +156,29 @@ fn reduce_to_read(run: &Run, operation: &mut Operation) {
     operation.is_write = false;
 }
 
-async fn exchange(run: &Run, client: &mut Client<'_>, sent: &[Sent]) -> Result<(), Lost> {
+fn send(client: &mut Client<'_>, sent: &[Sent]) {
     client.send(&sent.iter().flat_map(|(_, lines)| lines).collect::<Vec<_>>());
-    let is_faultless = run.is_faultless();
+}
+
+async fn exchange(run: &Run, client: &mut Client<'_>, sent: &[Sent]) -> Result<(), Lost> {
+    send(client, sent);
+    receive(run, client, sent).await
+}
+
+async fn receive(run: &Run, client: &mut Client<'_>, sent: &[Sent]) -> Result<(), Lost> {
     for (number, lines) in sent {
-        let replies = client.receive_many(lines.len()).await;
-        assert!(!is_faultless || replies != Err(Lost::Closed), "closed without a fault: {lines:?}");
-        let outcome = judge(lines, replies?, run);
-        let is_expected = match &outcome {
-            Outcome::Done { replies, .. } => number.is_some() || !replies[0].starts_with('-'),
-            _ => lines[0].starts_with(LARGE_WRITE.trim_end_matches('#')),
-        };
-        assert!(!is_faultless || is_expected, "fails without a fault: {lines:?}, {outcome:?}");
+        let outcome = judge(lines, client.receive_many(lines.len()).await?, run);
+        match (&outcome, number) {
+            (Outcome::Done { replies, .. }, None) => {
+                assert!(!replies[0].starts_with('-'), "{lines:?} fails: {replies:?}");
+            }
+            (Outcome::NotDone(reason), Some(number)) if reason.contains("OOM") => {
+                let may_grow =
+                    run.history.borrow()[*number].is_write && !lines[0].starts_with("DEL");
+                assert!(may_grow, "a full store refuses {lines:?}: {reason}");
+            }
+            _ => {}
+        }
         if let Some(number) = number {
             let operation = &mut run.history.borrow_mut()[*number];
             operation.outcome = outcome;
@@ -192,19 +205,36 @@ pub async fn send_pipelines(run: &Run) {
     let mut templates = [WRITES, READS, LOCAL].concat();
     templates.retain(|_| fastrand::f64() < share);
     templates.push(WRITES[0]);
-    if run.has_unequal_memory {
+    if run.plan.memory == Memory::Unequal && run.members.get() > 1 {
         let mut client = run.connect().await;
+        let _oversized = run.cluster.begin_event(Event::Oversized(client.id));
         let sent = [draw(run, &client, &[LARGE_WRITE])];
         // Without a reply, its outcome stays unknown.
         exchange(run, &mut client, &sent).await.ok();
     }
     let depth = fastrand::usize(1..=12);
+    // A hasty client sends more before it has its replies, or leaves without them.
+    let is_hasty = fastrand::u8(..3) == 0;
     while !run.is_healed() {
         let mut client = run.connect().await;
         while !run.is_healed() {
-            let sent: Vec<Sent> =
-                (0..fastrand::usize(1..=depth)).map(|_| draw(run, &client, &templates)).collect();
-            if exchange(run, &mut client, &sent).await.is_err() {
+            let mut sent = Vec::new();
+            loop {
+                let known = sent.len();
+                sent.extend(
+                    (0..fastrand::usize(1..=depth)).map(|_| draw(run, &client, &templates)),
+                );
+                send(&mut client, &sent[known..]);
+                if !is_hasty || fastrand::u8(..3) > 0 {
+                    break;
+                }
+                run.cluster.sleep(fastrand::u64(..4 * run.swarm.latency.1)).await;
+            }
+            if is_hasty && fastrand::u8(..10) == 0 {
+                run.count("a client leaves without its replies");
+                break;
+            }
+            if receive(run, &mut client, &sent).await.is_err() {
                 let node = client.node;
                 drop(client);
                 run.abandon(node, sent.iter().filter_map(|it| it.0)).await;
@@ -218,21 +248,21 @@ pub async fn send_pipelines(run: &Run) {
 /// After the faults, every node takes writes, and commits a transaction that has no conflict.
 pub async fn write_everywhere(run: &Run) {
     let write = async |node| {
-        let mut client = run.cluster.connect(node);
+        let mut client = run.connect_to(node);
         let sent = [WRITES, WRITES, &["WATCH unused;GET unused;MULTI;SET s? #;EXEC"]]
             .map(|templates| draw(run, &client, templates));
         exchange(run, &mut client, &sent).await.expect("a node answers after the faults");
         let is_committed = sent[2].0.is_some_and(|it| run.history.borrow()[it].is_write);
         assert!(is_committed, "raft-{node} aborts a transaction without a conflict");
     };
-    join((0..run.cluster.nodes.len()).map(|it| Box::pin(write(it)) as Task<'_>).collect()).await;
+    join((0..run.members.get()).map(|it| Box::pin(write(it)) as Task<'_>).collect()).await;
 }
 
 /// After the faults, every node answers every read.
 pub async fn read_everything(run: &Run) {
     run.await_calm().await;
     let read = async |node| {
-        let mut client = run.cluster.connect(node);
+        let mut client = run.connect_to(node);
         let sent: Vec<Sent> = READS.iter().map(|read| draw(run, &client, &[read])).collect();
         exchange(run, &mut client, &sent).await.expect("a node answers after the faults");
         for number in sent.iter().filter_map(|it| it.0) {
@@ -243,5 +273,5 @@ pub async fn read_everything(run: &Run) {
             );
         }
     };
-    join((0..run.cluster.nodes.len()).map(|it| Box::pin(read(it)) as Task<'_>).collect()).await;
+    join((0..run.members.get()).map(|it| Box::pin(read(it)) as Task<'_>).collect()).await;
 }

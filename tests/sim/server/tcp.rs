@@ -34,7 +34,7 @@ struct InFlight {
 
 #[derive(Default)]
 pub struct End {
-    machine: usize,
+    pub machine: usize,
     pub token: Option<usize>,
     pub is_connected: bool,
     pub has_fin: bool,
@@ -130,17 +130,22 @@ impl Tcp {
         self.send(id, if is_orderly { Segment::Fin } else { Segment::Reset }, now);
     }
 
-    /// Resets one of the machine's connections, as a firewall may.
-    pub fn reset_any(&mut self, machine: usize) {
+    /// Whether the other side has written more than this end has read.
+    pub fn was_sent_more(&self, id: EndId) -> bool {
+        self.ends[id ^ 1].unread_bytes > 0
+    }
+
+    /// Resets one of the machine's connections, as a firewall may. Returns its other end.
+    pub fn reset_any(&mut self, machine: usize) -> Option<EndId> {
         let is_open = |id: &EndId| {
             let end = &self.ends[*id];
             end.machine == machine && end.is_connected && !end.is_closed
         };
         let open: Vec<EndId> = (0..self.ends.len()).filter(is_open).collect();
-        if let Some(id) = self.rng.choice(open) {
-            self.fail(id, ErrorKind::ConnectionReset);
-            self.fail(id ^ 1, ErrorKind::ConnectionReset);
-        }
+        let id = self.rng.choice(open)?;
+        self.fail(id, ErrorKind::ConnectionReset);
+        self.fail(id ^ 1, ErrorKind::ConnectionReset);
+        Some(id ^ 1)
     }
 
     pub fn wake(&mut self, id: EndId) {

@@ -2,6 +2,7 @@
 
 use super::Run;
 use super::cluster::TIMEOUT;
+use super::excuses::is_refusal;
 use crate::world::{MS, Micros};
 
 /// Without faults, a command has begun to wait after this time.
@@ -19,7 +20,10 @@ const PAIRS: [[&str; 2]; 6] = [
 
 pub async fn wait_for_elements(run: &Run) {
     for number in (0..).take_while(|_| !run.is_healed()) {
-        let (key, is_faultless) = (format!("awaited:{number}"), run.is_faultless());
+        let key = format!("awaited:{number}");
+        // A waiter is served before the next command from level 9 on, except after an election.
+        let is_served_first =
+            run.level.get() >= 9 && run.swarm.strikes.is_empty() && !run.plan.changes_members;
         let [wait, push] = PAIRS[fastrand::usize(..PAIRS.len())].map(|it| it.replace('#', &key));
         let (mut waiter, mut pusher) = (run.connect().await, run.connect().await);
         waiter.timeout = TIMEOUT;
@@ -28,19 +32,18 @@ pub async fn wait_for_elements(run: &Run) {
         let delay = if is_race { fastrand::u64(..4 * run.swarm.latency.1) } else { BLOCKED_AFTER };
         run.cluster.sleep(delay).await;
         let mut lines = vec![push];
-        if is_faultless && !is_race {
+        if is_served_first && !is_race {
             lines.push(format!("DEL {key}"));
         }
         pusher.send(&lines);
         if !pusher.receive().await.is_ok_and(|reply| !reply.starts_with('-')) {
             continue;
         }
-        match waiter.receive().await {
-            Ok(reply) if !reply.starts_with('-') => {
-                assert!(reply.contains("element"), "{wait} gets {reply}");
-                run.count("a waiter gets its element");
-            }
-            failure => assert!(!is_faultless, "{wait} fails without a fault: {failure:?}"),
+        if let Ok(reply) = waiter.receive().await
+            && !is_refusal(&reply)
+        {
+            assert!(reply.contains("element"), "{wait} gets {reply}");
+            run.count("a waiter gets its element");
         }
     }
 }

@@ -1,0 +1,97 @@
+//! Keys expire on time at every node, unless half of the clocks are wrong or out of reach.
+
+use super::Run;
+use super::excuses::Event;
+use super::plan::{NEWEST_LEVEL, any};
+use crate::world::{MS, Micros, SECOND};
+use std::collections::BTreeSet;
+
+/// Expiry times are whole milliseconds.
+const ROUNDING: Micros = 2 * MS;
+/// A node with a wrong clock learns the time through the network, so less exactly.
+const CORRECTION_ERROR: Micros = 250 * MS;
+/// Longer than a run, and shorter than the largest jump of a clock.
+const SESSION: Micros = 3600 * SECOND;
+
+#[derive(Debug)]
+struct Key {
+    name: String,
+    lifetime: Micros,
+    sent_at: Micros,
+    acknowledged_at: Micros,
+    has_newest_level: bool,
+}
+
+/// By how much the key may miss its time. `None`: the cluster could not know the time.
+fn tolerance(run: &Run, key: &Key) -> Option<Micros> {
+    let cluster = &run.cluster;
+    let has_wrong_clock = |since| {
+        cluster
+            .events(&(since..cluster.now()))
+            .iter()
+            .any(|it| matches!(it.0, Event::WrongClock(_)))
+    };
+    if !has_wrong_clock(0) {
+        return Some(ROUNDING);
+    }
+    let events = cluster.events(&(key.sent_at..cluster.now()));
+    let doubtful = events.iter().filter_map(|(event, _)| match event {
+        Event::WrongClock(node) | Event::Fault(node) | Event::PlannedStop(node) => Some(node),
+        _ => None,
+    });
+    let is_minority = 2 * BTreeSet::from_iter(doubtful).len() < cluster.initial_members;
+    let is_known = key.has_newest_level && (is_minority || !has_wrong_clock(key.sent_at));
+    is_known.then_some(CORRECTION_ERROR)
+}
+
+async fn create(run: &Run, lifetime: Micros) -> Option<Key> {
+    let mut client = run.connect().await;
+    let (name, sent_at) = (format!("expiring:{}", client.id), run.cluster.now());
+    let has_newest_level = run.level.get() == NEWEST_LEVEL;
+    let template = any(&["SET # 1 PX ?", "EVAL return(redis.call('psetex',KEYS[1],?,1)) 1 #"]);
+    client
+        .attempt(&template.replace('#', &name).replace('?', &(lifetime / MS).to_string()))
+        .await?;
+    Some(Key { name, lifetime, sent_at, acknowledged_at: run.cluster.now(), has_newest_level })
+}
+
+/// Returns whether a later look may show more.
+async fn look(run: &Run, key: &Key) -> bool {
+    let mut client = run.connect().await;
+    let (node, asked_at) = (client.node, run.cluster.now());
+    let Some(reply) = client.attempt(&format!("PTTL {}", key.name)).await else { return true };
+    let Some(tolerance) = tolerance(run, key) else { return false };
+    let earliest = (key.sent_at + key.lifetime).saturating_sub(tolerance);
+    let latest = key.acknowledged_at + key.lifetime + tolerance;
+    let left = if reply == ":-2" { 0 } else { MS * reply[1..].parse::<Micros>().expect("a time") };
+    let seen = || format!("PTTL is {reply} at raft-{node} at {asked_at} µs for {key:?}");
+    assert!(run.cluster.now() + left >= earliest, "a key expires early: {}", seen());
+    if reply == ":-2" {
+        run.count("a key expires on time");
+        return false;
+    }
+    assert!(asked_at + left <= latest, "a key expires late: {}", seen());
+    true
+}
+
+pub async fn expire_keys(run: &Run) {
+    let mut session = None;
+    loop {
+        let is_last = run.is_healed();
+        if is_last {
+            run.await_calm().await;
+        }
+        if let Some(lock) = create(run, fastrand::u64(20..400) * MS).await {
+            while look(run, &lock).await {
+                run.cluster.sleep(fastrand::u64(..lock.lifetime)).await;
+            }
+        }
+        match &session {
+            Some(key) if look(run, key).await => {}
+            _ => session = create(run, SESSION).await,
+        }
+        if is_last {
+            return;
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Planned work on a running cluster: its level is raised, and members come and go. Also the loss of a
+//! disk, which is a change of members too.
+
+use super::Run;
+use super::excuses::Event;
+use super::plan::NEWEST_LEVEL;
+use crate::world::{MS, Micros, SECOND};
+use raftkv::kv::FeatureLevel;
+use raftkv::wal::Disk;
+
+/// Repeats a command until it is acknowledged. Each failure needs an excuse.
+pub async fn insist(run: &Run, line: &str) -> String {
+    loop {
+        let mut client = run.connect().await;
+        client.timeout = 2 * SECOND;
+        if let Some(reply) = client.attempt(line).await {
+            return reply;
+        }
+    }
+}
+
+/// Sends a command of `RAFT` once. A cluster may decline it, as while a member is away.
+pub async fn propose(run: &Run, line: &str) {
+    let mut client = run.connect().await;
+    client.needs_excuses = false;
+    client.try_ask(line).await.ok();
+}
+
+/// Waits until each node that runs has applied what is committed now.
+pub async fn await_applied(run: &Run) {
+    let cluster = &run.cluster;
+    let committed = cluster.journal.borrow().state.applied();
+    for node in 0..cluster.nodes.len() {
+        let has_applied =
+            async || cluster.inspect(node, |it| it.machine().applied() >= committed) != Some(false);
+        cluster.await_condition("a node to apply the log", has_applied).await;
+    }
+}
+
+pub async fn set_level(run: &Run, level: FeatureLevel) {
+    while run.cluster.journal.borrow().state.level() != level {
+        propose(run, &format!("RAFT LEVEL {level}")).await;
+    }
+    await_applied(run).await;
+    run.level.set(level);
+}
+
+pub async fn raise_level(run: &Run) {
+    if run.level.get() < NEWEST_LEVEL {
+        run.rest_until_midway().await;
+        set_level(run, NEWEST_LEVEL).await;
+        run.count("the level is raised");
+    }
+}
+
+/// Whether the node runs, knows a leader, and has applied an entry of its term as a voter.
+pub fn is_voting(run: &Run, node: usize) -> bool {
+    let is_voting = run.cluster.inspect(node, |it| {
+        let (raft, state) = (it.raft(), it.machine());
+        raft.leader().is_some()
+            && raft.log().term_at(state.applied()) == Some(raft.term())
+            && state.membership().is_voter(raft.id())
+    });
+    is_voting == Some(true)
+}
+
+/// The node starts again with an empty disk. Only one disk is missing at a time, and a majority stays.
+pub async fn lose_disk(run: &Run, node: usize, downtime: Micros) {
+    let cluster = &run.cluster;
+    if cluster.initial_members < 3
+        || run.restarting.borrow().contains(&node)
+        || !cluster.is_running(node)
+        || run.is_changing_members.replace(true)
+    {
+        return;
+    }
+    let _fault = cluster.begin_event(Event::Fault(node));
+    run.restarting.borrow_mut().insert(node);
+    cluster.kill(node);
+    cluster.sleep(downtime).await;
+    cluster.nodes[node].machine.replace_disk();
+    cluster.start_node(node);
+    run.restarting.borrow_mut().remove(&node);
+    cluster.await_condition("a node with a new disk to vote", async || is_voting(run, node)).await;
+    run.is_changing_members.set(false);
+    run.count("a lost disk is replaced");
+}
+
+/// The spare machine joins, serves clients, perhaps leads, and leaves.
+pub async fn change_members(run: &Run) {
+    let (cluster, spare) = (&run.cluster, run.cluster.initial_members);
+    while run.plan.changes_members && !run.is_healed() {
+        run.rest(fastrand::u64(..2 * SECOND)).await;
+        if run.is_changing_members.replace(true) {
+            continue;
+        }
+        if run.members.get() > spare {
+            remove(run, spare).await;
+            run.count("a member leaves");
+        } else {
+            cluster.nodes[spare].machine.replace_disk();
+            cluster.start_node(spare);
+            cluster.await_condition("a new node to vote", async || is_voting(run, spare)).await;
+            run.members.set(spare + 1);
+            if fastrand::bool() {
+                propose(run, &format!("RAFT TRANSFER raft-{spare}")).await;
+            }
+            run.count("a member joins");
+        }
+        run.is_changing_members.set(false);
+    }
+}
+
+/// Both ways of the manual: the file `leave` and a stop, or `RAFT REMOVE` and a stop.
+async fn remove(run: &Run, node: usize) {
+    let cluster = &run.cluster;
+    cluster.await_condition("a restart", async || run.restarting.borrow_mut().insert(node)).await;
+    let _stop = cluster.begin_event(Event::PlannedStop(node));
+    run.members.set(node);
+    let mut disk = cluster.nodes[node].machine.disk.borrow().clone();
+    if fastrand::bool() && disk.create("leave", 0).is_ok() {
+        cluster.stop(node).await;
+    }
+    while cluster.journal.borrow().state.membership().numbered(node as u64).is_some() {
+        propose(run, &format!("RAFT REMOVE raft-{node}")).await;
+    }
+    cluster.sleep(fastrand::u64(..200 * MS)).await;
+    cluster.stop(node).await;
+    run.restarting.borrow_mut().remove(&node);
+}

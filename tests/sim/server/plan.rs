@@ -1,0 +1,90 @@
+//! What a random run draws beyond its `Swarm`: the flags of the nodes, and the work of their operator.
+
+use super::logins::PASSWORD;
+use super::store::STORE_BYTES_MAX;
+use crate::faults::Swarm;
+use crate::world::{Micros, SECOND};
+use raftkv::kv::FeatureLevel;
+
+pub const NEWEST_LEVEL: FeatureLevel = 10;
+
+/// How the user `default` gets its password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Password {
+    Never,
+    ByFlag,
+    ByCommand,
+    /// By a command, while clients work.
+    Midway,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Memory {
+    Ample,
+    /// One voter has far less than the others.
+    Unequal,
+    FullStore,
+    Eviction,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    pub password: Password,
+    pub memory: Memory,
+    /// An older level is raised midway.
+    pub first_level: FeatureLevel,
+    pub changes_users: bool,
+    pub changes_members: bool,
+    pub has_notifications: bool,
+    /// The only node whose clock may jump. `None`: that of any node may.
+    pub bad_clock: Option<usize>,
+    pub request_timeout: Micros,
+    snapshot_log_bytes: &'static str,
+}
+
+pub fn any<T: Copy>(choices: &[T]) -> T {
+    choices[fastrand::usize(..choices.len())]
+}
+
+impl Plan {
+    pub fn draw(swarm: &Swarm) -> Plan {
+        let password = any(&[Password::ByFlag, Password::ByCommand, Password::Midway]);
+        let memory = any(&[Memory::Unequal, Memory::FullStore, Memory::Eviction]);
+        Plan {
+            password: any(&[Password::Never, password]),
+            memory: any(&[Memory::Ample, memory]),
+            first_level: NEWEST_LEVEL - any(&[0, 0, 0, 0, 0, 0, 1, 2]),
+            changes_users: fastrand::u8(..3) == 0,
+            changes_members: swarm.nodes > 1 && fastrand::u8(..4) == 0,
+            has_notifications: fastrand::bool(),
+            bad_clock: (fastrand::u8(..3) > 0).then(|| fastrand::usize(..swarm.nodes as usize)),
+            request_timeout: any(&[SECOND, 5 * SECOND]),
+            snapshot_log_bytes: any(&["16KiB", "1MiB"]),
+        }
+    }
+
+    pub fn is_small(&self, node: usize) -> bool {
+        self.memory == Memory::Unequal && node == 1
+    }
+
+    pub fn flags(&self, swarm: &Swarm, node: usize) -> Vec<String> {
+        let timeout = format!("{}s", self.request_timeout / SECOND);
+        let store_bytes = STORE_BYTES_MAX.to_string();
+        let mut flags = vec![
+            ["--lease-reads", if swarm.lease_reads { "on" } else { "off" }],
+            ["--snapshot-log-bytes", self.snapshot_log_bytes],
+            ["--request-timeout", &timeout],
+            ["--notify-keyspace-events", if self.has_notifications { "KEA" } else { "Ex" }],
+            ["--memory-limit", if self.is_small(node) { "96MiB" } else { "1GiB" }],
+        ];
+        // A new member needs the password to join.
+        let joins = node >= swarm.nodes as usize;
+        if self.password == Password::ByFlag || (joins && self.password != Password::Never) {
+            flags.push(["--requirepass", PASSWORD]);
+        }
+        if self.memory == Memory::Eviction {
+            flags.extend([["--store-bytes-max", &store_bytes], ["--evictable", "0:filler:*"]]);
+        }
+        flags.iter().flatten().map(|it| it.to_string()).collect()
+    }
+}
