@@ -53,6 +53,8 @@ pub enum Harm<'a> {
     Refusal(&'a str),
     Closed,
     Silence,
+    /// An element that the client has received returns to its key all the same.
+    Duplicate,
 }
 
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 //! Each write has a *tag* such as `<17>` among its words, and no later tag follows it in its entry. So
 //! the log proposes an order of the writes, which `oracle.rs` then proves or refutes.
 
+use super::returns::{Pop, Returned};
 use crate::world::Micros;
 use raftkv::kv::{LeaseId, Machine, Outcome};
 use raftkv::raft::{Index, Payload, Raft, Term};
@@ -14,9 +15,9 @@ pub struct Journal {
     pub state: Machine,
     /// The tags of the entries that took effect.
     pub tags: Vec<usize>,
-    /// The replies to blocking pops, by their places in `tags`.
-    pub pops: BTreeMap<usize, Vec<u8>>,
-    pub returns: Vec<Return>,
+    pub pops: Vec<Pop>,
+    /// Each with the number of tags that precede it.
+    pub returns: Vec<(usize, Returned)>,
     /// For each lease, the end of the turn that committed its removal.
     pub leases: BTreeMap<LeaseId, Option<Micros>>,
     /// For the nodes that know no leader: from the end of the first such turn of their newest process
@@ -29,35 +30,6 @@ pub struct Journal {
     term: Term,
     /// The digest of `state` after each entry.
     digests: BTreeMap<Index, u64>,
-}
-
-/// An entry that has put back what a blocking pop had taken.
-pub struct Return {
-    /// So many tags precede it.
-    pub place: usize,
-    pub key: String,
-    /// An element, or a member and its score.
-    pub words: Vec<String>,
-}
-
-impl Return {
-    /// Follows `ReturnPop` and both envelopes in docs/peer-protocol.md.
-    fn read(place: usize, command: &[u8]) -> Option<Return> {
-        fn text(bytes: &mut &[u8]) -> Option<String> {
-            let length = u32::from_be_bytes(bytes.split_off(..4)?.try_into().ok()?);
-            String::from_utf8(bytes.split_off(..length as usize)?.to_vec()).ok()
-        }
-        let command = match command.first() {
-            Some(29) => command.get(21..)?,
-            Some(47) => command.get(29..)?,
-            _ => command,
-        };
-        let mut rest = command.strip_prefix(&[44])?.get(4 + 32 + 1..)?;
-        let key = text(&mut rest)?;
-        let [_, 0, _, _, _, _, _, rest @ ..] = rest else { return None };
-        let mut rest = rest;
-        Some(Return { place, key, words: std::iter::from_fn(|| text(&mut rest)).collect() })
-    }
 }
 
 pub fn tag(number: usize) -> String {
@@ -84,12 +56,16 @@ impl Journal {
     }
 
     fn note_effect(&mut self, command: &[u8], outcome: Outcome) {
-        if let Some(returned) = Return::read(self.tags.len(), command) {
-            return self.returns.push(returned);
+        let (index, place) = (self.state.applied(), self.tags.len());
+        let reply = if let Outcome::Etcd(Ok(reply)) = outcome { reply } else { Vec::new() };
+        let reply = String::from_utf8_lossy(&reply);
+        if let Some(returned) = Returned::read(command, &reply) {
+            return self.returns.extend(returned.into_iter().map(|it| (place, it)));
         }
         let Some(tag) = last_tag(command) else { return };
-        if let (true, Outcome::Etcd(Ok(reply))) = (is_blocking(command), outcome) {
-            self.pops.insert(self.tags.len(), reply);
+        if is_blocking(command) && reply.starts_with('*') {
+            let words = reply.lines().skip(2).step_by(2).map(str::to_owned).collect();
+            self.pops.push(Pop { index, place, words });
         }
         self.tags.push(tag);
     }

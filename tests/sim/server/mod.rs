@@ -5,15 +5,23 @@
 //! as one of the faster simulator, and uses its disk. `scenarios/` has tests without random faults, in
 //! which time costs nothing.
 //!
+//! Beside the faults (`nemesis.rs`), a run draws an operator's life (`plan.rs`). Every error that a
+//! client of the application sees needs an excuse (`excuses.rs`).
+//!
 //! # What random runs leave out
 //!
-//! - TLS, logins, DNS, HTTP, sessions, the binary protocol of clients, and etcd's transactions.
-//! - Changes of members, lost or damaged files, clocks that drift, and a cut between a client and its
-//!   node.
-//! - A full store, eviction, large collections, and clients that read slowly. The resident memory is a
-//!   constant of each node.
+//! - TLS, the cluster's secret, DNS, HTTP, sessions, the binary protocol of clients, and etcd's
+//!   transactions.
+//! - Clients with limited rights, a changed `--requirepass`, and etcd's clients during the first password.
+//! - Older releases, levels below 8, and a level that is lowered while clients work.
+//! - An initial member that leaves or moves, standing learners, and a lost majority of the disks.
+//! - Damaged files, clocks that drift, and a cut between a client and its node.
+//! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident memory
+//!   is a constant of each node.
 //! - The oracle is the same program, so it accepts a reply that a single node also gets wrong. No key
-//!   that it checks expires. Under faults, it accepts every refusal that has no effect.
+//!   that it checks expires; `expiry.rs` checks strings only.
+//! - Excuses are coarse: a leader's fault explains errors at all nodes, until two seconds after its end.
+//!   The commands of `RAFT` need none.
 //! - A job of a protected queue may reach several workers, and the count of `PUBLISH` is not checked.
 //!
 //! # What bypasses the seam
@@ -41,6 +49,7 @@ mod oracle;
 mod pipelines;
 mod plan;
 pub mod processes;
+mod returns;
 mod scenarios;
 mod store;
 mod tcp;
@@ -322,7 +331,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     run.cluster.run(store::check_setting(run));
     logging::print_lines(false);
     let mut history = run.history.borrow_mut();
-    let writes = oracle::add_returns(&mut history, &run.cluster.journal.borrow());
+    let writes = returns::add_to_history(&mut history, &run.cluster);
     oracle::check(&history, &writes);
     for operation in history.iter() {
         run.count(match operation.outcome {

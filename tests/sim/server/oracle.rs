@@ -5,12 +5,11 @@
 //! its reply, which leaves the most places for later ones. So the check needs no search.
 
 use super::cluster::Cluster;
-use super::journal::{Journal, Return};
 use crate::world::Micros;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From this number on, a connection is none of a client, and its operation is not bound by time.
-const NOBODY: usize = usize::MAX / 2;
+pub const NOBODY: usize = usize::MAX / 2;
 
 #[derive(Debug, PartialEq)]
 pub enum Outcome {
@@ -71,50 +70,6 @@ fn effective(history: &[Operation], writes: &[usize]) -> BTreeSet<usize> {
         );
     }
     effective
-}
-
-/// A pop whose element has returned did not happen for its client, though others may have missed the
-/// element meanwhile. So both become operations of nobody. Returns the writes in the order of the log.
-pub fn add_returns(history: &mut Vec<Operation>, journal: &Journal) -> Vec<usize> {
-    let (mut writes, mut pops) = (journal.tags.clone(), journal.pops.clone());
-    let mut pushes = Vec::new();
-    for Return { place, key, words } in &journal.returns {
-        let is_popped = |it: &Operation| it.lines[0].split(' ').nth(1) == Some(key.as_str());
-        if !journal.pops.keys().any(|it| is_popped(&history[journal.tags[*it]])) {
-            continue;
-        }
-        let taken = format!("\r\n{key}\r\n${}\r\n{}\r\n", words[0].len(), words[0]);
-        let unreceived = pops.range(..place).rev().find(|(at, reply)| {
-            // A pop that has timed out counts as a read.
-            let pop = &history[writes[**at]];
-            let is_done = pop.is_write && matches!(pop.outcome, Outcome::Done { .. });
-            String::from_utf8_lossy(reply).contains(&taken)
-                && (!is_done || writes[**at + 1..].contains(&writes[**at]))
-        });
-        let at =
-            *unreceived.unwrap_or_else(|| panic!("{words:?} returns, but its client has it")).0;
-        pops.remove(&at);
-        let (pop, push) = match &words[..] {
-            [member, score] => {
-                (format!("ZPOPMIN {key}"), format!("ZADD {key} NX {score} {member}"))
-            }
-            _ => (format!("LPOP {key}"), format!("LPUSH {key} {}", words[0])),
-        };
-        writes[at] = history.len();
-        pushes.push((*place, history.len() + 1));
-        for line in [pop, push] {
-            let (connection, lines) = (NOBODY + history.len(), vec![line]);
-            history.push(Operation {
-                connection,
-                lines,
-                is_write: true,
-                sent_at: 0,
-                outcome: Outcome::Unknown,
-            });
-        }
-    }
-    pushes.into_iter().rev().for_each(|(place, push)| writes.insert(place, push));
-    writes
 }
 
 /// `history` is in the order of sending, and `writes` in that of the log.
