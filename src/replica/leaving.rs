@@ -18,6 +18,11 @@ impl<D: Disk> Replica<D> {
         Ok(is_wanted)
     }
 
+    /// As [`Replica::leave_if_wanted`], but the caller says when the node asks for its removal.
+    pub(crate) fn accept_leave(&mut self) -> Result<bool, WalError> {
+        self.wal.accept_leave()
+    }
+
     /// The removal that an earlier process has asked for did not happen.
     ///
     /// # Errors

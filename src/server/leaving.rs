@@ -41,7 +41,7 @@ impl LeaveStage {
 impl<D: Disk> Server<D> {
     /// The node is told to stop. Returns whether it leaves the cluster for good.
     pub(super) fn begin_to_leave(&mut self, now: Instant) -> bool {
-        let is_wanted = self.replica.leave_if_wanted().unwrap_or_else(|error| {
+        let is_wanted = self.replica.accept_leave().unwrap_or_else(|error| {
             error!(
                 "{} stays a member, as it cannot do what its directory asks: {error}",
                 self.config.name

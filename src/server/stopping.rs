@@ -32,8 +32,14 @@ enum Phase {
     Unready {
         until: Instant,
     },
-    /// It tries to leave the cluster for good, or takes its clients out of the queues of locks.
+    /// It takes its clients out of the queues of locks.
     Withdrawing,
+    /// It closes its connections before it leaves the cluster, because only a member can answer them.
+    Draining {
+        began: Instant,
+    },
+    /// It tries to leave the cluster for good.
+    Leaving,
     Closing {
         began: Instant,
     },
@@ -52,7 +58,7 @@ enum Closes {
 impl Stopping {
     /// Whether the node closes its connections.
     pub fn is_closing(&self) -> bool {
-        matches!(self.phase, Phase::Closing { .. })
+        !matches!(self.phase, Phase::Unready { .. } | Phase::Withdrawing)
     }
 }
 
@@ -101,7 +107,11 @@ impl<D: Disk> Server<D> {
             true => info!("{name} hands over and stops: {why}"),
             false => info!("{name} stops: {why}"),
         }
-        self.stopping = Some(Stopping { why, phase: Phase::Closing { began: now } });
+        self.begin_to_close(Stopping { why, phase: Phase::Closing { began: now } });
+    }
+
+    fn begin_to_close(&mut self, stopping: Stopping) {
+        self.stopping = Some(stopping);
         self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
     }
@@ -111,15 +121,36 @@ impl<D: Disk> Server<D> {
         let Some(Stopping { why, phase }) = self.stopping.clone() else { return false };
         match phase {
             Phase::Unready { until } if now >= until => self.withdraw_and_stop(why, now),
-            Phase::Withdrawing if !self.is_being_removed(now) && !self.is_withdrawing(now) => {
-                self.stop_soon(why, now);
+            Phase::Withdrawing if self.is_withdrawing(now) => {}
+            Phase::Withdrawing | Phase::Leaving if !self.is_being_removed(now) => {
+                self.stop_soon(why, now)
+            }
+            Phase::Withdrawing => {
+                self.begin_to_close(Stopping { why, phase: Phase::Draining { began: now } })
+            }
+            // No client may use up the time that the removal needs.
+            Phase::Draining { began }
+                if self.drain(began, now) || now >= began + 4 * self.closing_time() =>
+            {
+                self.handlers.redis.is_closed = true;
+                self.replica.inputs().leave_for_good();
+                self.stopping = Some(Stopping { why, phase: Phase::Leaving });
             }
             _ => {}
         }
-        let Some(Stopping { phase: Phase::Closing { began }, .. }) = self.stopping else {
-            return false;
-        };
-        let closing_time = self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX);
+        match self.stopping {
+            Some(Stopping { phase: Phase::Closing { began }, .. }) => self.drain(began, now),
+            _ => false,
+        }
+    }
+
+    fn closing_time(&self) -> Duration {
+        self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX)
+    }
+
+    /// Closes the connections whose time has come. Returns whether nothing is left to wait for.
+    fn drain(&mut self, began: Instant, now: Instant) -> bool {
+        let closing_time = self.closing_time();
         let closes = match now.saturating_duration_since(began) {
             passed if passed >= STOP_TIME_MAX => return true,
             // What has been read by then is still answered.
@@ -143,7 +174,7 @@ impl<D: Disk> Server<D> {
     /// shorter than `pipeline_gap` does not end a pipeline. Returns whether all have ended.
     fn close_between_commands(&mut self, closes: Closes, pipeline_gap: Duration) -> bool {
         let is_late = closes != Closes::Quiet;
-        self.handlers.redis.is_closed = is_late;
+        self.handlers.redis.is_closed |= is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_sent_bulk = self.net.has_sent_bulk_within(conn, pipeline_gap);
