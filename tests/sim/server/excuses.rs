@@ -6,6 +6,7 @@
 //! | a fault of the client's node, of a leader, or of half of the nodes | all three |
 //! | a full disk there | the same, but no silence beyond three request timeouts |
 //! | a fault of another follower | nothing |
+//! | the removal of a node that was not stopped first | all three, at that node |
 //! | a full store | `OOM` |
 //! | a planned stop | that this node closes its connections |
 //! | other planned work, eviction, a wrong clock | nothing |
@@ -40,6 +41,8 @@ pub enum Event {
     Fault(usize),
     FullDisk(usize),
     PlannedStop(usize),
+    /// The node is removed while it runs, although the manual says to stop it first.
+    Removed(usize),
     WrongClock(usize),
     FullStore,
     /// The network has reset this connection of a client.
@@ -132,6 +135,7 @@ impl Cluster {
             Harm::Closed if has(Event::Reset(connection)) || has(Event::PlannedStop(node)) => {
                 return true;
             }
+            _ if has(Event::Removed(node)) => return true,
             Harm::Silence if length > 3 * request_timeout => {
                 events.retain(|it| !matches!(it.0, Event::FullDisk(_)));
             }

@@ -6,7 +6,7 @@ use super::excuses::Event;
 use super::plan::NEWEST_LEVEL;
 use crate::world::{MS, Micros, SECOND};
 use raftkv::kv::FeatureLevel;
-use raftkv::wal::Disk;
+use raftkv::wal::{Disk, LEAVE_FILE};
 
 /// Repeats a command until it is acknowledged. Each failure needs an excuse.
 pub async fn insist(run: &Run, line: &str) -> String {
@@ -111,16 +111,18 @@ pub async fn change_members(run: &Run) {
     }
 }
 
-/// Both ways of the manual: the file `leave` and a stop, or `RAFT REMOVE` and a stop.
+/// The node stops with the file `leave`, or `RAFT REMOVE` comes after or before its stop.
 async fn remove(run: &Run, node: usize) {
     let cluster = &run.cluster;
     cluster.await_condition("a restart", async || run.restarting.borrow_mut().insert(node)).await;
     let _stop = cluster.begin_event(Event::PlannedStop(node));
     run.members.set(node);
     let mut disk = cluster.nodes[node].machine.disk.borrow().clone();
-    if fastrand::bool() && disk.create("leave", 0).is_ok() {
+    let leaves = fastrand::bool() && disk.create(LEAVE_FILE, 0).is_ok();
+    if leaves || fastrand::bool() {
         cluster.stop(node).await;
     }
+    let _removed = cluster.is_running(node).then(|| cluster.begin_event(Event::Removed(node)));
     while cluster.journal.borrow().state.membership().numbered(node as u64).is_some() {
         propose(run, &format!("RAFT REMOVE raft-{node}")).await;
     }
