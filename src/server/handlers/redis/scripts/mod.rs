@@ -119,8 +119,10 @@ impl RedisHandler {
         if bytes.len() + texts.sum::<usize>() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
         }
+        // The call may reach a new leader, and no client expects `NOSCRIPT` as the reply to `EXEC`.
+        let bytes = pipeline::with_texts(&bytes, &scripts);
         let pending = PendingScript {
-            without_text: Some((bytes.clone(), scripts)),
+            without_text: None,
             taught_in: None,
             is_tracked: self.info.is_tracked(),
             may_have_effect: true,

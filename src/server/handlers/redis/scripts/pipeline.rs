@@ -3,7 +3,7 @@
 //! From feature level 9 on, the leader keeps a script in order with the writes around it, so a script
 //! is pipelined like a write. `EVALSHA` sends only the hash once the leader has run the script for this
 //! node. If the leader has forgotten it, the call is sent again with its text, but only if that cannot
-//! change the order of the connection's commands.
+//! change the order of the connection's commands. A transaction always has its texts.
 
 use super::NO_SCRIPT;
 use crate::kv::{Answer, Failure, FailureCode, LEVEL_9, Outcome, Request, RequestId};
@@ -160,10 +160,8 @@ impl RedisHandler {
             self.take_notes(context, notes, *index, script.is_tracked);
         }
         let known = &mut context.redis.scripts;
-        // A transaction with a conflict ends before the leader looks at its scripts.
-        let has_run =
-            ended.as_ref().is_some_and(|(reply, _)| script.exec.is_none() || !is_conflict(reply));
-        let known_in = if is_unknown { Some(0) } else { script.taught_in.filter(|_| has_run) };
+        let known_in =
+            if is_unknown { Some(0) } else { script.taught_in.filter(|_| ended.is_some()) };
         if let (Some(term), Some((_, all))) = (known_in, &script.without_text) {
             all.iter().for_each(|it| known.set_known_in(it, term));
         }
@@ -202,15 +200,8 @@ impl RedisHandler {
     }
 }
 
-/// `outcome`: the encoded one of a transaction.
-fn is_conflict(outcome: &[u8]) -> bool {
-    let mut conflict = Vec::new();
-    Outcome::Transaction(None).encode(&mut conflict);
-    outcome == conflict
-}
-
 /// Encodes the call again, with the text of each script at its first use.
-fn with_texts(call: &[u8], scripts: &[Rc<Script>]) -> Bytes {
+pub(super) fn with_texts(call: &[u8], scripts: &[Rc<Script>]) -> Bytes {
     let scripts = scripts.iter().filter(|script| script.function_name().is_none());
     let mut texts: BTreeMap<_, _> = scripts.map(|it| (&*it.hash, it.text())).collect();
     let mut call = Call::decode(call).expect("this node has encoded it");
