@@ -155,12 +155,14 @@ impl RedisHandler {
     #[cold]
     pub(super) fn await_users(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let node = &*context.node;
+        let caught_up = self.caught_up.take();
+        self.may_lack_users =
+            caught_up.map_or(node.is_cut_off(), |index| index > node.machine().applied());
         if !node.is_cut_off() || node.raft().membership().is_empty() {
             if !context.shared.access.knows_passwords(node) {
                 return self.hold(context, words);
             }
-            let may_lag = node.reaches_leader() && !node.has_applied_all_answered();
-            if self.caught_up.take().is_none() && may_lag {
+            if caught_up.is_none() && !node.has_applied_all_answered() {
                 if self.sequence.is_empty() {
                     self.catch_up(context);
                 }

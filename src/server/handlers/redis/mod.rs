@@ -63,6 +63,8 @@ pub struct RedisHandler {
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
+    /// Before its last denial, the node could not make sure that it has the newest users.
+    pub(super) may_lack_users: bool,
     message_barrier: subscriptions::MessageBarrier,
     /// Since when the unread commands have waited for the node to start.
     held_since: Option<std::time::Instant>,
@@ -106,6 +108,7 @@ impl RedisHandler {
             written: 0,
             written_earlier: 0,
             caught_up: None,
+            may_lack_users: false,
             message_barrier: subscriptions::MessageBarrier::default(),
             held_since: None,
             scripts: ScriptPipeline::default(),
