@@ -31,6 +31,7 @@ pub struct Client<'a> {
     seen_open_at: Micros,
     /// A command since the last sending was refused, which explains `EXECABORT`.
     was_refused: bool,
+    has_subscribed: bool,
     unsent: Vec<u8>,
     unread: Vec<u8>,
 }
@@ -50,6 +51,7 @@ impl Cluster {
             sent_at: None,
             seen_open_at: self.now(),
             was_refused: false,
+            has_subscribed: false,
             unsent: Vec::new(),
             unread: Vec::new(),
         }
@@ -128,6 +130,7 @@ impl Client<'_> {
         let login = self.login.as_deref().filter(|_| self.sent_at.is_none());
         for line in login.into_iter().chain(lines.iter().map(AsRef::as_ref)) {
             self.cluster.tell(|| format!("c{} > raft-{}: {line:.200}", self.id, self.node));
+            self.has_subscribed |= line.trim_start_matches('P').starts_with("SUBSCRIBE");
             text += &format!("*{}\r\n", line.split(' ').count());
             text.extend(line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
         }
@@ -152,7 +155,9 @@ impl Client<'_> {
         let reply = reply?;
         let is_refused = is_refusal(&reply) || (self.login.is_some() && reply != "+OK");
         if is_refused && !(self.was_refused && reply.starts_with("-EXECABORT")) {
-            self.complain(Harm::Refusal(&reply));
+            // With these words, a starting node closes a subscriber that may have missed messages.
+            let is_closing = self.has_subscribed && reply.starts_with("-LOADING");
+            self.complain(if is_closing { Harm::Closed } else { Harm::Refusal(&reply) });
             self.was_refused = true;
         }
         Ok(reply)

@@ -6,7 +6,7 @@
 use super::returns::{Pop, Returned};
 use crate::world::Micros;
 use raftkv::kv::{LeaseId, Machine, Outcome};
-use raftkv::raft::{Index, Payload, Raft, Term};
+use raftkv::raft::{Entry, Index, Payload, Raft, Term};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -28,6 +28,8 @@ pub struct Journal {
     /// The last time that each node led, or began an election.
     pub led_at: BTreeMap<usize, Micros>,
     term: Term,
+    /// A node that has restarted may commit entries that it has only on its disk.
+    uncommitted: BTreeMap<(Index, Term), Entry>,
     /// The digest of `state` after each entry.
     digests: BTreeMap<Index, u64>,
 }
@@ -82,11 +84,16 @@ impl Journal {
             None => self.leaderless.entry(node).or_insert(turn.end..turn.end).end = turn.start,
             Some(_) => drop(self.leaderless.remove(&node)),
         }
+        let log = raft.log();
+        for entry in (self.state.applied() + 1..=log.last().index).rev().map_while(|it| log.get(it))
+        {
+            if self.uncommitted.insert((entry.index, entry.term), entry.clone()).is_some() {
+                break;
+            }
+        }
         for index in self.state.applied() + 1..=raft.commit_index() {
-            let entry = raft
-                .log()
-                .get(index)
-                .expect("the first node that commits an entry has it in memory");
+            let entry = log.term_at(index).and_then(|term| self.uncommitted.remove(&(index, term)));
+            let entry = &entry.expect("the leader that has appended an entry had it in memory");
             let executed = self.state.apply(entry).expect("a committed entry can be applied");
             if let (Payload::Command(command), Some(executed)) = (&entry.payload, executed)
                 && has_taken_effect(command, &executed.outcome)

@@ -12,12 +12,13 @@
 //!
 //! - TLS, the cluster's secret, DNS, HTTP, sessions, the binary protocol of clients, and etcd's
 //!   transactions.
-//! - Clients with limited rights, a changed `--requirepass`, and etcd's clients during the first password.
+//! - Clients with limited rights, a changed `--requirepass`, and etcd's clients during the first
+//!   password.
 //! - Older releases, levels below 8, and a level that is lowered while clients work.
 //! - An initial member that leaves or moves, standing learners, and a lost majority of the disks.
 //! - Damaged files, clocks that drift, and a cut between a client and its node.
-//! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident memory
-//!   is a constant of each node.
+//! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident
+//!   memory is a constant of each node.
 //! - The oracle is the same program, so it accepts a reply that a single node also gets wrong. No key
 //!   that it checks expires; `expiry.rs` checks strings only.
 //! - Excuses are coarse: a leader's fault explains errors at all nodes, until two seconds after its end.

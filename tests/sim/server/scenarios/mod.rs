@@ -7,6 +7,7 @@ mod deliveries;
 mod expiry;
 mod held_pops;
 mod leases;
+mod maintenance;
 mod memory;
 mod messages;
 mod nesting;
