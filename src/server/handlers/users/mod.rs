@@ -49,7 +49,8 @@ pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or us
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =
     "LOADING this node has just started, and may not know the user yet: not done, try again";
-const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know the password yet: not done, try again";
+const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know the password yet: \
+    not done, try again";
 pub const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
