@@ -120,6 +120,7 @@ async fn fill_disk(run: &Run, node: usize, length: Micros) {
     if run.plan.request_timeout == SECOND && fastrand::bool() {
         let ballast = vec![format!("DEL {}", "b".repeat(16 * 1024)); 12];
         let mut client = run.connect().await;
+        client.timeout = SECOND;
         client.send(&ballast);
         client.receive_many(ballast.len()).await.ok();
         cluster.sleep(4 * run.plan.request_timeout).await;
