@@ -13,7 +13,6 @@
 //! connection, so it knows a majority of the clocks when it is elected. If those disagree, it guesses.
 
 use super::Node;
-use crate::kv::LEVEL_10;
 use crate::raft::{NodeId, quorum};
 use std::collections::BTreeMap;
 
@@ -91,12 +90,10 @@ impl Clocks {
         (self.steady_ms + offset).max(0) as u64
     }
 
-    /// A node that has run for longer knows best. Otherwise the earliest clock that the log does not
-    /// refute is the safest, because a late expiry loses nothing.
+    /// A node that has run for longer knows best. Otherwise the clock nearest to the log's time is the
+    /// safest. That is mostly the earliest, and a late expiry loses nothing.
     fn guess(&mut self, walls: &[OffsetSpan], confirmed: Option<OffsetSpan>, log_ms: u64) {
-        let is_possible = |it: &&OffsetSpan| self.time_at(it.latest + CLOCK_TOLERANCE_MS) >= log_ms;
-        let possible = walls.iter().filter(is_possible).min_by_key(|it| it.latest);
-        let wall = possible.or_else(|| walls.iter().max_by_key(|it| it.earliest)).copied();
+        let wall = walls.iter().min_by_key(|it| self.time_at(it.latest).abs_diff(log_ms)).copied();
         let span = confirmed.or(wall).unwrap_or(OffsetSpan::exactly(self.own_offset));
         let kept =
             [self.agreed_offset, self.own_offset].into_iter().find(|it| span.agrees_with(*it));
@@ -201,9 +198,8 @@ impl Node {
     fn compare_clocks(&mut self, since_ms: i64) {
         let (clocks, mut voters) = (&mut self.clocks, 0);
         let (mut walls, mut confirmed) = (Vec::new(), None);
-        // An older release never answers, so the others decide without it.
-        let answers = |id: &NodeId| self.peers.get(*id).is_none_or(|it| it.version >= LEVEL_10);
-        for id in self.raft.membership().voters().filter(answers) {
+        // An older release never answers. It counts all the same, or one clock would be a majority.
+        for id in self.raft.membership().voters() {
             voters += 1;
             if id == self.raft.id() {
                 walls.push(OffsetSpan::exactly(clocks.own_offset));

@@ -45,7 +45,10 @@ impl Node {
         let mut shift = None;
         if self.wall_ms > from_ms.saturating_add(SHIFT_MS_MIN) {
             shift = self.shift_forward(from_ms, before);
-            last_jump = before.map(|it| ForwardJump { offset_before: it.offset, revision });
+            // A new leader may have started with a clock that is ahead.
+            let offset_before =
+                before.map_or(log_ms as i64 - self.clocks.steady_ms, |it| it.offset);
+            last_jump = Some(ForwardJump { offset_before, revision });
         } else if log_ms > self.wall_ms + SHIFT_MS_MIN {
             shift = self.shift_back(from_ms, last_jump);
             // Until it can be set back, the log's time runs at half speed. So locks end, and the clocks
@@ -87,7 +90,7 @@ impl Node {
         let setback_ms =
             if self.is_shifting_time() { jump_ms } else { self.machine.setback_ms(from_ms) };
         // A new leader has seen no jump: the log may merely have been idle.
-        if setback_ms > 0 && (before.is_some() || jump_ms >= setback_ms / 2) {
+        if setback_ms > 0 && (before.is_some() || jump_ms + SHIFT_MS_MIN >= setback_ms) {
             return Some(TimeShift { from_ms, to_ms: from_ms + jump_ms.min(setback_ms), after: 0 });
         }
         Some(TimeShift { from_ms, to_ms: self.wall_ms, after: before?.guessed_since? })

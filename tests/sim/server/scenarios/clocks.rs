@@ -220,3 +220,16 @@ fn locks_end_below_level_10_and_raising_the_level_corrects_the_time() {
     await_no_report(&cluster);
     assert_right_time(&cluster);
 }
+
+#[test]
+fn a_start_with_a_clock_that_is_ahead_leaves_older_keys_their_dates() {
+    let mut cluster = Cluster::start(1, &STEADY);
+    Resp::connect(&cluster, 0).expect(&[("SET old 1 EX 7300", "+OK")]);
+    restart(&mut cluster, &[0], 2 * HOUR_MS);
+    let client = &mut Resp::connect(&cluster, 0);
+    client.expect(&[("SET lock 1 EX 60", "+OK")]);
+    set_clocks(&cluster, &[0], 0);
+    sleep(SECOND);
+    assert_near(client, "TTL old", 7295, 5);
+    assert_near(client, "TTL lock", 58, 2);
+}
