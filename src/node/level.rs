@@ -157,6 +157,13 @@ impl Node {
             let what = "the cluster follows a Redis, which needs level 9: cut over first";
             return Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")));
         }
+        let is_stuck = |(index, id)| {
+            id != self.raft.id()
+                && (!self.raft.was_heard_lately(id) || self.raft.match_index(id) < index)
+        };
+        if level < crate::kv::LEVEL_10 && self.machine.queues().deliveries().open().any(is_stuck) {
+            return Err(overloaded("jobs are held for the clients of a node that lags".to_owned()));
+        }
         self.check_level(level).map(|()| agreed(level))
     }
 

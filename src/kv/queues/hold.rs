@@ -192,11 +192,6 @@ impl HeldPop {
         if self.place == Place::SortedSet { 2 } else { 1 }
     }
 
-    pub(super) fn remove_elements(&mut self, is_removed: &mut dyn FnMut(&[u8]) -> bool) {
-        let elements = self.words.chunks(self.words_per_element());
-        self.words = elements.filter(|words| !is_removed(&words[0])).flatten().cloned().collect();
-    }
-
     /// Never less than its encoding.
     pub fn bytes(&self) -> usize {
         let words = self.words.iter().chain(&self.moved_to);

@@ -188,7 +188,7 @@ impl Queues {
         };
         let (reply, level) = (reply.unwrap_or_default(), store.agreed_level());
         if !self.deliveries.is_empty() {
-            ops.for_each_step(|step| self.deliveries.note_step(step, reply, at.now_ms));
+            self.deliveries.note_write(ops, at.now_ms);
         }
         ops.for_each_step(|step| match step.op {
             Op::Command(pop @ Invocation { holder: Some(_), .. }) => {

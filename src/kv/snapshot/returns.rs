@@ -1,10 +1,11 @@
-//! Puts the jobs that protected queues hold for workers back into a copy of the state. A copy has no
+//! Puts the jobs that the cluster holds for workers back into a copy of the state. A copy has no
 //! connections, so nobody could confirm them. Only the keys that this changes are kept in memory.
 
 use super::keys::SavedKey;
 use crate::kv::redis::Db;
 use crate::kv::{
-    Data, EntryMoment, FeatureLevel, Holder, Key, PARKED_PREFIX, Queues, Stay, Store, Stored,
+    Data, EntryMoment, FeatureLevel, Holder, Key, PARKED_PREFIX, Queues, QueuesChange, Stay, Store,
+    Stored,
 };
 use std::collections::BTreeSet;
 
@@ -24,6 +25,7 @@ impl Returns {
             let names = [&hold.key[..], &parked].into_iter().chain(hold.moved_to.as_deref());
             keys.extend(names.map(|name| (hold.db, Key::from(name))));
         }
+        keys.extend(queues.deliveries().keys().map(|(db, key)| (db, Key::from(key))));
         let mut store = Store::scratch();
         store.set_agreed_level(level);
         Returns { queues: queues.clone(), keys, store, at }
@@ -49,6 +51,9 @@ impl Returns {
 
     /// The withheld collections with their jobs, and the queues that had become empty.
     pub fn finish(mut self) -> Vec<SavedKey> {
+        let returned = self.queues.deliveries().open().map(|(index, _)| index).collect();
+        let change = QueuesChange::SettleDeliveries { sent: Vec::new(), returned };
+        self.queues.apply(change, &mut self.store, self.at);
         let holders: Vec<Holder> = self.queues.holds().map(|hold| hold.holder).collect();
         self.queues.give_back(&holders, &mut self.store, self.at);
         let of_database = |(db, store): (Db, &Store)| {

@@ -1,17 +1,27 @@
-//! A write that removes a key, changes its expiry time, or removes an element by name also does that to
-//! the elements that deliveries hold. One that removes a range does not, because its client has chosen
-//! the range by the elements that it could see.
+//! A write that empties a key, or changes its expiry time, also does that to the elements that
+//! deliveries hold. Other removals do not: their clients may be taking the elements that they can see,
+//! as with `LREM`, or with `LRANGE` and `DEL` in a transaction.
 
 use super::{Deliveries, Delivery, Taken};
 use crate::kv::collections::Type;
 use crate::kv::lifetime::timed::ResolvedExpiry;
-use crate::kv::op::{Op, Report, Step};
+use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::redis::{Db, Invocation};
 use crate::kv::{Stay, parse_integer};
 
 impl Deliveries {
-    /// This step has been executed. The reply is empty if it is not known.
-    pub(in crate::kv::queues) fn note_step(&mut self, step: &Step<'_>, reply: &[u8], now_ms: u64) {
+    /// This write has been executed.
+    pub(in crate::kv::queues) fn note_write(&mut self, ops: &Ops<'_>, now_ms: u64) {
+        ops.for_each_step(|step| {
+            let may_take =
+                matches!(step.op, Op::Remove { .. } | Op::RemoveMany(_) | Op::Command(_));
+            if !may_take || matches!(ops, Ops::One(_)) {
+                self.note_step(step, now_ms);
+            }
+        });
+    }
+
+    fn note_step(&mut self, step: &Step<'_>, now_ms: u64) {
         let db = step.db;
         match step.op {
             // `GETDEL` and `GETEX` concern only strings.
@@ -36,65 +46,22 @@ impl Deliveries {
                 }
             }
             Op::FlushAll => *self = Deliveries::default(),
-            Op::Command(command) if !reply.starts_with(b"-") => {
-                self.note_command(db, &command, reply)
+            Op::Command(command) if command.row.signature.name == "ltrim" => {
+                self.note_trim(db, &command)
             }
             _ => {}
         }
     }
 
-    fn note_command(&mut self, db: Db, command: &Invocation<'_>, reply: &[u8]) {
-        let name @ ("lrem" | "zrem" | "ltrim") = command.row.signature.name else { return };
-        match (name, &*command.arguments().collect::<Vec<_>>()) {
-            ("zrem", [key, members @ ..]) => {
-                let mut members = members.to_vec();
-                members.sort_unstable();
-                let is_named = &mut |it: &[u8]| members.binary_search(&it).is_ok();
-                self.remove_elements(db, key, Type::SortedSet, is_named);
-            }
-            ("lrem", [key, count, element]) => {
-                let removed =
-                    reply.strip_prefix(b":").and_then(|it| parse_integer(it.trim_ascii()));
-                let mut left = match (parse_integer(count), removed) {
-                    (Some(0), _) => u64::MAX,
-                    (Some(count), Some(removed)) => {
-                        count.unsigned_abs().saturating_sub(removed as u64)
-                    }
-                    _ => return,
-                };
-                self.remove_elements(db, key, Type::List, &mut |it| {
-                    let is_removed = left > 0 && it == *element;
-                    left -= u64::from(is_removed);
-                    is_removed
-                });
-            }
-            // Such a range is empty in a list of any length.
-            ("ltrim", [key, first, last]) => {
-                let range = parse_integer(first).zip(parse_integer(last));
-                if range.is_some_and(|(first, last)| first > last && (first < 0) == (last < 0)) {
-                    self.remove_elements(db, key, Type::List, &mut |_| true);
-                }
-            }
-            _ => {}
+    fn note_trim(&mut self, db: Db, command: &Invocation<'_>) {
+        let [key, first, last] = command.arguments().collect::<Vec<_>>()[..] else { return };
+        let range = parse_integer(first).zip(parse_integer(last));
+        // Such a range is empty in a list of any length.
+        if range.is_some_and(|(first, last)| first > last && (first < 0) == (last < 0)) {
+            self.retain(db, key, &mut |delivery| {
+                !matches!(&delivery.taken, Taken::Elements(hold) if hold.key_type() == Type::List)
+            });
         }
-    }
-
-    fn remove_elements(
-        &mut self,
-        db: Db,
-        key: &[u8],
-        key_type: Type,
-        is_removed: &mut dyn FnMut(&[u8]) -> bool,
-    ) {
-        self.retain(db, key, &mut |delivery| match &mut delivery.taken {
-            Taken::Elements(hold)
-                if hold.key_type() == key_type && delivery.returned_before.is_none() =>
-            {
-                hold.remove_elements(is_removed);
-                hold.elements() > 0
-            }
-            _ => true,
-        });
     }
 
     /// Changes the deliveries of a key, and drops those for which `stays` returns false.

@@ -107,6 +107,19 @@ impl Deliveries {
         self.all.iter().filter(|(_, it)| it.is_open()).map(|(id, it)| (id.index, it.node))
     }
 
+    /// The keys that a return may change.
+    #[cfg(feature = "server")]
+    pub(in crate::kv) fn keys(&self) -> impl Iterator<Item = (Db, &[u8])> {
+        self.all.values().flat_map(|delivery| {
+            let (db, key) = delivery.key();
+            let moved_to = match &delivery.taken {
+                Taken::Elements(hold) => hold.moved_to.as_deref(),
+                Taken::Entries(_) => None,
+            };
+            [key].into_iter().chain(moved_to).map(move |key| (db, key))
+        })
+    }
+
     pub fn is_open(&self, index: Index) -> bool {
         self.parts_of(index).next().is_some()
     }
