@@ -1,13 +1,14 @@
 //! Checks a request again whose user's permissions have changed since its node allowed it.
 //!
 //! A typed operation does not tell which command has made it. So it counts as the command that does the
-//! same in the binary protocol, or as a synonym that the user's rules allow by name.
+//! same in the binary protocol, or as any of its synonyms unless a rule forbids that command by name.
 
 use super::permissions::{Denial, Subject, admit_call, check_sets};
 use super::requests::{
     admit_request, check_keys, check_name, check_step, check_subcommand, name_of,
 };
 use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::waiting::XREAD_OR_IDS;
 use crate::kv::redis::{Invocation, Reading};
 use crate::kv::{Command, KeyAccess, ReadOp, Request, SettingChange, TransactionStep, User};
 use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
@@ -78,7 +79,8 @@ fn readmit_script(user: &User, keys: &[&[u8]]) -> bool {
 
 fn readmit_part(user: &User, part: &Part<'_>) -> bool {
     match *part {
-        Part::Script(ref script) => readmit_script(user, &script.keys),
+        // It may stand for a command such as `SCAN`, which the leader checks when it runs.
+        Part::Script(_) => true,
         Part::Step(bytes) => TransactionStep::read(&mut Reader::new(bytes))
             .is_ok_and(|step| readmit_ops(user, &step.ops())),
         Part::Publish { channel, message } => readmit_step(
@@ -105,15 +107,29 @@ fn readmit_step(user: &User, step: &Step<'_>) -> bool {
 }
 
 fn allows_command(rules: &User, command: &Invocation<'_>) -> bool {
-    let name = command.row.signature.name.as_bytes();
-    let words: Vec<&[u8]> = [name].into_iter().chain(command.arguments()).collect();
+    let name = match command.row.signature.name {
+        XREAD_OR_IDS => "xread",
+        name => name,
+    };
+    let words: Vec<&[u8]> = name.split('|').map(str::as_bytes).chain(command.arguments()).collect();
     Call::new(&words).is_ok_and(|call| admit_call(rules, &call).is_ok())
 }
 
 fn allows_synonym(rules: &User, name: &str) -> bool {
-    let text = rules.command_rules();
-    let mut named = text.split(' ').filter_map(|rule| rule.strip_prefix('+'));
-    named.any(|it| {
-        synonyms(name).split(' ').any(|synonym| synonym == it) && check_name(rules, it).is_ok()
-    })
+    !rules.command_rules().split(' ').any(|rule| rule.strip_prefix('-') == Some(name))
+        && synonyms(name).split_whitespace().any(|it| check_name(rules, it).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_synonym_is_a_command() {
+        for name in "set del mset incrby expire flushall mget exists ttl scan digest".split(' ') {
+            for synonym in synonyms(name).split(' ') {
+                assert!(crate::protocol::redis::find(synonym.as_bytes()).is_some(), "{synonym}");
+            }
+        }
+    }
 }

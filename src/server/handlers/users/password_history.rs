@@ -86,12 +86,10 @@ impl PasswordHistory {
             setting.to_vec()
         } else if !new.is_empty() {
             [valid, new].concat()
-        } else if added.is_empty() {
-            // A line that has left the file ends its overlap.
-            without(present, &removed)
         } else {
-            // Another node has made this change already, and may be a step further in the rotation.
-            present.to_vec()
+            // A line that has left the file ends its overlap. Other passwords stay, because another node
+            // may be a step further in the rotation.
+            without(present, &removed)
         }
     }
 
@@ -154,7 +152,8 @@ mod tests {
             ["b", "b", "a", "a"],
             ["a", "a", "ab", "ab"],
             ["a", "b", "ab", "b"],
-            ["a", "ab", "b", "ab"],
+            ["a", "ab", "b", "b"],
+            ["a", "bc", "b", "bc"],
             ["ab", "ab", "b", "b"],
             ["ab", "b", "a", "a"],
             ["", "a", "b", "b"],

@@ -4,7 +4,9 @@ use crate::support::processes::{Cluster, sleep};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
-const WORK: [(&str, &str); 9] = [
+const WORK: [(&str, &str); 11] = [
+    ("OBJECT ENCODING app:none", "(nil2)"),
+    ("STRLEN app:none", ":0"),
     ("SETEX app:a 100 1", "+OK"),
     ("INCR app:a", ":2"),
     ("GET app:a", "2"),
@@ -48,7 +50,7 @@ impl Scene {
 
 #[test]
 fn commands_that_stay_allowed_notice_no_change() {
-    for rules in ["+@all", "+setex +incr +get +@list +@transaction +eval"] {
+    for rules in ["+@all", "+setex +@fast +object +@list +@transaction +eval"] {
         let mut scene = Scene::new(rules);
         for change in [
             "ACL SETUSER other on >x +@all",
@@ -101,4 +103,12 @@ fn a_node_that_lags_refuses_nothing_that_an_acknowledged_change_allows() {
     assert_eq!(scene.after("ACL SETUSER app >two", &["AUTH app two", "GET app:a"]), ["+OK", "1"]);
     assert!(scene.app.ask("DEL app:a").starts_with("-NOPERM"));
     assert!(scene.app.ask("AUTH app three").starts_with("-WRONGPASS"));
+}
+
+#[test]
+fn a_blocking_read_notices_no_new_permission() {
+    let mut scene = Scene::new("+@all");
+    scene.app.expect(&[("XADD app:s 1 a b", "1-0")]);
+    let said = scene.after("ACL SETUSER app ~more:*", &["XREAD BLOCK 0 STREAMS app:s 0"]);
+    assert_eq!(said, ["[[app:s [[1-0 [a b]]]]]"]);
 }
