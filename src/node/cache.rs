@@ -139,6 +139,11 @@ impl Node {
         store_bytes_max: Option<usize>,
         memory_limit: Option<usize>,
     ) {
+        // A reported value that the log has replaced must not come back when the logged one ends.
+        let (reported, logged) = (&mut self.cache.settings, self.machine.settings());
+        reported.maxmemory.take_if(|_| logged.get(ClusterSetting::MaxMemory).is_some());
+        reported.policy.take_if(|_| logged.get(ClusterSetting::Policy).is_some());
+        reported.script_time_ms.take_if(|_| logged.get(ClusterSetting::ScriptTime).is_some());
         self.limit_store(match self.configured(ClusterSetting::MaxMemory) {
             Some(0) => memory_limit.map(store_share),
             Some(bytes) => Some(bytes as usize),

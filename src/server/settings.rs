@@ -20,7 +20,7 @@ impl<D: Disk> Server<D> {
         if redis.logged_settings == *node.machine().settings() {
             return;
         }
-        redis.logged_settings = *node.machine().settings();
+        redis.follow_logged(*node.machine().settings(), &self.config);
         node.follow_cache_settings(self.config.store_bytes_max, self.config.memory_limit);
         node.spread_commit();
         info!(

@@ -5,7 +5,7 @@
 use super::pending::Pending;
 use super::{RedisHandler, RedisState};
 use crate::config::Config;
-use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange};
+use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange, Settings};
 use crate::node::{CacheSettings, Configured, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::setting::SharedSetting;
@@ -174,6 +174,14 @@ impl RedisState {
         }
     }
 
+    pub(crate) fn follow_logged(&mut self, settings: Settings, config: &Config) {
+        self.logged_settings = settings;
+        if settings.get(ClusterSetting::Notifications).is_some() {
+            self.setting =
+                SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events };
+        }
+    }
+
     pub(crate) fn notifications(&self) -> Notifications {
         let logged = self.logged_settings.get(ClusterSetting::Notifications);
         logged.map_or(self.setting.notifications, |bits| Notifications(bits as u16))
@@ -185,7 +193,9 @@ impl RedisState {
 
     /// Takes this setting, unless a newer one is known.
     pub fn adopt_setting(&mut self, setting: SharedSetting) {
-        if setting <= self.setting {
+        if setting <= self.setting
+            || self.logged_settings.get(ClusterSetting::Notifications).is_some()
+        {
             return;
         }
         if setting.notifications != self.setting.notifications {
