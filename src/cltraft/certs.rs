@@ -55,7 +55,15 @@ fn issued(folder: &Path) -> Result<HostsByName, CliError> {
 /// The name and the hosts of each certificate to write.
 fn wanted(plan: &CertsPlan, issued: &HostsByName) -> Vec<(String, Vec<String>)> {
     let mut wanted = Vec::new();
-    for name in &plan.nodes {
+    let (mut nodes, mut clients) = (plan.nodes.clone(), plan.clients.clone());
+    if plan.has_default_names() {
+        let is_named = |name: &String| plan.nodes.contains(name) || plan.clients.contains(name);
+        for (name, hosts) in issued.iter().filter(|(name, _)| !is_named(name)) {
+            let names = if hosts.is_empty() { &mut clients } else { &mut nodes };
+            names.push(name.clone());
+        }
+    }
+    for name in &nodes {
         let mut hosts = [name, "localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
         hosts.extend_from_slice(&plan.hosts);
         let mut earlier = issued.get(name).cloned().unwrap_or_default();
@@ -67,11 +75,7 @@ fn wanted(plan: &CertsPlan, issued: &HostsByName) -> Vec<(String, Vec<String>)> 
         }
         wanted.push((name.clone(), hosts));
     }
-    wanted.extend(plan.clients.iter().map(|name| (name.clone(), Vec::new())));
-    if plan.is_default() {
-        let is_named = |name: &String| plan.nodes.contains(name) || plan.clients.contains(name);
-        wanted.extend(issued.clone().into_iter().filter(|(name, _)| !is_named(name)));
-    }
+    wanted.extend(clients.into_iter().map(|name| (name, Vec::new())));
     wanted
 }
 

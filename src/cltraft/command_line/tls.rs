@@ -48,11 +48,9 @@ const DEFAULT_NODES: &str = "raft-0,raft-1,raft-2";
 const DEFAULT_CLIENTS: &str = "client";
 
 impl CertsPlan {
-    /// Whether it is the plan of a command without options.
-    pub(crate) fn is_default(&self) -> bool {
-        self.nodes.join(",") == DEFAULT_NODES
-            && self.clients == [DEFAULT_CLIENTS]
-            && self.hosts.is_empty()
+    /// Whether it is the plan of a command without `--nodes` and `--clients`.
+    pub(crate) fn has_default_names(&self) -> bool {
+        self.nodes.join(",") == DEFAULT_NODES && self.clients == [DEFAULT_CLIENTS]
     }
 }
 
