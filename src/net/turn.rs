@@ -5,8 +5,9 @@ use super::connection::{BULK_BYTES_MIN, BufferLimits, Connection, Phase, ReadEnd
 use super::dialer::{DialStep, seconds};
 use super::listener::Acceptor;
 use super::{
-    CLIENT_LISTENERS_TOKEN, CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, HTTP_CONNECTIONS_MAX,
-    HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, Port, SIGNAL_TOKEN, in_words,
+    CLIENT_LISTENERS_TOKEN, CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, EVENTS_PER_POLL,
+    HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, Port, SIGNAL_TOKEN,
+    in_words,
 };
 use crate::host::sockets::TcpStream;
 use crate::host::{self, return_if_simulated};
@@ -50,6 +51,9 @@ impl Readiness {
     }
 }
 
+/// A busy node waits and reads in less time, and so saves a second poll.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
 impl Net {
     /// Waits for events, at most until `deadline`, and replaces the content of `events` with them. May
     /// return early without events. `now` is the time of the call.
@@ -85,17 +89,45 @@ impl Net {
         events.clear();
         let now = self.now;
         let busy = now.saturating_duration_since(self.woke);
-        self.poll(timeout)?;
+        let is_full = self.poll(timeout)?;
         self.woke = host::now();
         let idle = self.woke.saturating_duration_since(now);
         self.acceptors().for_each(|acceptor| acceptor.earn(busy, idle));
+        self.accept_clients();
+        self.accept_http();
+        let has_read_peer = self.read();
+        if has_read_peer && (is_full || host::now().saturating_duration_since(now) >= PAUSE_MIN) {
+            self.read_late_clients()?;
+        }
+        events.append(&mut self.queued);
+        Ok(())
+    }
+
+    fn accept_clients(&mut self) {
         self.accept(Port::Main);
         for at in 0..self.client_acceptors.len() {
             self.accept(self.client_acceptors[at].0);
         }
-        self.accept_http();
+    }
+
+    /// If the process has paused after its poll, a peer's bytes may be newer than those of clients that
+    /// the poll has not reported. A message must not overtake the subscription to it in this way.
+    fn read_late_clients(&mut self) -> io::Result<()> {
+        let mut next_turn = std::mem::take(&mut self.readable);
+        for _ in 0..=self.connections.len() / EVENTS_PER_POLL {
+            if !self.poll(Duration::ZERO)? {
+                break;
+            }
+        }
+        self.accept_clients();
+        let connections = &self.connections;
+        let is_peer = |conn: &mut ConnId| {
+            connections.get(conn.slot as usize).is_some_and(|it| it.peer.is_some())
+        };
+        next_turn.extend(self.readable.extract_if(.., is_peer));
         self.read();
-        events.append(&mut self.queued);
+        next_turn.append(&mut self.readable);
+        self.readable = next_turn;
         Ok(())
     }
 
@@ -139,10 +171,11 @@ impl Net {
         std::iter::once(&mut self.acceptor).chain(&mut self.http_acceptor).chain(for_clients)
     }
 
-    fn poll(&mut self, timeout: Duration) -> io::Result<()> {
+    /// Returns whether the kernel may have had more events than one poll takes.
+    fn poll(&mut self, timeout: Duration) -> io::Result<bool> {
         return_if_simulated!(|host| {
             host.take_events().into_iter().for_each(|event| self.on_simulated_event(event));
-            Ok(())
+            Ok(false)
         });
         match self.poll.poll(&mut self.ready, Some(timeout)) {
             Ok(()) => self.on_events(),
@@ -150,7 +183,7 @@ impl Net {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
-        Ok(())
+        Ok(self.ready.iter().count() == EVENTS_PER_POLL)
     }
 
     #[cfg(feature = "simulation")]
@@ -339,11 +372,12 @@ impl Net {
 
     // Reading and writing.
 
-    fn read(&mut self) {
+    /// Returns whether a peer has sent anything.
+    fn read(&mut self) -> bool {
         let spare = std::mem::take(&mut self.reading);
         let mut reading = std::mem::replace(&mut self.readable, spare);
         let (mut left, mut left_out_from) = (CLIENTS_READ_PER_TURN, None);
-        let mut handshakes_left = HANDSHAKES_PER_TURN;
+        let (mut handshakes_left, mut has_read_peer) = (HANDSHAKES_PER_TURN, false);
         for conn in reading.drain(..) {
             let Some(connection) = self.connections.get_mut(conn.slot as usize) else { continue };
             if connection.id != conn || connection.is_closed() {
@@ -369,6 +403,7 @@ impl Net {
             if result.bytes > 0 {
                 connection.active_at = self.now;
                 connection.read_at = self.now;
+                has_read_peer |= !is_client;
             }
             if result.bytes >= BULK_BYTES_MIN {
                 connection.bulk_read_at = Some(self.now);
@@ -406,6 +441,7 @@ impl Net {
         // Connections that were not read in this turn come first in the next.
         self.readable.rotate_left(left_out_from.unwrap_or(0));
         self.reading = reading;
+        has_read_peer
     }
 
     fn on_half_closed(&mut self, conn: ConnId) {
