@@ -35,6 +35,8 @@ pub(super) struct ServiceState {
     /// The applied index at the last tick, and for how many ticks the node has been stuck there.
     applied: Index,
     stuck_ticks: u64,
+    /// See [`Node::start_published_ms`].
+    published_ms: u64,
 }
 
 /// What a node has to apply after its start.
@@ -55,6 +57,7 @@ impl ServiceState {
             presumed: None,
             applied: 0,
             stuck_ticks: 0,
+            published_ms: 0,
         }
     }
 }
@@ -68,6 +71,29 @@ impl Node {
     /// Whether this node has applied all that was committed before it started. It may lag again later.
     pub(crate) fn has_caught_up_once(&self) -> bool {
         self.service.backlog.is_none()
+    }
+
+    /// Whether the cluster serves, as far as this node knows, but this node does not.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.service() != Service::Serving && self.raft.leader().is_some()
+    }
+
+    /// The time of the last message that this node has applied or skipped while it started.
+    pub(crate) fn start_published_ms(&self) -> u64 {
+        self.service.published_ms
+    }
+
+    /// An entry was applied.
+    #[inline]
+    pub(super) fn note_start_messages(&mut self) {
+        if self.service() == Service::Starting && self.machine.take_has_published() {
+            self.service.published_ms = self.machine.clock_ms();
+        }
+    }
+
+    /// A snapshot has replaced entries, which may have had messages.
+    pub(super) fn note_skipped_messages(&mut self) {
+        self.service.published_ms = self.now_ms();
     }
 
     /// The users by which this node judges its clients.

@@ -232,6 +232,7 @@ impl Node {
             self.answer_entry((index, term), &payload, executed, is_long);
             self.carry_out_reads(index);
             self.trace_term(term);
+            self.note_start_messages();
         }
         self.finish_applying(has_members);
         self.count_costly_entries(work_before, bytes);

@@ -328,6 +328,7 @@ impl Node {
     /// A snapshot has replaced entries that this node has not applied.
     pub(in crate::node) fn lose_traces(&mut self) {
         self.outcomes.positions.clear();
+        self.note_skipped_messages();
         self.lose_placed_reads();
         self.lose_registrations();
         self.waiters.miss_events();

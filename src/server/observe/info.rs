@@ -332,8 +332,7 @@ impl View<'_> {
         let status = |is_ok| if is_ok { "ok" } else { "err" };
         let snapshot_status = status(storage.space == DiskSpace::Ok);
         let mut section = fields(&[
-            // A node listens once it has its data.
-            ("loading", &0),
+            ("loading", &u8::from(node.is_loading())),
             ("async_loading", &0),
             ("rdb_changes_since_last_save", &(node.machine().applied() - snapshot_index)),
             ("rdb_bgsave_in_progress", &(is_taking_snapshot | u8::from(saves.is_wanted()))),

@@ -278,11 +278,12 @@ fn a_login_with_a_replaced_password_ends_when_its_node_has_caught_up() {
     let mut cluster = three(&STEADY, &["--requirepass", "old"]);
     await_serving(&cluster, &ALL, "old");
     assert_eq!(ask(&cluster, 2, "old", "SAVE"), "+OK");
+    cluster.kill(2);
     let mut earlier = Resp::connect(&cluster, 0);
     earlier.expect(&[("AUTH old", "+OK"), ("CONFIG SET requirepass new", "+OK")]);
-    await_serving(&cluster, &ALL, "new");
+    await_serving(&cluster, &[0, 1], "new");
     earlier.expect(&[("GET a", "1")]);
-    ALL.iter().for_each(|node| cluster.kill(*node));
+    (0..2).for_each(|node| cluster.kill(node));
     start(&mut cluster, 2, &[]);
     let mut stream = cluster.connect(2);
     Resp::over(stream.try_clone().expect("a second handle")).expect(&[("AUTH old", "+OK")]);

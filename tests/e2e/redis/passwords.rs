@@ -51,7 +51,7 @@ fn a_node_with_requirepass_never_serves_a_client_without_it() {
     cluster.await_log(0, "listens on");
     let mut early = Resp::connect(&cluster, 0);
     early.send_line("ACL WHOAMI");
-    assert!(status_line(&cluster, "/metrics", "").contains(" 503 "));
+    assert!(status_line(&cluster, "/metrics", "").contains(" 401 "));
     start(&mut cluster, 1, "first");
     assert_eq!(early.hear(), NO_AUTH);
     early.expect(&[("AUTH first", "+OK"), ("SET a 1", "+OK")]);

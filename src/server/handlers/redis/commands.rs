@@ -174,7 +174,7 @@ impl RedisHandler {
         let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();
         if (is_gated || call.command.has(redis::Flag::NoAuth))
-            && let Some(step) = self.pass_gate(context, words, &action)
+            && let Some(step) = self.pass_gate(context, words, call.row.name, &action)
         {
             return step;
         }

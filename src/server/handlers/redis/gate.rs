@@ -7,6 +7,7 @@
 use super::RedisHandler;
 use super::commands::Words;
 use super::subscriptions::pubsub::concerns_log;
+use crate::kv::{FailureCode, is_pop};
 use crate::node::{Node, Service};
 use crate::protocol::acl::{AclQuery, Credentials};
 use crate::protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
@@ -30,6 +31,13 @@ fn subscribes_to_log(action: &Action) -> bool {
         return false;
     };
     it.wanted && concerns_log(it)
+}
+
+/// No message or notification that this node has applied while it started is later.
+fn last_message_ms(context: &Context<'_>) -> u64 {
+    let notifies = context.shared.redis.notifications().is_on();
+    let of_notifications = if notifies { context.node.machine().clock_ms() } else { 0 };
+    context.node.start_published_ms().max(of_notifications)
 }
 
 /// Whether the command only asks about this node, or only concerns its own connection.
@@ -93,6 +101,7 @@ impl RedisHandler {
         &mut self,
         context: &mut Context<'_>,
         words: &Words<'_>,
+        name: &str,
         action: &Action,
     ) -> Option<Step> {
         if credentials_of(action)
@@ -101,12 +110,18 @@ impl RedisHandler {
             return self.await_users(context, words).err().map(Err);
         }
         let service = context.node.service();
+        // A library waits for the reply to its name. So its `SUBSCRIBE` arrives once it can take effect.
+        if matches!(action, Action::Local(Local::Client(ClientCommand::SetLibraryName(_))))
+            && service == Service::Starting
+            && !context.node.is_cut_off()
+        {
+            return self.hold(context, words).err().map(Err);
+        }
         if service == Service::Serving || self.needs_no_service(action, context.node) {
             let waited = context.now - self.end_hold(context, words)?;
             let arrived_ms = context.node.now_ms().saturating_sub(waited.as_millis() as u64);
             // The client may rely on the messages that were published while it was held.
-            let is_late =
-                subscribes_to_log(action) && context.node.machine().clock_ms() > arrived_ms;
+            let is_late = subscribes_to_log(action) && last_message_ms(context) > arrived_ms;
             return is_late.then(|| context.last_words(self, LOADING));
         }
         if service == Service::Starting
@@ -117,6 +132,12 @@ impl RedisHandler {
         let raft = context.node.raft();
         if raft.leader().is_some() || subscribes_to_log(action) {
             return Some(context.last_words(self, LOADING));
+        }
+        // Its queue may be protected by an entry that this node has not applied.
+        self.consumer.is_worker |= is_pop(name);
+        self.note_failure(FailureCode::NoLeader, &mut context.shared.redis.held_pops);
+        if self.consumer.is_cut_off {
+            return Some(Err(Pause::NeedMore));
         }
         if matches!(action, Action::Transaction(TransactionCommand::Watch(_))) {
             self.collected.fail_watch();
@@ -143,6 +164,8 @@ impl RedisHandler {
             Action::Local(
                 Local::Config(_) | Local::SlowLog(_) | Local::Client(ClientCommand::List(_)),
             ) => is_trusted || (node.is_cut_off() && !node.raft().membership().is_empty()),
+            // Balancers check a node so.
+            Action::Local(Local::Ping(_)) => reads_stale || !node.is_loading(),
             Action::Local(local) => is_about_node(local),
             // After a refused `MULTI`, the rest of its pipeline would run outside the transaction.
             Action::Transaction(command) => matches!(command, Multi | Discard | Unwatch),

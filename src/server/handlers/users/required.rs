@@ -187,9 +187,15 @@ impl Access {
 }
 
 impl Context<'_> {
-    /// Holds a new client of etcd's API while the password is being set, which would fail its calls.
+    /// Holds a new client of etcd's API while this node catches up with passwords, which would fail its
+    /// calls.
     pub fn hold_until_password_is_set(&mut self) {
-        if self.shared.access.lacks_required_password(self.node) && !self.node.is_cut_off() {
+        let node = &*self.node;
+        let may_lack_users =
+            node.service() == Service::Starting && node.is_loading() && !node.users().are_open();
+        if may_lack_users
+            || (self.shared.access.lacks_required_password(node) && !node.is_cut_off())
+        {
             let deadline = self.now + self.config.request_timeout;
             self.shared.access.penalties.hold_until(self.conn, deadline);
         }

@@ -115,6 +115,19 @@ fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stal
     assert!(late.ask("WHY").contains("disk"));
     assert_refused(&mut late, "BLPOP jobs 0", "-LOADING");
     assert!(late.is_over());
+    assert_refused(&mut Resp::connect(&cluster, node), "PING", "-LOADING");
     cluster.machine(node).disk.borrow().set_full(false);
     await_condition("the node to serve", || Resp::connect(&cluster, node).ask("GET a") == "1");
+}
+
+#[test]
+fn a_starting_node_without_a_leader_closes_the_workers_that_would_exit_at_an_error() {
+    let mut cluster = Cluster::start(3, &["--protect-queues", "celery"]);
+    cluster.await_voters(&[0, 1, 2]);
+    (0..3).for_each(|it| cluster.kill(it));
+    cluster.start_node(0);
+    let mut worker = Resp::connect(&cluster, 0);
+    worker.expect(&[("CLIENT SETINFO LIB-NAME redis-py", "+OK")]);
+    worker.send_line("BRPOP celery 1");
+    assert!(worker.is_over());
 }

@@ -57,7 +57,7 @@ pub struct Consumer {
     /// Its last command was the last that it had sent, so the next one was sent later.
     had_sent_all: bool,
     /// It has popped from a queue that may be protected.
-    is_worker: bool,
+    pub(super) is_worker: bool,
     /// The end of its input has been seen.
     has_ended: bool,
     /// It is closed without further replies.
@@ -191,8 +191,7 @@ impl RedisHandler {
             _ => return false,
         };
         let queues = node.machine().queues();
-        let is_protected = !node.has_caught_up_once()
-            || call.keys().any(|key| queues.rule_of(key).is_some())
+        let is_protected = call.keys().any(|key| queues.rule_of(key).is_some())
             || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
         if !is_protected || self.collected.is_queueing() || !node.traces_requests() {
             return false;
