@@ -102,14 +102,6 @@ impl Node {
         self.service.presumed.as_ref().map_or(self.machine.users(), |(users, _)| users)
     }
 
-    /// The version of the users that the requests of a starting node carry.
-    pub(crate) fn known_users_version(&self) -> Index {
-        match &self.service.presumed {
-            Some((users, PresumedUntil::LogApplied)) => users.version(),
-            _ => self.machine.users().version(),
-        }
-    }
-
     pub(crate) fn presume_users(&mut self, users: Users, until: PresumedUntil) {
         self.service.presumed = Some((users, until));
     }

@@ -5,9 +5,8 @@
 //! permissions of that user, it checks the request itself. Thus a change holds for every request that
 //! comes after its answer, at any node, and fails only the requests that it forbids.
 //!
-//! A node that has not caught up since its start may have accepted a replaced password, and older nodes
-//! know no grants. Their requests carry the version of the users, and the leader refuses an older one
-//! than its own.
+//! Older nodes know no grants. Their requests carry the version of the users, and the leader refuses an
+//! older one than its own.
 
 use super::requests::{failure, users_have_changed};
 use super::snapshot::entry_at;

@@ -108,7 +108,14 @@ impl Setting {
             Setting::Policy(policy) => Some((ClusterSetting::Policy, policy as u64)),
             Setting::ScriptTime(ms) => Some((ClusterSetting::ScriptTime, ms)),
             Setting::Notifications(it) => Some((ClusterSetting::Notifications, it.0.into())),
-            _ => None,
+            Setting::SlowerThan(_)
+            | Setting::SlowEntriesMax(_)
+            | Setting::LatencyThreshold(_)
+            | Setting::IdleTimeout(_)
+            | Setting::DenialsMax(_)
+            | Setting::TracksLatency(_)
+            | Setting::Percentiles(_)
+            | Setting::Fixed { .. } => None,
         }
     }
 

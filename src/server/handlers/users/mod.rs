@@ -49,8 +49,8 @@ pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or us
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =
     "LOADING this node has just started, and may not know the user yet: not done, try again";
-const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know the password yet: \
-    not done, try again";
+const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know the \
+    password yet: not done, try again";
 pub const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
@@ -185,20 +185,23 @@ impl Login {
     #[inline]
     pub fn authority(&mut self, node: &Node) -> Index {
         let version = node.users().version();
-        if self.grant.is_none_or(|(granted_at, _)| granted_at != version) {
-            self.grant = self.new_grant(node).map(|grant| (version, grant));
+        if let Some((_, grant)) = self.grant.filter(|(granted_at, _)| *granted_at == version) {
+            return grant.encode();
         }
-        self.grant.map_or_else(|| node.known_users_version(), |(_, grant)| grant.encode())
+        let Some(grant) = self.new_grant(node) else { return node.machine().users().version() };
+        self.grant = (node.service() != Service::Starting).then_some((version, grant));
+        grant.encode()
     }
 
     fn new_grant(&self, node: &Node) -> Option<Grant> {
         if self.is_operator {
             return Some(Grant::UNCONDITIONAL);
         }
-        let user = self.user(node.users()).filter(|_| node.service() != Service::Starting)?;
+        let user = self.user(node.users())?;
         let is_named = self.named.as_ref().is_some_and(|it| it.created_at == user.created_at());
         if is_named && !self.is_password_unchecked {
-            return Some(Grant::of_user(user));
+            let is_starting = node.service() == Service::Starting;
+            return Some(if is_starting { Grant::at_start(user) } else { Grant::of_user(user) });
         }
         Some(Grant::anonymous(user, self.password.as_ref().map_or(&[], |hash| &hash[..])))
     }

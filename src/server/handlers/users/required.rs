@@ -191,8 +191,7 @@ impl Context<'_> {
     /// calls.
     pub fn hold_until_password_is_set(&mut self) {
         let node = &*self.node;
-        let may_lack_users =
-            node.service() == Service::Starting && node.is_loading() && !node.users().are_open();
+        let may_lack_users = node.is_loading() && !node.has_state();
         if may_lack_users
             || (self.shared.access.lacks_required_password(node) && !node.is_cut_off())
         {
