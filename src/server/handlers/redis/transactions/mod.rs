@@ -56,7 +56,7 @@ impl RedisHandler {
             (Multi, true) => context.say_error(self, "ERR MULTI calls can not be nested"),
             (Multi, false) => {
                 let authority = self.info.login.authority(context.node);
-                self.collected.queue = Some(Queue { authority, ..Queue::default() });
+                self.collected.queue = Some(Box::new(Queue { authority, ..Queue::default() }));
                 context.say_ok(self)
             }
             (Watch(_), true) => context.say_error(self, "ERR WATCH inside MULTI is not allowed"),

@@ -28,7 +28,7 @@ pub(super) const HELD_TIMES: usize = 2;
 /// What a connection has collected.
 #[derive(Debug, Default)]
 pub struct Collected {
-    pub(super) queue: Option<Queue>,
+    pub(super) queue: Option<Box<Queue>>,
     /// Each key begins with the number of its database.
     pub(super) watched: WatchedBuffer,
     /// The same keys, to find one among many.
