@@ -78,6 +78,11 @@ impl Node {
         self.service() != Service::Serving && self.raft.leader().is_some()
     }
 
+    /// Whether the time is also over of the requests that came just before the node had stalled.
+    pub(crate) fn has_stalled_for_long(&self) -> bool {
+        self.service.stuck_ticks > 2 * self.config.forward_timeout_ticks
+    }
+
     /// The time of the last message that this node has applied or skipped while it started.
     pub(crate) fn start_published_ms(&self) -> u64 {
         self.service.published_ms

@@ -42,7 +42,20 @@ impl<D: Disk> Server<D> {
                 self.close_clients();
             }
             (Service::Stalled, Service::Serving) => info!("{name} serves clients again"),
+            (Service::Stalled, Service::Stalled) => self.close_unanswered(),
             _ => {}
+        }
+    }
+
+    /// A request that this node took as the leader may wait for an entry that it cannot apply.
+    fn close_unanswered(&mut self) {
+        if !self.replica.node().has_stalled_for_long() {
+            return;
+        }
+        for conn in self.handlers.all.keys() {
+            if self.handlers.all.get(&conn).is_some_and(Handler::is_leaving) {
+                self.let_go(conn);
+            }
         }
     }
 

@@ -218,8 +218,10 @@ impl Collected {
 
     /// What all of it takes.
     pub fn kept_bytes(&self) -> usize {
-        let other_bytes =
-            self.queue.as_ref().map_or(0, |it| it.read_keys_bytes + it.allocated_bytes);
+        let other_bytes = self
+            .queue
+            .as_ref()
+            .map_or(0, |it| size_of::<Queue>() + it.read_keys_bytes + it.allocated_bytes);
         let watches_bytes = (self.absent.len() + self.watched_keys.len()) * WATCH_BYTES;
         HELD_TIMES * self.bytes() + other_bytes + watches_bytes
     }
