@@ -87,6 +87,8 @@ pub fn drive(
         return Ok(driver.measured);
     }
     if !work.drain.is_zero() {
+        // The last wait may have ended late, with no request in flight.
+        schedule.advance(end);
         driver.drain(&mut schedule, end + work.drain, watcher)?;
     }
     driver.measured.unsent = schedule.waiting.iter().filter(|due| **due >= begin).count() as u64;
