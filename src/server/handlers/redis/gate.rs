@@ -33,6 +33,17 @@ fn subscribes_to_log(action: &Action) -> bool {
     it.wanted && concerns_log(it)
 }
 
+/// Whether the command should wait for the start, although a starting node can answer it.
+fn is_taken_for_readiness(action: &Action, node: &Node) -> bool {
+    // A library waits for the reply to its name. So its `SUBSCRIBE` arrives once it can take effect.
+    if matches!(action, Action::Local(Local::Client(ClientCommand::SetLibraryName(_)))) {
+        return !node.is_cut_off();
+    }
+    // Scripts wait for a login. No operator has to ask why if the start depends on no other node.
+    let is_alone = node.config().initial.len() == 1 && node.raft().membership().members.len() <= 1;
+    credentials_of(action).is_some() && (is_alone || node.has_caught_up_once())
+}
+
 /// No message or notification that this node has applied while it started is later.
 fn last_message_ms(context: &Context<'_>) -> u64 {
     let notifies = context.shared.redis.notifications().is_on();
@@ -110,11 +121,7 @@ impl RedisHandler {
             return self.await_users(context, words).err().map(Err);
         }
         let service = context.node.service();
-        // A library waits for the reply to its name. So its `SUBSCRIBE` arrives once it can take effect.
-        if matches!(action, Action::Local(Local::Client(ClientCommand::SetLibraryName(_))))
-            && service == Service::Starting
-            && !context.node.is_cut_off()
-        {
+        if service == Service::Starting && is_taken_for_readiness(action, context.node) {
             return self.hold(context, words).err().map(Err);
         }
         if service == Service::Serving || self.needs_no_service(action, context.node) {

@@ -131,3 +131,10 @@ fn a_starting_node_without_a_leader_closes_the_workers_that_would_exit_at_an_err
     worker.send_line("BRPOP celery 1");
     assert!(worker.is_over());
 }
+
+#[test]
+fn a_single_node_accepts_its_first_login_once_it_leads() {
+    let cluster = Cluster::start(1, &["--requirepass", "secret"]);
+    let said = Resp::connect(&cluster, 0).pipeline(&["AUTH secret", "ROLE"]);
+    assert!(said[1].starts_with("[master "), "{said:?}");
+}
