@@ -192,7 +192,10 @@ impl RedisHandler {
             if !context.shared.access.knows_passwords(node) {
                 return self.hold(context, words);
             }
-            if caught_up.is_none() && !node.has_applied_all_answered() {
+            // A leader may have been deposed without knowing it.
+            let may_lag =
+                node.raft().membership().voter_count() > 1 || !node.has_applied_all_answered();
+            if caught_up.is_none() && may_lag {
                 if self.sequence.is_empty() {
                     self.catch_up(context);
                 }

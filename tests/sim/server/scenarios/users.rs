@@ -112,3 +112,17 @@ fn a_blocking_read_notices_no_new_permission() {
     let said = scene.after("ACL SETUSER app ~more:*", &["XREAD BLOCK 0 STREAMS app:s 0"]);
     assert_eq!(said, ["[[app:s [[1-0 [a b]]]]]"]);
 }
+
+#[test]
+fn a_deposed_leader_does_not_call_a_new_password_wrong() {
+    let cluster = Cluster::start(3, &["--election", "1s"]);
+    let old = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, old);
+    client.ask("DBSIZE");
+    cluster.pause(old);
+    client.send_line("AUTH app one");
+    let new = cluster.await_leader_among(&[(old + 1) % 3, (old + 2) % 3]);
+    Resp::connect(&cluster, new).expect(&[("ACL SETUSER app on >one", "+OK")]);
+    cluster.resume(old);
+    assert_eq!(client.hear(), "+OK");
+}
