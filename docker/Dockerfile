@@ -10,6 +10,7 @@ ARG BASE=alpine:3.24@sha256:f59abe656b692d901e184be3445e084786602108599d2a51d229
 FROM ${RUST} AS build
 WORKDIR /raftkv
 COPY Cargo.toml Cargo.lock build.rs ./
+COPY .cargo .cargo
 COPY src src
 # For --version, because the context has no repository: --build-arg REVISION=$(git rev-parse --short=12
 # HEAD)
