@@ -4,6 +4,9 @@
 //! clients read and resume at revisions that are minutes old. The log decides that, so a node that has
 //! never seen such a client is ready to take over from one that has.
 //!
+//! The long history also has the changes of Redis's clients. So it grows only with the use of etcd's
+//! API, and a few writes there do not make a node keep all values that the others overwrite.
+//!
 //! A reader that is at work protects what it still needs with a [`Hold`].
 
 use crate::raft::Index;
@@ -19,6 +22,9 @@ pub const HISTORY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The default while somebody does. Kubernetes keeps five to ten minutes of changes, and a busy API
 /// server replaces 1 MiB of values a second.
 pub(crate) const LONG_HISTORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
+
+/// What a write through etcd's API adds to the limit of the long history, besides its own changes.
+pub(super) const BYTES_PER_ETCD_WRITE: usize = 1024 * 1024;
 
 /// The most memory for the history, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +81,8 @@ pub(super) struct Retention {
     pub limits: HistoryLimits,
     /// The newest write through etcd's API. `None`: the history is short.
     pub etcd_write: Option<Index>,
+    /// How far such writes have raised the limit above that of the short history.
+    pub earned_bytes: usize,
     /// Bytes of data in the store at the end of the last turn.
     pub data_bytes: usize,
     /// Changes up to this index are older than `--history-time`.
@@ -97,7 +105,10 @@ impl Retention {
 
     pub fn bytes_max(&self) -> usize {
         match self.etcd_write {
-            Some(_) => self.limits.long_beside(self.data_bytes),
+            Some(_) => {
+                let earned = self.limits.short.saturating_add(self.earned_bytes);
+                self.limits.long_beside(self.data_bytes).min(earned)
+            }
             None => self.limits.short,
         }
     }

@@ -6,7 +6,7 @@ use super::collections::{CollectionChange, CollectionChanges, CollectionEffect};
 use super::index::KeyIndex;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
 use super::record::{Effect, KeptChange, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
-use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
+use super::retention::{BYTES_PER_ETCD_WRITE, HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
 use crate::kv::evacuation::Evacuation;
 use crate::raft::Index;
@@ -248,7 +248,18 @@ impl History {
     /// The current entry has come through etcd's API.
     pub(in crate::kv) fn note_etcd_write(&mut self) {
         self.retention.etcd_write = Some(self.current.index);
+        self.raise_limit(BYTES_PER_ETCD_WRITE);
+    }
+
+    /// Lets the long history take so much more, up to its configured limit.
+    pub(in crate::kv) fn raise_limit(&mut self, bytes: usize) {
+        self.retention.earned_bytes = self.retention.earned_bytes.saturating_add(bytes);
         self.ceiling = self.ceiling.max(self.retention.bytes_max());
+    }
+
+    #[inline]
+    pub(in crate::kv) fn may_raise_limit(&self) -> bool {
+        self.is_long() && self.retention.earned_bytes < self.retention.limits.long
     }
 
     /// Whether the current entry goes on in a later turn. Until it is finished, all its changes are
@@ -298,6 +309,9 @@ impl History {
             self.index_some(2);
         }
         self.retention.burst_bytes += self.bytes() - bytes_before;
+        if is_long && self.retention.etcd_write == Some(self.current.index) {
+            self.raise_limit(self.bytes() - bytes_before);
+        }
         self.forget_oldest();
     }
 
@@ -472,6 +486,7 @@ impl History {
     pub(super) fn loaded(&mut self, first: Index, etcd_write: Index) {
         self.first = first;
         self.retention.etcd_write = Some(etcd_write);
+        self.retention.earned_bytes = self.bytes();
         self.ceiling = self.retention.bytes_max().max(self.bytes());
     }
 }
@@ -535,6 +550,7 @@ impl History {
         self.forget_some(compacted);
         if self.retention.etcd_write.is_some_and(|index| index < self.first) {
             self.retention.etcd_write = None;
+            self.retention.earned_bytes = 0;
             self.index_is_wanted.set(false);
         }
         self.ceiling = self.retention.bytes_max().max(self.bytes());

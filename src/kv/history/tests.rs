@@ -389,3 +389,21 @@ fn the_changes_of_a_large_entry_can_be_read_from_any_of_them() {
         assert!(entries[0].numbered_from(from, |_| true).eq((from..3000).map(set)), "from {from}");
     }
 }
+
+#[test]
+fn the_long_history_grows_with_the_use_of_etcds_api_and_is_whole_for_kubernetes() {
+    for (key, puts, is_kept) in
+        [("/config", 1, false), ("/config", 12, true), ("/registry/a", 1, true)]
+    {
+        let mut machine = bootstrapped();
+        let first = machine.applied() + 1;
+        for _ in 0..puts {
+            etcd_put(&mut machine, key.as_bytes(), Some(b"v"));
+        }
+        for round in 0..4000 {
+            write(&mut machine, WriteOp::Put { key: b"session", value: &[round as u8; 2000] });
+        }
+        assert_eq!(machine.store().changes_since(first).is_ok(), is_kept, "{puts} of {key}");
+        assert_eq!(machine.history().bytes() > 2 * MIB, is_kept, "{puts} of {key}");
+    }
+}

@@ -74,7 +74,17 @@ impl Store {
         }
         self.reclaimed.is_freeing = !budget.has_some();
         self.reclaimed.settled_bytes = self.stored_bytes();
+        if self.history.may_raise_limit() && self.serves_kubernetes() {
+            self.history.raise_limit(usize::MAX);
+        }
         self.history.maintain(self.revisions.oldest, self.reclaimed.settled_bytes);
+    }
+
+    /// An API server needs minutes of history however little it writes. It has its objects under this
+    /// prefix by default, and the key of its compactions under any prefix.
+    fn serves_kubernetes(&self) -> bool {
+        self.strings.between(b"/registry/", Some(b"/registry0")).next().is_some()
+            || self.string(b"compact_rev_key").is_some()
     }
 
     /// Whether the next turn will free more. Garbage that a reader or a transaction keeps does not
