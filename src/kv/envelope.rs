@@ -8,7 +8,7 @@
 
 use super::{Command, Outcome};
 use crate::raft::{Bytes, NodeId, Payload};
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The first byte. It is no opcode, so no client can send an envelope.
 const ENVELOPE: u8 = 29;
@@ -111,17 +111,19 @@ impl<'a> Envelope<'a> {
     }
 
     pub fn seal_dated(&self, stamp: u64, time_ms: Option<u64>) -> Bytes {
-        let mut head = Vec::with_capacity(32 + self.reply.len());
+        let mut head = Vec::with_capacity(32);
         put_u8(&mut head, if time_ms.is_some() { DATED_ENVELOPE } else { ENVELOPE });
         if let Some(time_ms) = time_ms {
             put_u64(&mut head, time_ms);
         }
         put_u64(&mut head, self.node);
         put_u64(&mut head, self.id);
-        put_blob(&mut head, self.reply);
-        let zeros = std::iter::repeat_n(0, head.len() + self.command.len());
+        put_u32(&mut head, u32::try_from(self.reply.len()).expect("a reply is shorter than 4 GiB"));
+        let zeros = std::iter::repeat_n(0, head.len() + self.reply.len() + self.command.len());
         let mut sealed = Bytes::from(zeros.collect::<std::rc::Rc<[u8]>>());
-        let (start, command) = sealed.make_mut().split_at_mut(head.len());
+        let (start, rest) = sealed.make_mut().split_at_mut(head.len());
+        let (reply, command) = rest.split_at_mut(self.reply.len());
+        reply.copy_from_slice(self.reply);
         start.copy_from_slice(&head);
         command.copy_from_slice(self.command);
         Command::stamp_in_place(command, stamp);

@@ -235,7 +235,7 @@ fn empty(bytes: &mut Vec<u8>, kept: usize) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use proptest::prelude::*;
 
@@ -279,9 +279,9 @@ mod tests {
     }
 
     /// A socket that takes some bytes, then says that it would block.
-    struct Taker {
-        appetite: usize,
-        taken: Vec<u8>,
+    pub struct Taker {
+        pub appetite: usize,
+        pub taken: Vec<u8>,
     }
 
     impl Write for Taker {

@@ -3,7 +3,8 @@
 //! mio reports *changes*: once a socket was reported as readable, it is not reported again until more
 //! arrives. So `may_read` remembers the report until a read finds nothing left.
 
-use super::buffer::{Flushed, Inbox, Outbox};
+use super::buffer::{Flushed, Inbox};
+use super::sharing::SharingOutbox;
 use super::tls::{FIRST_BYTE, TlsCredentials, TlsStream};
 use super::transport::Transport;
 use super::{ConnId, HTTP_SILENT_TIMEOUT};
@@ -80,7 +81,7 @@ pub(super) struct Connection {
     pub(super) port: super::Port,
     pub(super) peer: Option<u64>,
     pub(super) inbox: Inbox,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: SharingOutbox,
     pub(super) outbox_max: usize,
     /// Bytes that the socket has taken.
     pub(super) taken: u64,
@@ -159,7 +160,7 @@ impl Connection {
             port: super::Port::Main,
             peer: None,
             inbox: Inbox::new(limits.inbox_max),
-            outbox: Outbox::default(),
+            outbox: SharingOutbox::default(),
             outbox_max: limits.outbox_max,
             taken: 0,
             counted_unsent: 0,
@@ -270,7 +271,7 @@ impl Connection {
     /// Closes the socket. The inbox stays, so that what arrived before can still be read in this turn.
     pub(super) fn close(&mut self) {
         self.transport = None;
-        self.outbox = Outbox::default();
+        self.outbox = SharingOutbox::default();
     }
 
     #[inline]

@@ -27,6 +27,7 @@ mod peers;
 mod ports;
 mod resolve_blocking;
 mod resolver;
+mod sharing;
 mod signals;
 pub mod tls;
 pub mod transport;
@@ -356,6 +357,13 @@ impl Net {
             self.dirty.push(conn);
         }
         Some(connection.outbox.filling())
+    }
+
+    /// Appends bytes to the outbox without copying them.
+    pub(crate) fn share(&mut self, conn: ConnId, piece: sharing::SharedBytes) {
+        if self.outbox(conn).is_some() {
+            self.connections[conn.slot as usize].outbox.share(piece);
+        }
     }
 
     /// Bytes that wait to be sent.

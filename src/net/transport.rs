@@ -1,6 +1,7 @@
 //! A socket, plain or with TLS. Both are read and written in the same way.
 
-use super::buffer::{Flushed, Outbox};
+use super::buffer::Flushed;
+use super::sharing::SharingOutbox;
 use super::tls::{TlsCredentials, TlsStream};
 use socket2::SockRef;
 use std::io::{self, ErrorKind, Read, Write};
@@ -64,7 +65,11 @@ impl<S: Read + Write> Transport<S> {
     }
 
     /// Sends as much as the socket takes. `is_last`: no more will come.
-    pub(super) fn send(&mut self, outbox: &mut Outbox, is_last: bool) -> io::Result<Flushed> {
+    pub(super) fn send(
+        &mut self,
+        outbox: &mut SharingOutbox,
+        is_last: bool,
+    ) -> io::Result<Flushed> {
         if outbox.flush(self)? == Flushed::Part {
             return Ok(Flushed::Part);
         }

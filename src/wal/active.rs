@@ -42,6 +42,9 @@ pub const UNFINISHED_RESERVE: &str = "reserve.tmp";
 /// The most zeros in one write, in bytes. Each write waits for the disk.
 pub const ZEROS_BYTES_MAX: u64 = 256 << 10;
 
+/// A longer batch takes several writes, so that its sectors are no second copy of it in memory.
+const WRITE_SECTORS_MAX: usize = (3 << 20) / sector::SECTOR_BYTES;
+
 /// The segment that receives batches.
 pub struct Active<F> {
     pub header: SegmentHeader,
@@ -66,9 +69,8 @@ impl<F> Active<F> {
         self.end + frame_bytes <= segment::room(self.header.capacity)
     }
 
-    /// Writes a batch, with one write from the start of the sector that the log ends in. `image` is
-    /// scratch space. It syncs nothing. Until [`Active::advance`], the next batch goes to the same
-    /// place.
+    /// Writes a batch, from the start of the sector that the log ends in. `image` is scratch space. It
+    /// syncs nothing. Until [`Active::advance`], the next batch goes to the same place.
     pub fn write_batch<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -79,13 +81,25 @@ impl<F> Active<F> {
         let first = self.first_sector();
         let before = self.partial.len();
         let (shared, rest) = batch.split_at(self.shared_bytes(batch));
+        let mut parts = rest.chunks(WRITE_SECTORS_MAX * sector::DATA_BYTES);
+        let rest = parts.next().unwrap_or_default();
         self.partial.extend_from_slice(shared);
         let bytes = sector::encoded_bytes(&self.partial) + sector::encoded_bytes(rest);
         let sectors = image.begin(bytes);
         sector::encode(self.header.salt, first, &self.partial, sectors);
         sector::encode(self.header.salt, first + 1, rest, sectors);
         self.partial.truncate(before);
-        self.write(disk, first * sector::SECTOR_BYTES as u64, image.bytes())
+        self.write(disk, first * sector::SECTOR_BYTES as u64, image.bytes())?;
+        for (number, part) in (first + 1..).step_by(WRITE_SECTORS_MAX).skip(1).zip(parts) {
+            sector::encode(
+                self.header.salt,
+                number,
+                part,
+                image.begin(sector::encoded_bytes(part)),
+            );
+            self.write(disk, number * sector::SECTOR_BYTES as u64, image.bytes())?;
+        }
+        Ok(())
     }
 
     /// The batch is on disk.

@@ -136,6 +136,13 @@ pub fn put_frame(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     seal(out, start);
 }
 
+/// Appends the beginning of a frame whose payload is `head` and then `tail`. The caller sends the tail.
+pub(crate) fn put_frame_head(out: &mut Vec<u8>, head: &[u8], tail: &[u8]) {
+    put_u32(out, u32::try_from(head.len() + tail.len()).expect("a payload is shorter than 4 GiB"));
+    put_u32(out, crc32c::crc32c_append(crc32c::crc32c(head), tail));
+    out.extend_from_slice(head);
+}
+
 /// Fills in the header of the frame that begins at `start`.
 fn seal(out: &mut [u8], start: usize) {
     let (header, payload) = out[start..].split_at_mut(HEADER_BYTES);

@@ -18,7 +18,7 @@ use crate::payload::{
     read_text,
 };
 use crate::protocol::redis::CHANNEL_BYTES_MAX;
-use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Term};
+use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Payload, Term};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_sized, put_u8, put_u16, put_u32, put_u64,
 };
@@ -306,6 +306,28 @@ fn put_vote(out: &mut Vec<u8>, kind: MessageKind, term: Term, granted: bool) {
 }
 
 /// Indexes are not sent, because they follow from the order.
+/// For entries that end with a command of at least `bytes_min`: the encoding up to that command, and the
+/// command, which is all the rest.
+#[inline]
+pub(crate) fn split_long_command(message: &Message, bytes_min: usize) -> Option<(Vec<u8>, Bytes)> {
+    let Message::AppendEntries { entries, .. } = message else { return None };
+    let Payload::Command(command) = &entries.last()?.payload else { return None };
+    if command.len() < bytes_min {
+        return None;
+    }
+    let (mut without, mut head) = (message.clone(), Vec::new());
+    if let Message::AppendEntries { entries, .. } = &mut without {
+        entries.last_mut()?.payload = Payload::Command(command.suffix(0));
+    }
+    put_raft(&mut head, &without);
+    // The head ends with the length of the payload, and its kind.
+    let kind = head.pop()?;
+    head.truncate(head.len() - size_of::<u32>());
+    put_u32(&mut head, u32::try_from(1 + command.len()).ok()?);
+    put_u8(&mut head, kind);
+    Some((head, command.clone()))
+}
+
 fn put_entries(out: &mut Vec<u8>, prev_log_index: Index, entries: &[Entry]) {
     put_u32(out, u32::try_from(entries.len()).expect("a batch has fewer than 2^32 entries"));
     for (entry, index) in entries.iter().zip(prev_log_index + 1..) {

@@ -12,7 +12,7 @@ use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::sync_time::{SYNC_TIME_VERSION, SyncTime};
 use crate::protocol::binary::{frame, peer};
-use crate::raft::{Message, NodeId, number};
+use crate::raft::{Bytes, Message, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// The most of Raft's messages that wait for a node that is no member, in bytes: short answers, and
@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 const STRANGER_OUTBOX_BYTES: usize = 64 * 1024;
 /// A peer takes no published messages while so many bytes wait for its clients.
 const PUBLISHED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The log and the outboxes of all peers share a command of this length.
+const SHARED_BYTES_MIN: usize = 256 * 1024;
 /// How often nodes send their status.
 const STATUS_EVERY: Duration = Duration::from_millis(500);
 
@@ -46,7 +48,29 @@ impl Peers {
             _ => Lane::Raft,
         };
         self.announce_if_large(net, message);
+        if let PeerMessage::Raft(message) = message
+            && let Some((head, command)) = peer::split_long_command(message, SHARED_BYTES_MIN)
+        {
+            return self.send_shared(net, to, &head, command);
+        }
         self.send_frame(net, to, lane, &|out| peer::encode(message, out), now);
+    }
+
+    /// Sends a frame of Raft's that ends with this command of the log.
+    fn send_shared(&mut self, net: &mut Net, to: NodeId, head: &[u8], command: Bytes) {
+        let max = self.outbox_bytes_max(to);
+        let Some(link) = self.peers.get_mut(&number(to)) else { return };
+        let Some(conn) =
+            link.conn.filter(|conn| link.id == Some(to) && net.outbox_len(*conn) <= max)
+        else {
+            link.traffic.send_failures += 1;
+            return;
+        };
+        if let Some(outbox) = net.outbox(conn) {
+            frame::put_frame_head(outbox, head, &command);
+            link.traffic.sent_bytes += (frame::HEADER_BYTES + head.len() + command.len()) as u64;
+            net.share(conn, Box::new(command));
+        }
     }
 
     #[inline]
