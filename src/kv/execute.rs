@@ -92,7 +92,7 @@ impl Store {
                 Outcome::Put
             }
             Op::Watch { key, version } => Outcome::Swapped(
-                store.database(step.db).map_or(0, |it| it.modified(key)) == version,
+                store.database(step.db).map_or(0, |it| it.watched_version(key)) == version,
             ),
             Op::Command(_) | Op::ReadCommand(_) | Op::Read(..) => {
                 unreachable!("it is no typed write")

@@ -59,6 +59,7 @@ const MISSING_RECORDS: u8 = 9;
 const HAS_OTHER_WRITES: u8 = 1;
 const HAS_IMPORT: u8 = 2;
 const HAS_SETBACK: u8 = 4;
+const HAS_EXCHANGE: u8 = 8;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -354,6 +355,8 @@ pub(super) struct Loads {
     has_other_writes: bool,
     pub import: Option<FollowState>,
     pub setback: Option<Setback>,
+    /// Only in a snapshot: see [`Store::exchanged_at`].
+    pub exchanged_at: Option<Index>,
 }
 
 impl Loads {
@@ -389,13 +392,17 @@ impl Loads {
             out,
             flag(self.has_other_writes, HAS_OTHER_WRITES)
                 | flag(self.import.is_some(), HAS_IMPORT)
-                | flag(self.setback.is_some(), HAS_SETBACK),
+                | flag(self.setback.is_some(), HAS_SETBACK)
+                | flag(self.exchanged_at.is_some(), HAS_EXCHANGE),
         );
         if let Some(import) = &self.import {
             import.encode(out);
         }
         if let Some(setback) = self.setback {
             setback.encode(out);
+        }
+        if let Some(index) = self.exchanged_at {
+            put_u64(out, index);
         }
     }
 
@@ -404,13 +411,15 @@ impl Loads {
         let revision_offset = read_revision(reader)?;
         let incomplete = reader.u64("id of a load")?;
         let flags = reader.u8(FLAGS)?;
-        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT | HAS_SETBACK) != 0 {
+        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT | HAS_SETBACK | HAS_EXCHANGE) != 0 {
             return Err(Malformed(FLAGS));
         }
         let has_other_writes = flags & HAS_OTHER_WRITES != 0;
         let import = (flags & HAS_IMPORT != 0).then(|| FollowState::read(reader)).transpose()?;
         let setback = (flags & HAS_SETBACK != 0).then(|| Setback::read(reader)).transpose()?;
-        Ok(Loads { revision_offset, incomplete, has_other_writes, import, setback })
+        let exchanged_at =
+            (flags & HAS_EXCHANGE != 0).then(|| read_revision(reader)).transpose()?;
+        Ok(Loads { revision_offset, incomplete, has_other_writes, import, setback, exchanged_at })
     }
 
     /// Whether the incomplete load may hold the only copy of a Redis, which no rerun brings back.

@@ -273,6 +273,7 @@ impl Machine {
         }
         if membership.level < super::LEVEL_10 {
             self.loads.setback = None;
+            self.store.set_exchanged_at(0);
         }
         // Older nodes could not read how the last import has ended.
         if membership.level < super::LEVEL_9 && !self.is_following() {
@@ -402,7 +403,9 @@ impl Machine {
         op: WriteOp<'_>,
     ) -> Option<Executed> {
         let Some(request) = request else {
-            return self.execute_write(index, &op).map(|outcome| Executed { index, outcome });
+            return self
+                .execute_write(index, &op, false)
+                .map(|outcome| Executed { index, outcome });
         };
         let refused = |refusal| Executed { index, outcome: Outcome::Refused(refusal) };
         Some(match self.sessions.seen(request) {
@@ -410,7 +413,7 @@ impl Machine {
             Seen::Stale => refused(Refusal::StaleSequence),
             Seen::UnknownSession => refused(Refusal::UnknownSession),
             Seen::New => {
-                let executed = Executed { index, outcome: self.execute_write(index, &op)? };
+                let executed = Executed { index, outcome: self.execute_write(index, &op, true)? };
                 if !op.is_tried_again(&executed.outcome) {
                     self.sessions.executed(request, executed.clone());
                 }
@@ -420,12 +423,17 @@ impl Machine {
     }
 
     #[inline]
-    fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
+    fn execute_write(
+        &mut self,
+        index: Index,
+        op: &WriteOp<'_>,
+        is_remembered: bool,
+    ) -> Option<Outcome> {
         let delivery = op.delivery();
         if let Some((db, pop)) = delivery.filter(|_| !self.is_applying()) {
             self.queues.deliveries.begin_pop(db, pop, &self.store);
         }
-        let outcome = self.execute_on_keys(index, op);
+        let outcome = self.execute_on_keys(index, op, is_remembered);
         if let Some(outcome) =
             outcome.as_ref().filter(|_| delivery.is_some() || !self.queues.is_empty())
         {
@@ -435,7 +443,12 @@ impl Machine {
         outcome
     }
 
-    fn execute_on_keys(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
+    fn execute_on_keys(
+        &mut self,
+        index: Index,
+        op: &WriteOp<'_>,
+        is_remembered: bool,
+    ) -> Option<Outcome> {
         let stamp = if let WriteOp::Timed { stamp, .. } = op { *stamp } else { 0 };
         let stamp = Stamp::decode(stamp, self.store.agreed_level());
         self.clock_ms = self.clock_ms.max(stamp.now_ms);
@@ -443,7 +456,12 @@ impl Machine {
         match ops {
             _ if Execution::may_pause(&ops) => {
                 let stamp = Stamp { now_ms: self.clock_ms, ..stamp };
-                return self.resume(index, Resumable::Redis(&ops, stamp), true);
+                return self.resume(index, Resumable::Redis(&ops, stamp, is_remembered), true);
+            }
+            Ops::Transaction(_) if self.store.agreed_level() >= super::LEVEL_10 => {
+                let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
+                let execution = Execution::of_entry(stamp, &self.store, is_remembered);
+                return execution.with_any_answer().resume(&mut self.store, (&ops, at), u64::MAX);
             }
             // A new leader may have proposed it before it had applied the beginning of the load.
             Ops::One(Step { op: Op::RemoveExpired { .. }, .. }) if self.is_expiry_suspended() => {
@@ -517,8 +535,9 @@ impl Machine {
         applied: Index,
         clock_ms: u64,
         membership: Rc<Membership>,
-        loads: Loads,
+        mut loads: Loads,
     ) -> Self {
+        store.set_exchanged_at(loads.exchanged_at.take().unwrap_or(0));
         let last = applied + loads.revision_offset;
         let newest = if store.counts_versions() { store.revision().min(last) } else { last };
         // An entry that begins the revisions has no events to forget, unless it has loaded keys.

@@ -150,6 +150,7 @@ pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
 pub(crate) use steps::moment_of;
+pub(crate) use store::CollectionSize;
 pub use store::Store;
 pub(crate) use store::{CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored};
 pub(crate) use table::{Data, KeyRecord};

@@ -91,7 +91,7 @@ impl ReadOp {
             }
             ReadOp::Expiry(key) => Ok(Found::Expiry { stay: store.stay_of(key), now }),
             ReadOp::Versions(keys) => {
-                Ok(Found::Versions(keys.iter().map(|key| store.modified(key)).collect()))
+                Ok(Found::Versions(keys.iter().map(|key| store.watched_version(key)).collect()))
             }
             ReadOp::Digest => {
                 Ok(Found::Digest { digest: store.digest(), keys: store.key_count() as u64 })

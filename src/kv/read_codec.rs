@@ -165,7 +165,7 @@ impl Found {
     }
 
     /// Its bytes in an answer besides the first ones; never less than its encoding.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         const ITEM_BYTES: usize = 5;
         let length = |item: Option<&[u8]>| item.map_or(0, <[u8]>::len);
         match self {

@@ -59,8 +59,8 @@ enum Task {
 pub(super) enum Resumable<'a> {
     Txn(EtcdTxn<'a>),
     EndLeases(EndedLeases<'a>),
-    /// With the time of the log.
-    Redis(&'a Ops<'a>, Stamp),
+    /// With the time of the log, and whether a session will remember the outcome.
+    Redis(&'a Ops<'a>, Stamp, bool),
     /// All that is due at this time, or only the keys of this name.
     RemoveDue(Option<&'a [u8]>, u64),
     ShiftTime(TimeShift),
@@ -133,16 +133,19 @@ impl Resumer {
                 Task::Txn(Box::new(TxnWriter::new(is_answered || is_awaited)))
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
-            (None, Resumable::Redis(_, stamp)) => Task::Redis(Execution::within(stamp.bounds())),
+            (None, Resumable::Redis(_, stamp, is_remembered)) => {
+                Task::Redis(Execution::of_entry(stamp, store, is_remembered))
+            }
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
             (None, Resumable::ShiftTime(_)) => Task::ShiftTime(ShiftCursor::default()),
         };
         let work = self.work_per_turn.min(self.affordable_work);
         let slice = &mut Slice::of(work);
         // The history need not hold all of a long `MSET` or `DEL`, which would double its memory.
-        let is_of_many_keys = matches!(command, Resumable::Redis(Ops::One(step), _)
+        let is_of_many_keys = matches!(command, Resumable::Redis(Ops::One(step), ..)
             if matches!(step.op, Op::SetMany(_) | Op::RemoveMany(_)));
-        store.history_mut().set_unfinished(!is_of_many_keys);
+        let is_in_place = matches!(&task, Task::Redis(execution) if execution.is_in_place());
+        store.history_mut().set_unfinished(!is_of_many_keys && !is_in_place);
         let outcome = match (&mut task, command) {
             (Task::Txn(writer), Resumable::Txn(txn)) => {
                 match writer.resume(store, (txn, at), slice) {
@@ -157,7 +160,7 @@ impl Resumer {
             (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
                 end_leases(store, (ended, at), slice, deleted).ok()
             }
-            (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. })) => {
+            (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. }, _)) => {
                 execution.resume(store, (ops, EntryMoment { index: at, now_ms }), work)
             }
             (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {

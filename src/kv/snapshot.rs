@@ -17,7 +17,8 @@
 //! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
 //!   incomplete (or 0), flags 1: others have written during it (1), an import has followed a Redis (2,
 //!   which needs feature level 9). With that flag, its state follows (`load/following.rs`). With the
-//!   flag 4, of level 10: by how much the time was set back 8, and the time that it had reached 8
+//!   flag 4, of level 10: by how much the time was set back 8, and the time that it had reached 8. With
+//!   the flag 8, also of level 10: the revision 8 at which databases have last exchanged their tables
 //! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8;
 //!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
 //!   collection unfinished? 1. If the number of databases has the flag 0x40, which needs feature level
@@ -54,7 +55,7 @@ mod returns;
 pub(crate) use downgrade::Downgrade;
 
 use super::blobs::next_field;
-use super::collections::CollectionLoader;
+use super::collections::{CollectionLoader, SLOT_BYTES};
 use super::history::{HistoryLimits, HistoryLoader};
 use super::level::{check_members, members_count_versions};
 use super::lifetime::shift::Setback;
@@ -96,6 +97,8 @@ fn has_databases(machine: &Machine) -> bool {
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let store = machine.store();
+    let mut loads = machine.loads;
+    loads.exchanged_at = Some(store.exchanged_at()).filter(|index| *index > 0);
     let figures = Figures {
         version: match machine.level() {
             FIRST_LEVEL => VERSION_OF_KEYS,
@@ -109,7 +112,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
         digest: store.digests().old,
         revisions: store.revisions(),
         key_and_value_bytes: store.bytes() as u64,
-        loads: machine.loads,
+        loads,
     };
     figures.put(out, machine.membership(), machine.sessions(), machine.users(), store.leases());
     if figures.version >= VERSION {
@@ -202,14 +205,12 @@ impl Figures {
 
 /// The approximate length of a snapshot in bytes; never too low. A node asks for it in every tick.
 pub(super) fn size(machine: &Machine) -> usize {
-    const HEAD_BYTES: usize = 200;
+    const HEAD_BYTES: usize = 208;
     const DATABASE_BYTES: usize = 17;
-    const INTAKE_BYTES: usize = 17 + KEY_BYTES + 128 * ELEMENT_BYTES;
+    const INTAKE_BYTES: usize = 17 + KEY_BYTES;
     const MEMBER_BYTES: usize = 17;
     const SESSION_BYTES: usize = 64 + SESSION_VALUE_BYTES_MAX;
     const KEY_BYTES: usize = 40;
-    /// The lengths of an element take so much more here than a small collection counts for them.
-    const ELEMENT_BYTES: usize = 6;
     const NEGATIVE_ID_BYTES: usize = 8;
     let (store, membership) = (machine.store(), machine.membership());
     let members = membership.members.values();
@@ -229,8 +230,7 @@ pub(super) fn size(machine: &Machine) -> usize {
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
-        + store.databases().map(|(_, it)| it.collections().totals().elements).sum::<usize>()
-            * ELEMENT_BYTES
+        - store.databases().map(|(_, it)| it.collections().len() * SLOT_BYTES).sum::<usize>()
 }
 
 /// Rebuilds a state machine from the pieces of a snapshot.

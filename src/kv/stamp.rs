@@ -1,11 +1,11 @@
 //! What the leader writes into an entry as it proposes it: its time, and the entry's allowance.
 //!
 //! A replicated result must not depend on the memory of one node. So the leader decides how many bytes
-//! the entry may build or reply, and every node undoes it at the same step if it needs more. Entries
+//! the entry may build or reply, and every node stops at the same step if it needs more. Entries
 //! without an allowance have the fixed bounds of feature level 7.
 
 use super::redis::Bounds;
-use super::{FeatureLevel, LEVEL_8};
+use super::{FeatureLevel, LEVEL_8, LEVEL_10};
 
 /// From feature level 8 on, the time has the lower bits of the stamp, and the allowance in MiB the rest.
 const TIME_BITS: u32 = 48;
@@ -20,6 +20,15 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    /// From level 10 on, this allowance says that the leader has executed the entry, as a script, and
+    /// has measured that it fits. Nothing bounds such an entry when it is applied.
+    pub const MEASURED_BYTES: usize = MIB.saturating_mul(u16::MAX as usize);
+    pub const ALLOWANCE_BYTES_MAX: usize = Stamp::MEASURED_BYTES - MIB;
+
+    pub(super) fn is_measured(self, agreed_level: FeatureLevel) -> bool {
+        agreed_level >= LEVEL_10 && self.allowance_bytes == Some(Stamp::MEASURED_BYTES)
+    }
+
     /// The allowance that a stamp with these bytes has once it is decoded.
     pub fn rounded(allowance_bytes: usize) -> usize {
         (allowance_bytes / MIB).min(u16::MAX.into()) * MIB

@@ -1,16 +1,19 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
+mod undo_budget;
+
 use super::op::{Op, Ops, Step};
 use super::read::Budget;
 use super::redis::{Bounds, Db, Invocation, Listing, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    EntryMoment, Found, LEVEL_9, Outcome, Range, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps,
-    Store, Transaction, WriteOp,
+    CollectionSize, EntryMoment, Found, Key, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
+    STEPS_MAX, Stamp, StepOutcome, Steps, Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
+use undo_budget::UndoBudget;
 
 /// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
 /// than [`STEPS_MAX`] of them.
@@ -64,6 +67,10 @@ struct PresentStep {
 /// What an operation that may take several turns has done so far.
 pub(super) struct Execution {
     bounds: Bounds,
+    /// See [`Stamp::MEASURED_BYTES`].
+    is_measured: bool,
+    /// A session will remember the outcome, which must then be the same at every node.
+    is_remembered: bool,
     present: PresentStep,
     steps: Option<Box<StepsDone>>,
     /// It was given up, and has this outcome once its changes are undone.
@@ -77,10 +84,26 @@ struct StepsDone {
     outcomes: Vec<StepOutcome>,
     /// For the typed operations.
     budget: Budget,
+    answer_bytes_max: usize,
     /// What the finished commands have used.
     used: Bounds,
     bounds: Bounds,
     can_undo: bool,
+    /// From feature level 10 on, unless the transaction has never needed an undo.
+    undo_budget: Option<UndoBudget>,
+    /// As in [`Execution`].
+    is_measured: bool,
+    is_remembered: bool,
+}
+
+/// Where a step is executed.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    /// All steps of its transaction.
+    steps: &'a Steps<'a>,
+    at: EntryMoment,
+    /// The work of the store at which the step pauses.
+    until: u64,
 }
 
 /// Why the steps have stopped before their end.
@@ -92,7 +115,34 @@ enum Stop {
 
 impl Execution {
     pub fn within(bounds: Bounds) -> Self {
-        Execution { bounds, present: PresentStep::default(), steps: None, given_up: None }
+        Execution {
+            bounds,
+            is_measured: false,
+            is_remembered: false,
+            present: PresentStep::default(),
+            steps: None,
+            given_up: None,
+        }
+    }
+
+    #[inline]
+    pub fn of_entry(stamp: Stamp, store: &Store, is_remembered: bool) -> Self {
+        let is_measured = stamp.is_measured(store.agreed_level());
+        let bounds = if is_measured { Bounds::NONE } else { stamp.bounds() };
+        Execution { is_measured, is_remembered, ..Execution::within(bounds) }
+    }
+
+    /// For typed steps, whose outcomes share long values with the store. Only the limit in the
+    /// transaction itself bounds them.
+    pub fn with_any_answer(mut self) -> Self {
+        self.bounds.reply_bytes = usize::MAX;
+        self
+    }
+
+    /// Whether a transaction keeps no old versions, so that the history need not keep them either.
+    #[inline]
+    pub fn is_in_place(&self) -> bool {
+        self.is_measured || self.steps.as_ref().is_some_and(|steps| steps.has_dropped_undo())
     }
 
     /// Whether the operation may need more than one slice.
@@ -147,21 +197,28 @@ impl Execution {
             return run(&mut self.present.command, store, command, (at, 0), self.bounds, until)
                 .reply;
         }
+        let is_level_10 = store.agreed_level() >= LEVEL_10;
+        let needs_undo = !is_level_10 || command.1.needs_undo();
         if self.present.command.is_none() {
-            store.begin();
-            let keyspace = &Writable(store, at.index);
-            let run = self.present.command.insert(Run::new(
-                command,
-                moment_of(at, 0),
-                keyspace,
-                Bounds::NONE,
-            ));
-            if self.bounds.is_allowance {
+            let bounds = if needs_undo { Bounds::NONE } else { self.bounds };
+            let mut run = Run::new(command, moment_of(at, 0), &Writable(store, at.index), bounds);
+            if !needs_undo {
+                run.fit_into(self.bounds.reply_bytes);
+            } else if self.bounds.is_allowance {
                 run.fit_into(self.bounds.reply_bytes / 2);
             }
+            if needs_undo {
+                store.begin();
+            }
+            self.present.command = Some(run);
         }
-        let SliceResult { reply, used, .. } =
-            run(&mut self.present.command, store, command, (at, 0), Bounds::NONE, until);
+        let slice = run(&mut self.present.command, store, command, (at, 0), Bounds::NONE, until);
+        if !needs_undo {
+            return slice.reply;
+        }
+        let copied_bytes = if is_level_10 { slice.copied_bytes(command.1) } else { 0 };
+        let SliceResult { reply, mut used, .. } = slice;
+        used.built_bytes += copied_bytes;
         let Some(error) = self.bounds.exceeded_by(used) else {
             return reply.inspect(|_| store.commit());
         };
@@ -184,13 +241,13 @@ impl Execution {
         until: u64,
     ) -> Option<Outcome> {
         if self.steps.is_none() {
-            let differs = |(key, modified): (&[u8], Index)| store.modified(key) != modified;
+            let differs = |(key, modified): (&[u8], Index)| store.watched_version(key) != modified;
             if transaction.watched.iter().any(differs) {
                 return Some(Outcome::Transaction(None));
             }
+            self.steps = Some(Box::new(StepsDone::begin(store, &transaction, self)));
         }
-        let begin = || Box::new(StepsDone::begin(store, &transaction, self.bounds));
-        let done = self.steps.get_or_insert_with(begin);
+        let done = self.steps.as_mut().expect("the steps have begun");
         let outcome = match done.resume(&mut self.present, store, (&transaction, at), until) {
             Ok(()) => {
                 store.commit();
@@ -220,9 +277,13 @@ struct SliceResult {
     /// `None`: the command has paused.
     reply: Option<Vec<u8>>,
     used: Bounds,
-    /// See [`Run::rewritten_bytes`] and [`Run::is_refused`].
+    /// [`Run`] explains these.
     rewritten_bytes: usize,
     is_refused: bool,
+    is_too_large: bool,
+    has_written: bool,
+    edits: usize,
+    edited: Option<(Key, usize)>,
 }
 
 /// Begins or continues a command.
@@ -245,10 +306,21 @@ fn run(
     let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(run.work() - work_before);
     let (rewritten_bytes, is_refused) = (run.rewritten_bytes, run.is_refused());
+    let Run { is_too_large, has_written, .. } = *run;
+    let (edits, edited) = (run.edits(), run.edited.clone());
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }
-    SliceResult { reply, used, rewritten_bytes, is_refused }
+    SliceResult {
+        reply,
+        used,
+        rewritten_bytes,
+        is_refused,
+        is_too_large,
+        has_written,
+        edits,
+        edited,
+    }
 }
 
 /// Whether there is only one step, which changes something and answers without a value. This decides
@@ -263,10 +335,11 @@ fn is_one_change(steps: &Steps<'_>) -> bool {
 }
 
 impl StepsDone {
-    fn begin(store: &mut Store, transaction: &Transaction<'_>, mut bounds: Bounds) -> Self {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>, execution: &Execution) -> Self {
+        let Execution { mut bounds, is_measured, is_remembered, .. } = *execution;
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
-        let can_undo = !(answers_briefly && is_one_change(&transaction.steps));
+        let can_undo = !(is_measured || answers_briefly && is_one_change(&transaction.steps));
         if can_undo {
             store.begin();
         }
@@ -278,7 +351,21 @@ impl StepsDone {
         }
         let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
-        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
+        let is_counted = can_undo && store.agreed_level() >= LEVEL_10;
+        let undo_budget = is_counted.then(UndoBudget::default);
+        StepsDone {
+            bytes: 0,
+            count: 0,
+            outcomes: Vec::new(),
+            budget,
+            answer_bytes_max: transaction.answer_bytes_max as usize,
+            used,
+            bounds,
+            can_undo,
+            undo_budget,
+            is_measured,
+            is_remembered,
+        }
     }
 
     fn resume(
@@ -290,24 +377,29 @@ impl StepsDone {
     ) -> Result<(), Stop> {
         while let Some((step, end)) = transaction.steps.at(self.bytes) {
             let step = step.step();
-            match &step.op {
+            let place = Place { steps: &transaction.steps, at, until };
+            let ended = match &step.op {
                 Op::Command(invocation) => {
-                    self.command(command, store, (step.db, invocation), at, until)?
+                    self.command(command, store, (step.db, invocation), place)
                 }
-                Op::ReadCommand(encoded) => self.command(
-                    command,
-                    store,
-                    (step.db, &Reading::invocation(encoded)),
-                    at,
-                    until,
-                )?,
+                Op::ReadCommand(encoded) => {
+                    self.command(command, store, (step.db, &Reading::invocation(encoded)), place)
+                }
                 // Below level 8 there is no allowance, and a long `KEYS` is refused as in 0.3.0.
                 Op::Read(ReadOp::Range(range), Sees::Keys(None))
                     if self.bounds.is_allowance && range.lists_all() =>
                 {
-                    self.list(listing, store, (step.db, range), until)?
+                    self.list(listing, store, (step.db, range), until)
                 }
-                _ => self.operation(keys, store, &step, at, until)?,
+                _ => self.operation(keys, store, &step, place),
+            };
+            match ended {
+                Err(Stop::TooLarge) if self.has_dropped_undo() => self.refuse_step(),
+                ended => ended?,
+            }
+            // A script has its own reply. Only the hold of a single pop needs that of its step.
+            if self.is_measured && transaction.steps.count() > 1 {
+                self.outcomes.clear();
             }
             (self.bytes, self.count) = (end, self.count + 1);
             if store.work() >= until {
@@ -322,15 +414,21 @@ impl StepsDone {
         command: &mut Option<Run>,
         store: &mut Store,
         invocation: (Db, &Invocation<'_>),
-        at: EntryMoment,
-        until: u64,
+        place: Place<'_>,
     ) -> Result<(), Stop> {
+        if self.undo_budget.is_some() {
+            return self.counted_command(command, store, invocation, place);
+        }
         // What can be undone is judged here, for all commands together.
         let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };
-        let SliceResult { reply, used, rewritten_bytes, is_refused } =
-            run(command, store, invocation, (at, self.count), bounds, until);
+        let SliceResult { reply, used, rewritten_bytes, is_refused, .. } =
+            run(command, store, invocation, (place.at, self.count), bounds, place.until);
         // A script's step has changed a key at the leader, and the script's reply relies on that.
-        if is_refused && invocation.1.moment.is_some() && store.agreed_level() >= LEVEL_9 {
+        if is_refused
+            && !self.is_measured
+            && invocation.1.moment.is_some()
+            && store.agreed_level() >= LEVEL_9
+        {
             return Err(Stop::TooLarge);
         }
         let used = self.used.plus(used);
@@ -376,8 +474,7 @@ impl StepsDone {
         keys: &mut KeysDone,
         store: &mut Store,
         step: &Step<'_>,
-        at: EntryMoment,
-        until: u64,
+        Place { steps, at, until }: Place<'_>,
     ) -> Result<(), Stop> {
         let outcome = match step.op {
             Op::Watch { .. } => {
@@ -385,15 +482,22 @@ impl StepsDone {
                 return if is_unchanged { Ok(()) } else { Err(Stop::Conflict) };
             }
             Op::Read(op, sees) => self.read(store, op, (step.db, sees), at)?,
-            _ => keys.resume(store, step, at, until).ok_or(Stop::Paused)?.into_step(),
+            _ => {
+                let outcome = keys.resume(store, step, at, until);
+                self.check_undo(store, steps, 0)?;
+                let outcome = outcome.ok_or(Stop::Paused)?.into_step();
+                self.note_taken(outcome.bytes() - STEP_ANSWER_BYTES);
+                outcome
+            }
         };
         self.add_outcome(outcome)
     }
 
-    fn add_outcome(&mut self, outcome: StepOutcome) -> Result<(), Stop> {
+    fn add_outcome(&mut self, mut outcome: StepOutcome) -> Result<(), Stop> {
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
             None if self.can_undo => return Err(Stop::TooLarge),
+            None if self.has_dropped_undo() => outcome = undo_budget::shortened(outcome),
             left => self.budget.answer_bytes = left.unwrap_or(0),
         }
         self.outcomes.push(outcome);
@@ -409,7 +513,12 @@ impl StepsDone {
     ) -> Result<StepOutcome, Stop> {
         let worked = self.budget.worked();
         let moment = (at.index.wrapping_add(self.count), at.now_ms);
-        let found = op.execute_in(store, place, &mut self.budget, moment);
+        let found = match (op, place) {
+            (ReadOp::Lengths(keys), (db, Sees::Keys(_))) if self.is_remembered => {
+                Ok(store.lengths(db, keys, CollectionSize::Replicated))
+            }
+            _ => op.execute_in(store, place, &mut self.budget, moment),
+        };
         let searched = (self.budget.worked() - worked) as u64;
         store.add_work(OP_WORK * (1 + op.keys() as u64) + searched);
         match found {

@@ -397,6 +397,16 @@ impl StepBuffer {
         }
     }
 
+    /// The length of the encoding.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Makes space for an encoding of this length in all.
+    pub(crate) fn reserve_upto(&mut self, bytes: usize) {
+        self.bytes.reserve_exact(bytes.saturating_sub(self.bytes.len()));
+    }
+
     pub(crate) fn mark(&self) -> StepMark {
         let StepBuffer { count, ref bytes, names_lease, redis_level } = *self;
         StepMark { count, bytes: bytes.len(), names_lease, redis_level }

@@ -18,15 +18,15 @@ use super::undo_copies::{UndoneRecords, copies_for_undo};
 use crate::kv::op::Op;
 use crate::kv::redis::Bounds;
 use crate::kv::{
-    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, LEVEL_10, ReadOp, STORE_IS_FULL, Stamp,
+    Stay, Store,
 };
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
-/// A large entry is in the log and in the store, and once more for each member while it is sent and
-/// synced.
+/// A large entry is in the log, and once more while it is received or synced.
 const ENTRY_COPIES: usize = 2;
 /// The arguments of a script are also in the interpreter. Its call takes the place of the bytes that
 /// were received, which the last measurement has counted.
@@ -35,6 +35,8 @@ const SCRIPT_COPIES: usize = 1;
 const SHORT_WRITE_BYTES: usize = 32 * 1024;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
 pub(super) const STEP_BYTES: usize = 400;
+/// The same for a step that adds nothing, and whose undo is within the allowance.
+const OUTCOME_BYTES: usize = 128;
 
 /// What a node takes without any data.
 const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
@@ -46,6 +48,8 @@ pub(super) const STORE_BYTES_MAX: usize = (1_usize << 30).saturating_mul(128);
 pub(crate) struct MemoryUsage {
     pub limit_bytes: usize,
     pub resident_bytes: usize,
+    /// The part of that which is the kernel's, and not the process's.
+    pub kernel_bytes: usize,
     /// The lowest limit of the other voters.
     pub voters_limit_bytes: Option<usize>,
     /// The highest [`Node::memory_pressure_bytes`] among them.
@@ -59,6 +63,7 @@ pub(super) struct Memory {
     lowest_limit_bytes: usize,
     /// With what was promised to large replies since it was measured.
     resident_bytes: Cell<usize>,
+    process_bytes: usize,
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
     /// store may grow to that size again.
     largest_store_bytes: usize,
@@ -76,6 +81,7 @@ impl Memory {
             limit_bytes: 0,
             lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
+            process_bytes: 0,
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
             voters_pressure_bytes: 0,
@@ -189,6 +195,7 @@ impl Node {
             limit_bytes,
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
             resident_bytes: Cell::new(resident_bytes),
+            process_bytes: resident_bytes - usage.kernel_bytes,
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
             voters_pressure_bytes,
@@ -275,16 +282,24 @@ impl Node {
         self.capacity.memory.as_ref().map_or(0, beyond)
     }
 
-    /// What a script may take for each of its values, its keys and a command. The scripts that drain a
-    /// store must run when nothing is free.
+    /// What a script may take while it runs: all that is free. It gives that back within its turn, so it
+    /// may pass the mark at which connections are closed. So scripts drain a store when nothing is free.
     pub(crate) fn script_memory_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref()?;
-        Some((memory.free_bytes() / 3).max(memory.limit_bytes / 32))
+        let free =
+            (memory.lowest_limit_bytes / 32 * 31).saturating_sub(memory.resident_bytes.get());
+        Some(free.max(ALLOWANCE_BYTES_MIN))
     }
 
-    /// What a script may copy of trees besides. Removing a tenth of a sorted set copies its whole index.
-    pub(crate) fn script_tree_copies_bytes(&self) -> usize {
-        self.capacity.memory.as_ref().map_or(0, |memory| memory.free_bytes() / 3)
+    /// The resident memory of the process at the last measurement.
+    pub(crate) fn process_bytes(&self) -> usize {
+        self.capacity.memory.as_ref().map_or(0, |memory| memory.process_bytes)
+    }
+
+    /// Whether new entries edit in place where an undo would not fit (`kv/steps/undo_budget.rs`).
+    #[inline]
+    pub(crate) fn applies_in_place(&self) -> bool {
+        self.raft.membership().level >= LEVEL_10
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {
@@ -301,12 +316,17 @@ impl Node {
     #[inline]
     pub(crate) fn allowance_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
-        Some((memory.free_bytes_of_all() / 2).max(ALLOWANCE_BYTES_MIN))
+        Some(
+            (memory.free_bytes_of_all() / 2).clamp(ALLOWANCE_BYTES_MIN, Stamp::ALLOWANCE_BYTES_MAX),
+        )
     }
 
     /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
     /// [`Node::script_memory_bytes`], it lets scripts drain a store when nothing is free.
     pub(super) fn script_allowance_bytes(&self) -> Option<usize> {
+        if self.applies_in_place() {
+            return Some(Stamp::MEASURED_BYTES);
+        }
         let least = self.capacity.memory.as_ref()?.lowest_limit_bytes / 32;
         Some(Stamp::rounded(self.allowance_bytes()?.max(least)))
     }
@@ -362,25 +382,35 @@ impl Node {
         &self,
         command: &Command<'_>,
         bytes: usize,
+        is_of_script: bool,
     ) -> Result<(), Failure> {
         // A short request can copy most of the store, by removing a long range.
         let may_copy_much = || {
             let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
-            self.machine.store().stored_bytes() > free
+            !self.applies_in_place()
+                && self.machine.store().stored_bytes() > free
                 && matches!(command, Command::Write { op, .. }
                     if copies_for_undo(&op.ops()))
         };
         let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory() && !may_copy_much();
-        if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes) }
+        if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes, is_of_script) }
     }
 
-    fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
+    fn check_memory_for_steps(
+        &self,
+        command: &Command<'_>,
+        bytes: usize,
+        is_of_script: bool,
+    ) -> Result<(), Failure> {
         let (mut built_bytes, mut running_bytes, mut adds_bookkeeping) = (0, 0, false);
-        let mut undone = UndoneRecords::default();
+        let (mut undone, is_in_place) = (UndoneRecords::default(), self.applies_in_place());
+        let only_removes =
+            is_in_place && matches!(command, Command::Write { op, .. } if !op.grows());
+        let step_bytes = if only_removes { OUTCOME_BYTES } else { STEP_BYTES };
         if let Command::Write { op, .. } = command {
             let ops = op.ops();
             ops.for_each_step(|step| {
-                if copies_for_undo(&ops) {
+                if !is_in_place && copies_for_undo(&ops) {
                     undone.add_step(self.machine.store(), step);
                 }
                 let store = self.machine.store().database(step.db);
@@ -392,9 +422,9 @@ impl Node {
                 }
                 built_bytes += match step.op {
                     Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
-                    Op::Command(command) => STEP_BYTES + command.element_bytes(),
+                    Op::Command(command) => step_bytes + command.element_bytes(),
                     Op::Watch { .. } => 0,
-                    _ => STEP_BYTES,
+                    _ => step_bytes,
                 };
             });
         }
@@ -406,19 +436,48 @@ impl Node {
             );
             return Err(failure(FailureCode::Overloaded, message));
         }
-        self.check_free_memory(bytes, built_bytes + running_bytes + undone.bytes)
+        if is_of_script && is_in_place {
+            return Ok(());
+        }
+        let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
+        self.check_free_memory(bytes, copies, built_bytes + running_bytes + undone.bytes)
+    }
+
+    /// A request that adds to the store is there too, and a follower has it on its way in both
+    /// directions.
+    fn request_copies(&self) -> usize {
+        ENTRY_COPIES + self.raft.membership().members.len().min(3)
+    }
+
+    /// Refuses a script that has run unless every node has the memory for its entry. That has the steps,
+    /// which add `built_bytes` to the store, and the reply.
+    pub(crate) fn check_memory_for_effects(
+        &self,
+        steps_bytes: usize,
+        reply_bytes: usize,
+        built_bytes: usize,
+    ) -> Result<(), Failure> {
+        let entry_bytes = steps_bytes + reply_bytes;
+        // Beside the entry, one after the other: two forms of its steps while it is made, its copy on
+        // the way to the disk, and its results with the reply as an outcome and in the client's outbox.
+        let beside_bytes = (2 * steps_bytes).max(entry_bytes).max(built_bytes + 2 * reply_bytes);
+        self.check_free_memory(entry_bytes, 1, beside_bytes)
     }
 
     /// Refuses the call of a script unless there is memory to store its arguments.
     pub(super) fn check_memory_for_call(&self, bytes: usize) -> Result<(), Failure> {
-        self.check_free_memory(bytes, bytes * SCRIPT_COPIES)
+        self.check_free_memory(bytes, self.request_copies(), bytes * SCRIPT_COPIES)
     }
 
-    fn check_free_memory(&self, entry_bytes: usize, further_bytes: usize) -> Result<(), Failure> {
+    fn check_free_memory(
+        &self,
+        entry_bytes: usize,
+        copies: usize,
+        further_bytes: usize,
+    ) -> Result<(), Failure> {
         if entry_bytes + further_bytes < QUEUED_BYTES_MAX {
             return Ok(());
         }
-        let copies = ENTRY_COPIES + self.raft.membership().members.len();
         let needed = entry_bytes * copies + further_bytes;
         let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
         let free = free.saturating_sub(self.writes.growth_bytes());

@@ -71,6 +71,7 @@ pub fn measure(node: &mut Node, resident_mib: usize) {
     node.set_memory(MemoryUsage {
         limit_bytes: 128 * MIB,
         resident_bytes: resident_mib * MIB,
+        kernel_bytes: 0,
         voters_limit_bytes: None,
         voters_pressure_bytes: 0,
     });

@@ -1,4 +1,6 @@
 //! What a write copies in order to be able to undo itself. The leader refuses it if that does not fit.
+//!
+//! This estimate serves only the feature levels below 10, whose entries cannot drop their undo.
 
 use super::memory::STEP_BYTES;
 use crate::kv::collections::Type;

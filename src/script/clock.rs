@@ -1,8 +1,10 @@
-//! The time of a script, or of a transaction with scripts.
+//! The time of a script, or of a transaction with scripts. The clock also has its memory measured, and
+//! ends the script when either is used up.
 //!
 //! The node does nothing else meanwhile, and so it sends no heartbeats. Instead the clock calls a
 //! [`Pulse`] at short intervals, with which the server tells the other members that it still works.
 
+use super::memory::MemoryBudget;
 use crate::host;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -14,7 +16,8 @@ pub(crate) const PULSE_EVERY: Duration = Duration::from_millis(25);
 /// The silence that a pulse announces at least. It covers steps that cannot be interrupted, such as a
 /// collection of garbage.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
-/// Reading the CPU time is a system call, which most scripts end too soon to need.
+/// The time between two looks. Each takes system calls, which most scripts end too soon to need. A
+/// script can fill about a megabyte meanwhile.
 const UNMEASURED: Duration = Duration::from_micros(500);
 
 /// It gets the time for which the node may be silent from now on.
@@ -24,18 +27,51 @@ pub(crate) type Pulse<'a> = &'a dyn Fn(Duration);
 pub struct Clock {
     time_max: Duration,
     began: Instant,
-    /// Before this moment, neither the end nor a pulse is due.
     next_look: Cell<Instant>,
+    next_pulse: Cell<Instant>,
     /// The CPU time of this thread at which the script ends. Time that other processes get does not
     /// count, so a busy machine fails no script.
     cpu_deadline: Cell<Option<Duration>>,
     is_over: Cell<bool>,
+    pub(super) memory: MemoryBudget,
+    lacks_memory: Cell<bool>,
 }
 
 impl Clock {
     pub fn start(time_max: Duration) -> Self {
-        let (began, cpu_deadline, is_over) = (host::now(), Cell::new(None), Cell::new(false));
-        Clock { time_max, began, next_look: Cell::new(began + UNMEASURED), cpu_deadline, is_over }
+        Clock::with_memory(time_max, MemoryBudget::new(usize::MAX, None))
+    }
+
+    pub(super) fn with_memory(time_max: Duration, memory: MemoryBudget) -> Self {
+        let began = host::now();
+        let (next_look, next_pulse) = (Cell::new(began + UNMEASURED), Cell::new(began));
+        let (cpu_deadline, is_over, lacks_memory) = Default::default();
+        Clock {
+            time_max,
+            began,
+            next_look,
+            next_pulse,
+            cpu_deadline,
+            is_over,
+            memory,
+            lacks_memory,
+        }
+    }
+
+    /// Ends the script unless it may allocate so many bytes now.
+    #[inline]
+    pub(super) fn take_memory(&self, bytes: usize) -> Result<(), String> {
+        if self.memory.take(bytes) {
+            return Ok(());
+        }
+        self.end_for_memory();
+        Err(self.error())
+    }
+
+    pub(super) fn end_for_memory(&self) {
+        self.lacks_memory.set(true);
+        self.is_over.set(true);
+        self.next_look.set(self.began);
     }
 
     /// True once [`Clock::has_time`] has said no.
@@ -54,9 +90,15 @@ impl Clock {
         let first = || cpu.saturating_add(self.time_max).saturating_sub(UNMEASURED);
         let deadline = self.cpu_deadline.get().unwrap_or_else(first);
         self.cpu_deadline.set(Some(deadline));
-        self.announce(now, pulse);
+        if now >= self.next_pulse.get() {
+            self.next_pulse.set(now + PULSE_EVERY);
+            self.announce(now, pulse);
+        }
         self.is_over.set(cpu >= deadline);
-        self.next_look.set(now + deadline.saturating_sub(cpu).min(PULSE_EVERY));
+        self.next_look.set(now + deadline.saturating_sub(cpu).min(UNMEASURED));
+        if self.lacks_memory.get() || !self.memory.has_more_than(0) {
+            self.end_for_memory();
+        }
         !self.is_over()
     }
 
@@ -75,11 +117,18 @@ impl Clock {
         }
     }
 
-    /// The error of a script whose time is over, without its code.
+    /// The error of a script that is over.
     pub fn error(&self) -> String {
+        if self.lacks_memory.get() {
+            return format!(
+                "OOM not enough memory: a script may take {} bytes now (--memory-limit); nothing was \
+                 done",
+                self.memory.bytes
+            );
+        }
         format!(
-            "{TOO_LONG}: it may run for {:?} (--script-timeout, from feature level 8 on); nothing was \
-             done",
+            "ERR {TOO_LONG}: it may run for {:?} (--script-timeout, from feature level 8 on); nothing \
+             was done",
             self.time_max
         )
     }

@@ -243,7 +243,9 @@ impl Commands<'_, '_> {
                     self.scratch
                         .execute(&step, size_of::<Published>() + channel.len() + message.len())?;
                 } else {
-                    self.scratch.count(size_of::<Published>() + channel.len() + message.len())?;
+                    self.scratch
+                        .clock
+                        .take_memory(size_of::<Published>() + channel.len() + message.len())?;
                     self.scratch.publish((channel.clone(), message));
                 }
                 put_integer(&mut reply, self.host.listeners(&channel) as i64);

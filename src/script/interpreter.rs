@@ -243,17 +243,15 @@ impl Interpreter {
             .value(value, 0)
         };
         let (mut error, has_code) = match self.call((script, function), inputs, commands, write) {
-            _ if clock.is_over() => (clock.error(), false),
+            _ if clock.is_over() => (clock.error(), true),
             Ok(None) => return false,
             Ok(Some(why)) => error_text(&why),
             Err(error) => describe(&error),
         };
         if error == NO_MEMORY {
-            error += &format!(
-                ": a script may take {memory_bytes} bytes now (--memory-limit); nothing was done"
-            );
-        }
-        if !has_code {
+            clock.end_for_memory();
+            error = clock.error();
+        } else if !has_code {
             error.insert_str(0, "ERR ");
         }
         if let Some(line) = self.failed_at.get() {
@@ -330,7 +328,7 @@ impl Interpreter {
         let list = self.lua.create_table_with_capacity(items.len(), 0)?;
         for (index, item) in (1..).zip(items) {
             list.raw_seti(index, self.lua.create_string(item)?)?;
-            // Lua hashes only some bytes of a long string, and compares it with all that have its hash.
+            // Lua compares a string with all that have its hash.
             if index % STRINGS_PER_LOOK == 0 {
                 self.meter.check_time()?;
             }
@@ -351,7 +349,7 @@ impl Interpreter {
             Some(kind) if kind == CHECKED => commands.check(words),
             _ => commands.execute(words, version),
         };
-        let reply = self.words.borrow_mut().with(&call.arguments, &limits, execute);
+        let reply = self.words.borrow_mut().with(call, &limits, execute);
         let reply = reply.unwrap_or_else(|error| error_reply(&error));
         self.meter.check_time()?;
         match take_line(&mut &reply[..]) {

@@ -3,26 +3,22 @@
 //! shared until somebody changes them.
 
 use super::Unapplied;
-use super::scratch::Setting;
-use crate::kv::collections::{SLOT_BYTES, Type};
-use crate::kv::redis::Invocation;
+use super::clock::Clock;
+use super::places::Places;
+use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{
-    Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
+    Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Stay, Store, Value, merged,
 };
 use crate::raft::Index;
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::LazyLock;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// No log gets so far.
 pub(super) const SCRATCH_INDEX: Index = 1 << 62;
-/// The memory of a key that a script has used, besides its bytes. One that exists or is written takes as
-/// much again, in the scratch and in the effects.
-const KEY_BYTES: usize = 192;
+/// A shorter copy of a value is not worth releasing.
+const RELEASED_BYTES_MIN: usize = 16;
 /// When so many keys are put back or taken out, the node's pulse goes on.
 const KEYS_PER_PULSE: usize = 1024;
 /// So many keys are found faster in a list than in a map.
@@ -66,50 +62,14 @@ pub(crate) struct Seen {
     stored_bytes: usize,
     /// Its version after the newest command.
     latest: Index,
-    /// The length of the string that the script has put there, or what it has added to the collection.
-    own_bytes: usize,
     /// [`Checkpoint::saved`] has it.
     is_saved: bool,
-    /// What the scratch cannot share with the state, and so counts in [`Keys::seen_bytes`].
-    copied_bytes: usize,
-    /// What changes had copied of its tree before it was adopted.
-    copied_before_bytes: usize,
     /// It was only read, and has left the scratch until its next use.
     is_released: bool,
 }
 
 /// A key, and what it holds after a script.
 pub(crate) type Written = (Db, Key, Held);
-
-/// SipHash would take a fifteenth of a script that reads many keys. Clients do not know the seed.
-#[derive(Clone, Copy)]
-struct KeyHasher(u64);
-
-impl Default for KeyHasher {
-    fn default() -> Self {
-        static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(()));
-        KeyHasher(*SEED)
-    }
-}
-
-impl BuildHasher for KeyHasher {
-    type Hasher = Self;
-
-    fn build_hasher(&self) -> Self {
-        *self
-    }
-}
-
-impl Hasher for KeyHasher {
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = xxh3_64_with_seed(bytes, self.0);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
 
 /// What undoes the present script. Keys that it was the first to use are simply adopted again.
 #[derive(Default)]
@@ -129,16 +89,12 @@ pub(super) struct Keys<'a> {
     pub is_read: bool,
     seen: Vec<Seen>,
     /// The places of those after the first [`FEW_KEYS`].
-    places: HashMap<(Db, Key), usize, KeyHasher>,
+    places: Places,
     /// The place of the key that was used last. A command asks for its key several times.
     recent: usize,
-    /// The memory of `seen`, and the most that it may take together with the effects.
-    seen_bytes: usize,
-    memory_bytes: usize,
-    /// The part of `seen_bytes` that changes have copied of trees, and how much of that may come on top
-    /// of `memory_bytes`.
-    pub tree_copies_bytes: usize,
-    tree_copies_bytes_max: usize,
+    clock: Rc<Clock>,
+    /// What the keys that were used took in the store before.
+    adopted_bytes: usize,
     /// The places of the keys that the present command may change.
     touched: Vec<usize>,
     /// The places of the copies that [`Keys::release_copies`] has not looked at yet.
@@ -163,20 +119,18 @@ pub(super) struct Keys<'a> {
 
 impl<'a> Keys<'a> {
     /// `store` is empty, and [`Keys::finish`] empties it again.
-    pub fn new(known: KnownKeys<'a>, store: &'a mut Store, setting: &Setting) -> Self {
+    pub fn new(known: KnownKeys<'a>, store: &'a mut Store, now_ms: u64, clock: Rc<Clock>) -> Self {
         Keys {
             known,
             store,
-            now_ms: setting.now_ms,
+            now_ms,
             index: SCRATCH_INDEX,
             is_read: false,
             seen: Vec::new(),
-            places: HashMap::default(),
+            places: Places::default(),
             recent: 0,
-            seen_bytes: 0,
-            memory_bytes: setting.memory_bytes,
-            tree_copies_bytes: 0,
-            tree_copies_bytes_max: setting.tree_copies_bytes,
+            clock,
+            adopted_bytes: 0,
             touched: Vec::new(),
             copies: Vec::new(),
             has_released: false,
@@ -194,7 +148,7 @@ impl<'a> Keys<'a> {
 
     /// What is dropped here was either made by the script, within its time, or has other owners.
     /// Also returns by how many bytes the store would grow.
-    pub fn finish(self, pulse: &dyn Fn()) -> (Vec<Seen>, Vec<Written>, usize) {
+    pub fn finish(self, lists_written: bool, pulse: &dyn Fn()) -> (Vec<Seen>, Vec<Written>, usize) {
         let (mut written, mut added, mut freed) = (Vec::new(), 0, 0);
         for (place, Seen { db, key, version, latest, stored_bytes, .. }) in
             (1_usize..).zip(&self.seen)
@@ -205,11 +159,26 @@ impl<'a> Keys<'a> {
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
                 (added, freed) = (added + bytes_of(key, &held), freed + stored_bytes);
-                written.push((*db, key.clone(), held));
+                if lists_written {
+                    written.push((*db, key.clone(), held));
+                }
             }
         }
         self.store.tidy_scratch(self.seen.len());
         (self.seen, written, added.saturating_sub(freed))
+    }
+
+    /// The store would grow by at least so much.
+    pub fn growth_bytes(&self) -> usize {
+        self.store.stored_bytes().saturating_sub(self.adopted_bytes)
+    }
+
+    pub fn written_count(&self) -> usize {
+        self.seen.iter().filter(|seen| seen.latest != seen.version).count()
+    }
+
+    pub fn exchanged_at(&self) -> Index {
+        if let KnownKeys::All { store, .. } = self.known { store.exchanged_at() } else { 0 }
     }
 
     pub fn has_flushed(&self) -> bool {
@@ -221,9 +190,27 @@ impl<'a> Keys<'a> {
     }
 
     fn place(&self, db: Db, key: &[u8]) -> Option<usize> {
-        let mut few = self.seen.iter().take(FEW_KEYS);
-        let of_map = || (!self.places.is_empty()).then(|| self.places.get(&(db, key.into())));
-        few.position(|seen| seen.db == db && *seen.key == *key).or_else(|| of_map()?.copied())
+        let is_it = |seen: &Seen| seen.db == db && *seen.key == *key;
+        let among_few = self.seen.iter().take(FEW_KEYS).position(is_it);
+        among_few.or_else(|| self.places.find(db, key, |place| is_it(&self.seen[place])))
+    }
+
+    /// Makes space for one more key after the first [`FEW_KEYS`].
+    fn reserve_place(&mut self) -> Result<(), String> {
+        let count = self.seen.len();
+        if count == self.seen.capacity() {
+            self.clock.take_memory(size_of_val(&self.seen[..]))?;
+            // The pages that stay unused cost nothing, and each growth is a copy.
+            self.seen.reserve_exact(if count > MANY_KEYS { 15 * count } else { count });
+        }
+        if count >= self.places.capacity() {
+            self.clock.take_memory(4 * count * size_of::<u32>())?;
+            self.places = Places::with_capacity(2 * count);
+            for (place, seen) in self.seen.iter().enumerate().skip(FEW_KEYS) {
+                self.places.insert(seen.db, &seen.key, place);
+            }
+        }
+        Ok(())
     }
 
     /// What the key holds outside, and whether an unapplied entry says so.
@@ -250,54 +237,6 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Fails unless there is memory for so many bytes besides the keys.
-    pub fn check_memory(&self, bytes: usize) -> Result<(), String> {
-        self.check_memory_with_copies(bytes, 0)
-    }
-
-    /// What the copies of trees take beyond the memory for keys. A command may build that much less.
-    pub fn borrowed_bytes(&self) -> usize {
-        self.seen_bytes.saturating_sub(self.memory_bytes)
-    }
-
-    fn has_memory(&self, bytes: usize, copies_bytes: usize) -> bool {
-        let on_top = (self.tree_copies_bytes + copies_bytes).min(self.tree_copies_bytes_max);
-        self.seen_bytes + bytes + copies_bytes <= self.memory_bytes + on_top
-    }
-
-    fn check_memory_with_copies(&self, bytes: usize, copies_bytes: usize) -> Result<(), String> {
-        if self.has_memory(bytes, copies_bytes) {
-            return Ok(());
-        }
-        Err(self.exhaust(format!(
-            "OOM the keys and writes of a script may take {} bytes now (--memory-limit); the command \
-             was not done",
-            self.memory_bytes
-)))
-    }
-
-    /// Fails before a command copies more of a tree than there is memory for. [`Keys::settle`] would
-    /// notice that only afterwards.
-    pub fn check_removal(&mut self, db: Db, command: &Invocation<'_>) -> Result<(), String> {
-        if !command.scatters() {
-            return Ok(());
-        }
-        for key in command.keys() {
-            let place = self.see(db, key)?;
-            let record = self.store.database(db).and_then(|store| store.record(key));
-            if let Some(tree) = record.and_then(|it| it.shared_collection()) {
-                let uncopied_bytes =
-                    tree.heap_bytes().saturating_sub(self.seen[place].copied_bytes);
-                // Counting what a command removes takes time, and mostly the whole tree fits.
-                if !self.has_memory(0, uncopied_bytes) {
-                    let copies_bytes = command.bytes_to_remove(tree).min(uncopied_bytes);
-                    self.check_memory_with_copies(0, copies_bytes)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Notes that a limit of the whole scratch is reached, and returns its error.
     pub fn exhaust(&self, error: String) -> String {
         self.exhaustion.get_or_init(|| error.clone());
@@ -315,27 +254,25 @@ impl<'a> Keys<'a> {
         }
         let place = self.seen.len();
         self.recent = place;
-        self.check_memory(KEY_BYTES + key.len())?;
         let (held, is_unapplied) = self.look_up(db, key)?;
         let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
-        self.seen_bytes += KEY_BYTES * (1 + usize::from(version > 0)) + key.len();
+        self.clock.take_memory(size_of::<Seen>() + key.len() + held.copied_bytes())?;
         if place >= FEW_KEYS {
-            self.places.insert((db, key.clone()), place);
+            self.reserve_place()?;
+            self.places.insert(db, &key, place);
         }
-        let (latest, own_bytes, is_saved) = (0, 0, false);
+        let stored_bytes = bytes_of(&key, &held);
+        self.adopted_bytes += stored_bytes;
         self.seen.push(Seen {
-            stored_bytes: bytes_of(&key, &held),
+            stored_bytes,
             db,
             key,
             version,
             is_unapplied,
             is_due,
             has_expired: is_due && held.has_expired(self.now_ms),
-            latest,
-            own_bytes,
-            is_saved,
-            copied_bytes: 0,
-            copied_before_bytes: 0,
+            latest: 0,
+            is_saved: false,
             is_released: false,
         });
         if !self.is_flushed(db) {
@@ -347,8 +284,8 @@ impl<'a> Keys<'a> {
     #[inline]
     fn adopt_again(&mut self, place: usize) -> Result<usize, String> {
         if self.seen[place].is_released {
-            self.check_memory(0)?;
             let (held, _) = self.look_up(self.seen[place].db, &self.seen[place].key.clone())?;
+            self.clock.take_memory(held.copied_bytes())?;
             self.put(place, held);
         }
         Ok(place)
@@ -357,14 +294,12 @@ impl<'a> Keys<'a> {
     /// Call this between two commands. A script may then read more keys than could be copied at once.
     #[inline]
     pub fn release_copies(&mut self) {
-        // A search expects every key that was used in the scratch.
-        if self.copies.len() < KEPT_COPIES || self.has_searched || !self.touched.is_empty() {
+        if self.copies.len() < KEPT_COPIES || !self.touched.is_empty() {
             return;
         }
         for place in self.copies.drain(..) {
             if let Some(seen) = self.seen.get_mut(place).filter(|it| it.latest == it.version) {
                 self.store.database_mut(seen.db).take_held(&seen.key);
-                self.seen_bytes -= std::mem::take(&mut seen.copied_bytes);
                 seen.is_released = true;
                 self.has_released = true;
             }
@@ -384,11 +319,7 @@ impl<'a> Keys<'a> {
         let seen = &mut self.seen[place];
         seen.latest = held.modified();
         seen.is_released = false;
-        seen.copied_before_bytes =
-            if let Held::Slot(slot) = &held { slot.collection.copied_bytes() } else { 0 };
-        self.seen_bytes = self.seen_bytes - seen.copied_bytes + held.copied_bytes();
-        seen.copied_bytes = held.copied_bytes();
-        if seen.copied_bytes > KEY_BYTES {
+        if held.copied_bytes() >= RELEASED_BYTES_MIN {
             self.copies.push(place);
         }
         self.store.database_mut(seen.db).adopt_held(&seen.key, held);
@@ -397,6 +328,20 @@ impl<'a> Keys<'a> {
     /// [`Keys::see`] for a key that the present command may change.
     pub fn touch(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
         self.see(db, key).map(|place| self.touch_at(place))
+    }
+
+    /// Like `touch`, if the present command deletes the key without looking at it. One command may name
+    /// more values than could be copied.
+    pub fn touch_to_remove(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
+        let place = self.see(db, key)?;
+        self.touch_at(place);
+        if let modified @ 1.. = self.seen[place].latest
+            && self.touched.len() > FEW_KEYS
+        {
+            let empty = Item::new(key, Value::from(&[][..]), modified, Stay::FOREVER);
+            self.replace(place, Held::Item(Some(empty)));
+        }
+        Ok(())
     }
 
     fn touch_at(&mut self, place: usize) {
@@ -421,44 +366,18 @@ impl<'a> Keys<'a> {
         Ok(())
     }
 
-    /// Ends a command. Returns whether it has changed a key, and by how many bytes values have grown.
-    pub fn settle(&mut self) -> (bool, usize) {
-        let (mut is_changed, mut grown_bytes) = (false, 0);
+    /// Ends a command. Returns whether it has changed a key.
+    pub fn settle(&mut self) -> bool {
+        let mut is_changed = false;
         for place in self.touched.drain(..) {
             let seen = &mut self.seen[place];
             let store = self.store.database_mut(seen.db);
             store.drop_garbage();
-            let added = |bytes: usize| {
-                (SLOT_BYTES + seen.key.len() + bytes).saturating_sub(seen.stored_bytes)
-            };
-            let record = store.record(&seen.key);
-            let (latest, bytes) = match record {
-                None => (0, 0),
-                // A rope shares its blocks with the value before the script.
-                Some(it) if it.is_rope() => (it.modified(), added(it.value_bytes())),
-                Some(it) if it.key_type() == Type::String => (it.modified(), it.value_bytes()),
-                Some(it) => (it.modified(), added(it.value_bytes())),
-            };
-            let copied_bytes = match record.map(|record| record.shared_collection()) {
-                None => 0,
-                Some(None) => seen.copied_bytes,
-                Some(Some(tree)) => tree
-                    .copied_bytes()
-                    .saturating_sub(seen.copied_before_bytes)
-                    .min(tree.heap_bytes()),
-            };
-            self.seen_bytes = self.seen_bytes - seen.copied_bytes + copied_bytes;
-            self.tree_copies_bytes += copied_bytes.saturating_sub(seen.copied_bytes);
-            seen.copied_bytes = copied_bytes;
-            let is_new = seen.latest == 0;
-            if std::mem::replace(&mut seen.latest, latest) != latest {
-                is_changed = true;
-                self.seen_bytes += KEY_BYTES * usize::from(is_new);
-                grown_bytes += bytes.saturating_sub(std::mem::replace(&mut seen.own_bytes, bytes));
-            }
+            let latest = store.modified(&seen.key);
+            is_changed |= std::mem::replace(&mut seen.latest, latest) != latest;
         }
         self.forget_missing();
-        (is_changed, grown_bytes)
+        is_changed
     }
 
     /// Scripts that remove many jobs delete several names for each, of which few exist. A key that is
@@ -470,9 +389,8 @@ impl<'a> Keys<'a> {
             && matches!(self.known, KnownKeys::All { unapplied: Some(_), .. })
             && let Some(Seen { db, key, .. }) = self.seen.pop_if(is_missing)
         {
-            self.seen_bytes -= KEY_BYTES + key.len();
             self.store.database_mut(db).take_held(&key);
-            self.places.remove(&(db, key));
+            self.places.remove_newest(db, &key, self.seen.len());
         }
     }
 
@@ -496,9 +414,14 @@ impl<'a> Keys<'a> {
             if (place + 1).is_multiple_of(KEYS_PER_PULSE) {
                 pulse();
             }
-            let (db, key) = (self.seen[place].db, self.seen[place].key.clone());
-            let (held, _) = self.look_up(db, &key).expect("it was found before");
-            self.replace(place, if self.is_flushed(db) { Held::NOTHING } else { held });
+            self.replace(place, Held::NOTHING);
+            // Copies of all of them might not fit, so each is adopted at its next use.
+            if !self.is_flushed(self.seen[place].db) {
+                let seen = &mut self.seen[place];
+                seen.latest = seen.version;
+                seen.is_released = true;
+                self.has_released = true;
+            }
         }
     }
 
@@ -518,7 +441,6 @@ impl<'a> Keys<'a> {
             self.needs_applied_log = true;
             return Err(NOT_READ.to_owned());
         }
-        self.adopt_all_again()?;
         self.has_searched = true;
         let applied = Some(store).filter(|_| !self.is_flushed(db));
         Ok(Search { keys: self, applied, db })
@@ -531,7 +453,7 @@ fn bytes_of(key: &[u8], held: &Held) -> usize {
         Held::Item(item) => {
             item.as_ref().map_or(0, |item| ITEM_BYTES + key.len() + item.value.len())
         }
-        Held::Slot(slot) => slot.memory_bytes(),
+        Held::Slot(slot) => ITEM_BYTES + key.len() + slot.collection.heap_bytes(),
     }
 }
 
@@ -575,7 +497,11 @@ pub(super) struct Search<'a> {
 impl Search<'_> {
     pub fn count(&self) -> usize {
         let count = |store: &Store| store.database(self.db).map_or(0, Store::key_count);
-        let adopted = self.keys.seen.iter().filter(|seen| seen.db == self.db && seen.version > 0);
+        let adopted = self
+            .keys
+            .seen
+            .iter()
+            .filter(|seen| seen.db == self.db && seen.version > 0 && !seen.is_released);
         count(self.keys.store) + self.applied.map_or(0, |store| count(store) - adopted.count())
     }
 
@@ -594,7 +520,7 @@ impl Search<'_> {
     }
 
     fn is_hidden(&self, key: &[u8]) -> bool {
-        self.keys.place(self.db, key).is_some()
+        self.keys.place(self.db, key).is_some_and(|place| !self.keys.seen[place].is_released)
     }
 
     /// The keys of the script, and those of the applied state.
@@ -626,6 +552,9 @@ impl Search<'_> {
         {
             steps += 1 + key.len();
             if range.matches(key, &mut steps).map_err(|it| format!("ERR {}", it.message))? {
+                if found.len() == found.capacity() {
+                    self.keys.clock.take_memory(size_of_val(&found[..]))?;
+                }
                 found.push(key.into());
             }
             if steps >= STEPS_PER_LOOK {

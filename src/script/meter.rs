@@ -41,6 +41,8 @@ pub struct Meter {
     memory: Cell<usize>,
     collect_at: Cell<usize>,
     memory_max: Cell<usize>,
+    /// `memory_max` if the interpreter had the whole budget for itself.
+    budget_end: Cell<usize>,
     /// [`Meter::with_space`] has lifted the limit.
     has_space: Cell<bool>,
     /// The longest string that a library function builds.
@@ -60,6 +62,7 @@ impl Meter {
             memory: Cell::new(0),
             collect_at: Cell::new(0),
             memory_max: Cell::new(0),
+            budget_end: Cell::new(0),
             has_space: Cell::new(false),
             error_bytes: Cell::new(0),
         })
@@ -82,6 +85,7 @@ impl Meter {
         self.memory.set(memory);
         self.collect_at.set(memory + bytes / 2);
         self.memory_max.set(memory + bytes);
+        self.budget_end.set(memory + bytes);
         // It is built outside of the interpreter, and then copied.
         self.string_bytes_max.set(bytes / 2);
         if self.stride.get() != stride_for(longest) {
@@ -110,7 +114,7 @@ impl Meter {
         self.has_space.set(true);
         let made = make();
         self.has_space.set(false);
-        lua.set_memory_limit(limit)?;
+        lua.set_memory_limit(if limit == 0 { 0 } else { self.memory_max.get() })?;
         made
     }
 
@@ -159,6 +163,10 @@ impl Meter {
         if jump > STRIDE_BYTES / self.stride.get() && self.stride.get() > 1 {
             self.set_stride(lua, stride_for(jump))?;
         }
+        let measured = self.clock.borrow().memory.take_measurement();
+        if let Some(free_bytes) = measured {
+            self.follow_free_memory(lua, free_bytes)?;
+        }
         // Lua 5.1 does not collect garbage when an allocation fails, so that has to happen before.
         if memory > self.collect_at.get() {
             lua.gc_collect()?;
@@ -166,8 +174,29 @@ impl Meter {
             let free = self.memory_max.get().saturating_sub(live);
             self.memory.set(live);
             self.collect_at.set(live + (free / 4).max(COLLECTION_GAP));
+            if memory.saturating_sub(live) > free / 2 {
+                self.clock.borrow().memory.purge();
+            }
         }
         Ok(())
+    }
+
+    /// The interpreter shares the script's memory with its keys and steps. Its own limit stops a single
+    /// allocation that would not fit.
+    fn follow_free_memory(&self, lua: &Lua, free_bytes: usize) -> Result<()> {
+        let (memory, free_bytes) = (self.memory.get(), free_bytes.max(4 * COLLECTION_GAP));
+        self.memory_max.set(self.budget_end.get().min(memory + free_bytes));
+        self.string_bytes_max.set(free_bytes / 2);
+        self.collect_at.set(self.collect_at.get().min(memory + free_bytes / 2));
+        if lua.set_memory_limit(self.memory_max.get())? == 0 {
+            Meter::lift_memory_limit(lua);
+        }
+        Ok(())
+    }
+
+    /// See [`Clock::take_memory`].
+    pub fn take_memory(&self, bytes: usize) -> Result<()> {
+        self.clock.borrow().take_memory(bytes).map_err(Error::runtime)
     }
 
     pub fn check_time(&self) -> Result<()> {

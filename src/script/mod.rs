@@ -29,10 +29,10 @@
 //!
 //! # Limits
 //!
-//! A script runs inside one turn of the event loop, so its time (`clock.rs`) and its memory (`meter.rs`)
-//! are limited.
-//! Lua can interrupt its own instructions, but not a function in C. That is why patterns,
-//! `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their work as they go.
+//! A script runs inside one turn of the event loop, so its time (`clock.rs`) and its memory
+//! (`memory.rs`) are limited. Lua can interrupt its own instructions, but not a function in C. That is
+//! why patterns, `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their
+//! work as they go.
 
 mod clock;
 mod commands;
@@ -45,11 +45,13 @@ mod json_options;
 mod keys;
 mod library;
 mod loaded;
+mod memory;
 mod meter;
 mod msgpack;
 mod native;
 mod numbers;
 mod pattern;
+mod places;
 mod replay;
 mod replies;
 mod scratch;
@@ -66,6 +68,7 @@ pub use commands::Host;
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;
+pub(crate) use memory::ProcessMemory;
 pub(crate) use replay::CERTAIN_BYTES;
 pub use replies::convert_reply;
 pub(crate) use scratch::{Effects, Scratch, Setting};
@@ -336,7 +339,8 @@ impl Scripts {
             is_full: false,
             time: SCRIPT_TIME_MAX,
             memory_bytes: SCRIPT_MEMORY_MAX,
-            tree_copies_bytes: 0,
+            process: None,
+            written_keys_max: usize::MAX,
             entry_bounds: crate::kv::redis::Bounds::MAX,
         };
         // Compiling has its own time.

@@ -3,6 +3,7 @@
 
 use super::SCRIPT_NESTING_MAX;
 use super::format::before_zero;
+use super::memory::LONG_BUFFER_BYTES;
 use super::meter::Meter;
 use super::native::as_number;
 use super::numbers::{redis_text, truncate};
@@ -35,7 +36,14 @@ impl ReplyWriter<'_> {
         match (value, as_number(value)) {
             // As in Redis, the fraction is lost.
             (_, Some(number)) => put_integer(self.out, truncate(number)),
-            (Value::String(text), _) => put_bulk(self.out, &text.as_bytes()),
+            (Value::String(text), _) => {
+                let text = text.as_bytes();
+                if self.out.len() + text.len() >= LONG_BUFFER_BYTES {
+                    self.meter.take_memory(text.len())?;
+                    self.out.reserve_exact(self.bytes_max.saturating_sub(self.out.len()));
+                }
+                put_bulk(self.out, &text);
+            }
             (Value::Boolean(truth), _) if self.has_booleans => {
                 put_boolean(self.out, self.version, *truth);
             }

@@ -4,14 +4,15 @@
 
 use super::clock::{Clock, Pulse};
 use super::keys::{Keys, KnownKeys, Seen, Written};
+use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
-    Budget, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome, ReadOp, Refusal,
-    StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome, ReadOp,
+    Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -47,10 +48,11 @@ pub(crate) struct Setting {
     pub is_full: bool,
     /// The CPU time of all scripts together.
     pub time: Duration,
-    /// What each script may allocate in the interpreter. Their keys and effects may take as much again.
+    /// The memory of all scripts together (`memory.rs`).
     pub memory_bytes: usize,
-    /// What they may copy of trees beyond that, instead of what a command may build.
-    pub tree_copies_bytes: usize,
+    pub process: Option<ProcessMemory>,
+    /// If they change more keys, [`Effects::written`] is left empty.
+    pub written_keys_max: usize,
     /// The bounds of their entry. A write that exceeded them here would be given up when it is applied.
     pub entry_bounds: Bounds,
 }
@@ -62,10 +64,10 @@ pub(crate) struct Effects {
     pub written: Vec<Written>,
     pub steps: StepBuffer,
     pub published: Vec<Published>,
-    /// About what their commands have allocated in values and collections, in bytes.
+    /// What their entry adds to the store, without what it frees.
     pub built_bytes: usize,
-    /// What their changes have copied of trees.
-    pub tree_copies_bytes: usize,
+    /// The most memory that they were found to use.
+    pub peak_bytes: usize,
     /// By how much their entry makes the store larger; 0 if it frees as much as it adds.
     pub growth_bytes: usize,
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
@@ -89,12 +91,10 @@ pub(crate) struct Effects {
 struct Used {
     /// The operations that have become steps.
     written: usize,
-    /// Messages, and values that were copied or made without being in a step.
-    copied: usize,
-    /// What commands have allocated in collections, roughly.
-    built: usize,
     /// The work of the commands that write, which includes their searches.
     worked: usize,
+    /// What they have added to keys, as far as it is not in their steps.
+    built: usize,
     /// What apply counts for the commands that write: their replies, and what they build.
     replied: usize,
 }
@@ -129,9 +129,12 @@ impl<'a> Scratch<'a> {
         store: &'a mut Store,
         pulse: Pulse<'a>,
     ) -> Self {
-        let keys = Keys::new(known, store, &setting);
         let (steps, published, used) = Default::default();
-        let clock = Rc::new(Clock::start(setting.time));
+        let clock = Rc::new(Clock::with_memory(
+            setting.time,
+            MemoryBudget::new(setting.memory_bytes, setting.process),
+        ));
+        let keys = Keys::new(known, store, setting.now_ms, Rc::clone(&clock));
         Scratch {
             setting,
             keys,
@@ -153,6 +156,9 @@ impl<'a> Scratch<'a> {
 
     /// Fails if a command was refused for what all commands so far have taken together.
     pub fn check_exhaustion(&self) -> Result<(), String> {
+        if self.is_over() {
+            return Err(self.clock.error());
+        }
         self.keys.exhaustion.get().cloned().map_or(Ok(()), Err)
     }
 
@@ -162,21 +168,25 @@ impl<'a> Scratch<'a> {
 
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
-        let Keys { has_searched, needs_applied_log, needs_replay, tree_copies_bytes, .. } =
-            self.keys;
-        let Used { written: step_bytes, copied, built, worked, replied } = self.used;
-        let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
-        let (seen, written, growth_bytes) = self.keys.finish(&|| self.clock.keep_pulse(self.pulse));
+        let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
+        let Used { written: step_bytes, built, worked, replied } = self.used;
+        let lists_written = self.keys.written_count() <= self.setting.written_keys_max;
+        let is_predictable = lists_written && !self.keys.has_flushed() && !self.keys.has_amended;
+        let (seen, written, growth_bytes) =
+            self.keys.finish(lists_written, &|| self.clock.keep_pulse(self.pulse));
+        let peak_bytes = self.clock.memory.peak_bytes();
         Effects {
             seen,
             written,
             steps: self.steps,
             published: self.published,
-            built_bytes: step_bytes + copied + built,
-            is_certain: step_bytes + copied + worked + replied <= CERTAIN_BYTES,
+            // A copy or a run of zeros takes no memory yet. A node that loads it has it twice for a
+            // moment.
+            built_bytes: step_bytes + built.min(peak_bytes).max(2 * built.min(growth_bytes)),
+            is_certain: step_bytes + worked + replied <= CERTAIN_BYTES,
             needs_replay,
             growth_bytes,
-            tree_copies_bytes,
+            peak_bytes,
             is_predictable,
             has_searched,
             has_read_functions: self.has_read_functions,
@@ -207,10 +217,11 @@ impl<'a> Scratch<'a> {
         if self.steps.steps().needs_collections() { Support::InUse } else { self.setting.support }
     }
 
-    /// The index of the last change of a key; 0 if it does not exist.
+    /// As [`Store::watched_version`].
     pub fn version(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
         self.keys.see(db, key)?;
-        Ok(self.keys.store.database_mut(db).modified(key))
+        let modified = self.keys.store.database_mut(db).modified(key);
+        Ok(if modified == 0 { 0 } else { modified.max(self.keys.exchanged_at()) })
     }
 
     /// Nobody is told before the entry has taken effect.
@@ -293,13 +304,9 @@ impl<'a> Scratch<'a> {
         is_read: bool,
     ) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
-        self.keys.check_removal(command.0, &command.1)?;
-        let mut bounds = Bounds::allowance(
-            self.setting
-                .memory_bytes
-                .saturating_sub(self.keys.borrowed_bytes())
-                .max(self.setting.memory_bytes / 8),
-        );
+        // The interpreter gets a copy of the reply.
+        let free_bytes = self.clock.memory.measured_bytes();
+        let mut bounds = Bounds { built_bytes: free_bytes, ..Bounds::allowance(free_bytes / 2) };
         if !is_read {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
             bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);
@@ -310,14 +317,13 @@ impl<'a> Scratch<'a> {
             match (reply, run.excess()) {
                 (Some(reply), None) => {
                     if !is_read {
-                        let bytes = (run.used().work / WORK_PER_BYTE) as usize;
-                        self.used.worked += bytes;
-                        self.used.built += bytes.min(command.1.new_bytes_max().unwrap_or(bytes));
+                        self.used.worked += (run.used().work / WORK_PER_BYTE) as usize;
+                        self.used.built += run.used().built_bytes;
                         self.used.replied += reply.len() + run.used().built_bytes;
                     }
                     return Ok(reply);
                 }
-                (_, Some(excess)) => break excess,
+                (_, Some(excess)) => break self.keys.exhaust(excess),
                 (None, None) => {
                     if let Err(error) = self.check_time() {
                         break error;
@@ -337,7 +343,7 @@ impl<'a> Scratch<'a> {
         self.check_write(bytes)?;
         self.keys.refusal = None;
         let reply = self.run((db, invocation), self.moment(), false)?;
-        let (is_changed, grown_bytes) = self.keys.settle();
+        let is_changed = self.keys.settle();
         // It has ended half way at a key that it may not use. Applying it would do the rest.
         if let Some(refusal) = self.keys.refusal.take() {
             return Err(self.fail(refusal));
@@ -345,7 +351,12 @@ impl<'a> Scratch<'a> {
         if is_changed {
             self.used.written += bytes;
             self.steps.push(&RedisOp::to_write(db, Writing::Command(invocation)).into());
-            self.count(grown_bytes).map_err(|failure| self.fail(failure))?;
+        }
+        // No measurement shows the copies of a key, but its entry would be refused for them.
+        if self.used.built > self.setting.memory_bytes
+            && self.keys.growth_bytes() > self.setting.memory_bytes
+        {
+            self.clock.end_for_memory();
         }
         Ok(reply)
     }
@@ -357,6 +368,13 @@ impl<'a> Scratch<'a> {
             ReadOp::Values(_) | ReadOp::Lengths(_) | ReadOp::Versions(_) | ReadOp::Expiry(_) => {
                 Op::Read(op, sees)
                     .try_for_each_key(|used| self.keys.see(db, used.key).map(drop))?;
+                if let (ReadOp::Lengths(keys), Sees::Keys(_)) = (op, sees) {
+                    return Ok(self.keys.store.lengths(
+                        db,
+                        keys,
+                        CollectionSize::at(self.keys.agreed_level()),
+                    ));
+                }
                 op.execute_in(self.keys.store, (db, sees), budget, (seed, now_ms))
             }
             ReadOp::Range(range) => {
@@ -386,6 +404,9 @@ impl<'a> Scratch<'a> {
                 return Err(NOT_ALLOWED.to_owned());
             }
         };
+        if let Ok(found) = &found {
+            self.clock.take_memory(found.bytes())?;
+        }
         found.or_else(|failure: Failure| match failure.is_wrong_type() {
             true => Ok(Found::reply(error_reply(&failure.message))),
             false => Err(format!("ERR {}", failure.message)),
@@ -396,6 +417,9 @@ impl<'a> Scratch<'a> {
     pub(super) fn write(&mut self, ops: &Ops<'_>, bytes: usize) -> Result<(Outcome, bool), String> {
         self.check_write(bytes)?;
         match ops {
+            Ops::One(Step { db, op: Op::RemoveMany(keys), .. }) => {
+                keys.iter().try_for_each(|key| self.keys.touch_to_remove(*db, key))?
+            }
             Ops::One(step) => self.touch_keys(step)?,
             Ops::Transaction(all) => all.try_for_each_step(|step| self.touch_keys(step))?,
         }
@@ -406,7 +430,7 @@ impl<'a> Scratch<'a> {
         }
         let has_no_key =
             matches!(ops, Ops::One(Step { op: Op::Flush | Op::FlushAll | Op::Publish { .. }, .. }));
-        Ok((outcome, self.keys.settle().0 || has_no_key))
+        Ok((outcome, self.keys.settle() || has_no_key))
     }
 
     /// Loads the keys that the step may change.
@@ -423,7 +447,7 @@ impl<'a> Scratch<'a> {
     }
 
     /// Refuses a write that the entry could not hold, before it takes memory.
-    fn check_write(&self, bytes: usize) -> Result<(), String> {
+    fn check_write(&mut self, bytes: usize) -> Result<(), String> {
         let bytes_max = self.setting.limits.command_bytes_max();
         if self.used.written + bytes > bytes_max {
             return Err(self.keys.exhaust(format!(
@@ -431,19 +455,11 @@ impl<'a> Scratch<'a> {
                  not done"
             )));
         }
-        self.check_memory(bytes)
-    }
-
-    fn check_memory(&self, more_bytes: usize) -> Result<(), String> {
-        let Used { written, copied, built, .. } = self.used;
-        self.keys.check_memory(written + copied + built + more_bytes)
-    }
-
-    /// Counts memory that is in no step.
-    pub(super) fn count(&mut self, bytes: usize) -> Result<(), String> {
-        self.check_memory(bytes)?;
-        self.used.copied += bytes;
-        Ok(())
+        if self.used.written + bytes >= LONG_BUFFER_BYTES {
+            self.steps.reserve_upto(bytes_max.min(self.setting.memory_bytes));
+        }
+        // The bytes go into the step, and mostly into a key.
+        self.clock.take_memory(2 * bytes)
     }
 
     /// The keys of the operation must have been seen.
@@ -454,5 +470,5 @@ impl<'a> Scratch<'a> {
 }
 
 fn check_time(clock: &Clock, pulse: Pulse<'_>) -> Result<(), String> {
-    if clock.has_time(pulse) { Ok(()) } else { Err(format!("ERR {}", clock.error())) }
+    if clock.has_time(pulse) { Ok(()) } else { Err(clock.error()) }
 }

@@ -1,12 +1,13 @@
 //! Values of Lua as the words of a command, and its reply as a value, by the rules of Redis:
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#data-type-conversion>
 
+use super::memory::LONG_BUFFER_BYTES;
 use super::native::{Call, DECODED_BYTES_PER_BYTE, Made, VALUE_WORK, as_number};
 use super::numbers::redis_text;
 use super::replies::{FORMAT_BYTES, take_line};
 use crate::kv::{Limits, parse_integer};
 use crate::protocol::redis::resp::{CRLF, TextLimits, Version};
-use mlua::{IntoLua, MultiValue, Table, Value};
+use mlua::{IntoLua, Table, Value};
 use std::mem::replace;
 
 /// Most commands have no more words, and need no allocation.
@@ -24,14 +25,14 @@ pub struct Words {
 }
 
 impl Words {
-    /// Gives `values` to `execute` as words. The error is the reply.
+    /// Gives the arguments to `execute` as words. The error is the reply.
     pub fn with<T>(
         &mut self,
-        values: &MultiValue,
+        call: &Call<'_>,
         limits: &Limits,
         execute: impl FnOnce(&[&[u8]]) -> T,
     ) -> Result<T, String> {
-        let result = self.fill(values, limits).map(|()| {
+        let result = self.fill(call, limits).map(|()| {
             let mut begin = 0;
             let words = self.ends.iter().map(|end| &self.bytes[replace(&mut begin, *end)..*end]);
             if words.len() > FEW_WORDS {
@@ -50,7 +51,8 @@ impl Words {
 
     /// Applies the limits of a client's command. Each word is measured before it is copied, because a
     /// script can pass the same long string thousands of times.
-    fn fill(&mut self, values: &MultiValue, limits: &Limits) -> Result<(), String> {
+    fn fill(&mut self, call: &Call<'_>, limits: &Limits) -> Result<(), String> {
+        let values = &call.arguments;
         if values.is_empty() {
             return Err(
                 "ERR Please specify at least one argument for this redis lib call".to_owned()
@@ -59,18 +61,22 @@ impl Words {
         let limits = TextLimits::new(limits);
         for value in values {
             match (value, as_number(value)) {
-                (Value::String(text), _) => self.push(&text.as_bytes(), &limits)?,
-                (_, Some(number)) => self.push(redis_text(number).as_bytes(), &limits)?,
+                (Value::String(text), _) => self.push(&text.as_bytes(), &limits, call)?,
+                (_, Some(number)) => self.push(redis_text(number).as_bytes(), &limits, call)?,
                 _ => {
                     let why = "ERR Lua redis lib command arguments must be strings or integers";
                     return Err(why.to_owned());
                 }
             }
         }
+        // A command has two more copies of its words before anything else asks for memory.
+        if self.bytes.len() >= LONG_BUFFER_BYTES {
+            call.meter.take_memory(2 * self.bytes.len()).map_err(|error| error.to_string())?;
+        }
         Ok(())
     }
 
-    fn push(&mut self, word: &[u8], limits: &TextLimits) -> Result<(), String> {
+    fn push(&mut self, word: &[u8], limits: &TextLimits, call: &Call<'_>) -> Result<(), String> {
         let (length, limit) = (word.len(), limits.argument_bytes_max);
         if length > limit {
             return Err(format!(
@@ -80,6 +86,9 @@ impl Words {
         let (end, limit) = (self.bytes.len() + length, limits.command_bytes_max);
         if end > limit {
             return Err(format!("ERR command of {end} bytes or more, the limit is {limit} bytes"));
+        }
+        if end >= LONG_BUFFER_BYTES && end > self.bytes.capacity() {
+            call.meter.take_memory(2 * end - length).map_err(|error| error.to_string())?;
         }
         self.bytes.extend_from_slice(word);
         self.ends.push(end);
@@ -184,7 +193,7 @@ impl<'a> ReplyReader<'a> {
 mod tests {
     use super::*;
     use crate::script::meter::Meter;
-    use mlua::Lua;
+    use mlua::{Lua, MultiValue};
 
     #[test]
     fn each_type_of_resp3_becomes_the_value_that_it_is_in_redis() {

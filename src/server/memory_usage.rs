@@ -27,6 +27,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().set_memory(MemoryUsage {
             limit_bytes,
             resident_bytes: own_bytes + kernel_bytes,
+            kernel_bytes,
             voters_limit_bytes: peers.lowest_memory_limit(),
             voters_pressure_bytes: peers.highest_memory_pressure(),
         });

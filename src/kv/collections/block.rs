@@ -16,6 +16,7 @@
 use super::Pair;
 use super::bytes::Bytes;
 use super::entry_words::FieldNames;
+use super::long::LongElement;
 use super::record::{self, Encoded};
 use super::totals::{Footprint, RawPair};
 use crate::kv::ordered::head_of;
@@ -94,31 +95,6 @@ pub(super) fn zeroed(len: usize) -> Rc<[u8]> {
     std::iter::repeat_n(0, len).collect()
 }
 
-/// An element in an allocation of its own, so that a change of its neighbours does not copy it.
-#[derive(Clone)]
-pub(super) struct LongElement {
-    /// The key and the value.
-    pub bytes: Rc<[u8]>,
-    key_len: usize,
-    /// The [`head_of`] the key, which decides most comparisons without a cache miss.
-    head: u64,
-    hash: u64,
-}
-
-impl LongElement {
-    pub fn new((key, value): RawPair<'_>, hash: u64) -> Self {
-        let joined = || {
-            let mut bytes = zeroed(key.len() + value.len());
-            let place = Rc::get_mut(&mut bytes).expect("the allocation is new");
-            place[..key.len()].copy_from_slice(key);
-            place[key.len()..].copy_from_slice(value);
-            bytes
-        };
-        let bytes = if key.is_empty() { value.into() } else { joined() };
-        LongElement { bytes, key_len: key.len(), head: head_of(key), hash }
-    }
-}
-
 /// An element that is not decoded yet.
 #[derive(Clone, Copy)]
 pub(super) enum StoredElement<'a> {
@@ -131,7 +107,7 @@ impl<'a> StoredElement<'a> {
     pub fn key(self) -> Bytes<'a> {
         match self {
             StoredElement::Record(bytes) => record::key(bytes),
-            StoredElement::Long(long) => Bytes::from(&long.bytes[..long.key_len]),
+            StoredElement::Long(long) => long.key(),
         }
     }
 
@@ -139,7 +115,7 @@ impl<'a> StoredElement<'a> {
     pub fn value(self, names: &FieldNames) -> Bytes<'a> {
         match self {
             StoredElement::Record(bytes) => record::value(bytes, names),
-            StoredElement::Long(long) => Bytes::from(&long.bytes[long.key_len..]),
+            StoredElement::Long(long) => long.value().into(),
         }
     }
 
@@ -147,7 +123,7 @@ impl<'a> StoredElement<'a> {
     pub fn value_len(self, names: &FieldNames) -> usize {
         match self {
             StoredElement::Record(bytes) => record::value_len(bytes, names),
-            StoredElement::Long(long) => long.bytes.len() - long.key_len,
+            StoredElement::Long(long) => long.value().len(),
         }
     }
 
@@ -170,13 +146,11 @@ impl<'a> StoredElement<'a> {
         if let Some(pair) = self.plain() {
             return Footprint::of(pair);
         }
-        let (key, value) = self.pair(names);
-        match self {
-            StoredElement::Record(_) => Footprint::of((&key, &value)),
-            StoredElement::Long(long) => {
-                Footprint { hash: long.hash, key_len: key.len(), value_len: value.len() }
-            }
+        if let StoredElement::Long(long) = self {
+            return long.footprint();
         }
+        let (key, value) = self.pair(names);
+        Footprint::of((&key, &value))
     }
 
     #[inline]
@@ -185,8 +159,8 @@ impl<'a> StoredElement<'a> {
             return own.cmp(key);
         }
         match self {
-            StoredElement::Long(long) if long.head != head => long.head.cmp(&head),
-            _ => self.key()[..].cmp(key),
+            StoredElement::Long(long) => long.compare(key, head),
+            StoredElement::Record(_) => self.key()[..].cmp(key),
         }
     }
 }
@@ -272,7 +246,7 @@ impl<'a> Block<'a> {
         let has_key = record::key_matcher(key);
         self.elements().enumerate().find(|(_, element)| match element {
             StoredElement::Record(bytes) => has_key(bytes),
-            StoredElement::Long(long) => long.bytes[..long.key_len] == *key,
+            StoredElement::Long(long) => long.key() == key,
         })
     }
 }

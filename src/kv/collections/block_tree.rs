@@ -17,9 +17,11 @@
 use super::block::{Block, StoredElement};
 use super::leaf::{LEAF_WEIGHT_MAX, Leaf, Splice};
 use super::leaf::{allocation_bytes, clone_with_capacity, insert_tightly, shared_bytes, trim};
+use super::long::LongElement;
 use crate::kv::evacuation::Evacuation;
 use crate::kv::ordered::head_of;
 use crate::kv::{FreeBudget, Key};
+use std::ops::Range;
 use std::rc::Rc;
 
 /// The most children of an inner node.
@@ -170,6 +172,11 @@ impl BlockTree {
         if let Some(upper) = self.splice_below(rank, extends, splice) {
             *self = BlockTree::of(Node::Inner(vec![self.clone(), upper]));
         }
+        self.collapse_root();
+    }
+
+    #[inline]
+    fn collapse_root(&mut self) {
         while let Node::Inner(children) = &*self.node
             && let [only] = &children[..]
         {
@@ -186,7 +193,6 @@ impl BlockTree {
     ) -> Option<Self> {
         let changes_first = rank == 0 && splice.removes != splice.new.is_some();
         let mut needs_recount = true;
-        splice.copied_nodes += usize::from(Rc::strong_count(&self.node) > 1);
         let upper = match Rc::make_mut(&mut self.node) {
             Node::Leaf(leaf) => splice_leaf(leaf, rank, extends, splice),
             Node::Inner(children) => {
@@ -210,20 +216,80 @@ impl BlockTree {
         upper
     }
 
+    /// Takes out the leaf that has this rank, or that leaf's parent if all of it is `within` these
+    /// ranks. The leaf must be within them, and the whole tree must not.
+    pub fn cut(&mut self, rank: usize, within: &Range<usize>) -> BlockTree {
+        let is_meant = |tree: &BlockTree, start: usize| match &*tree.node {
+            Node::Leaf(_) => true,
+            Node::Inner(children) => {
+                children[0].is_leaf() && within.start <= start && start + tree.len <= within.end
+            }
+        };
+        let cut = self.exchange(rank, 0, Leaf::default(), &is_meant);
+        self.collapse_root();
+        cut
+    }
+
+    /// Replaces the leaf that has this rank by one with some of its elements.
+    pub fn replace_leaf(&mut self, rank: usize, leaf: Leaf) {
+        self.exchange(rank, 0, leaf, &|tree, _| tree.is_leaf());
+        self.collapse_root();
+    }
+
+    fn is_leaf(&self) -> bool {
+        matches!(*self.node, Node::Leaf(_))
+    }
+
+    /// Puts `leaf` in place of the first subtree on the way to `rank` that `is_meant`, and returns that.
+    /// `start` is the rank of a subtree's first element in the whole tree.
+    fn exchange(
+        &mut self,
+        rank: usize,
+        start: usize,
+        leaf: Leaf,
+        is_meant: &dyn Fn(&BlockTree, usize) -> bool,
+    ) -> BlockTree {
+        if is_meant(self, start) {
+            return std::mem::replace(self, BlockTree::of(Node::Leaf(leaf)));
+        }
+        let Node::Inner(children) = Rc::make_mut(&mut self.node) else {
+            unreachable!("a leaf is always meant")
+        };
+        let mut in_child = rank - start;
+        let at = locate(children, self.len, &mut in_child);
+        let old = children[at].exchange(rank, rank - in_child, leaf, is_meant);
+        merge_sparse(children, at);
+        self.renew_first();
+        self.recount();
+        old
+    }
+
+    pub fn for_each_leaf(&self, visit: &mut dyn FnMut(&Leaf)) {
+        match &*self.node {
+            Node::Leaf(leaf) => visit(leaf),
+            Node::Inner(children) => children.iter().for_each(|child| child.for_each_leaf(visit)),
+        }
+    }
+
     /// Shows the unshared nodes from this rank on to the evacuation. Returns the rank at which that has
     /// paused, which is above `from_rank`.
-    pub fn evacuate(&mut self, from_rank: usize, evacuation: &mut Evacuation) -> Option<usize> {
+    pub fn evacuate(
+        &mut self,
+        from_rank: usize,
+        evacuation: &mut Evacuation,
+        moved: &mut Vec<LongElement>,
+    ) -> Option<usize> {
         self.first.evacuate(evacuation);
         match evacuation.rc(&mut self.node) {
             None => {}
-            Some(Node::Leaf(leaf)) => leaf.evacuate(evacuation),
+            Some(Node::Leaf(leaf)) => leaf.evacuate(evacuation, moved),
             Some(Node::Inner(children)) => {
                 evacuation.vec(children);
                 let mut start = 0;
                 for child in children {
                     if from_rank < start + child.len
                         && let Some(rank) =
-                            child.evacuate(from_rank.saturating_sub(start), evacuation)
+                            child.evacuate(from_rank.saturating_sub(start), evacuation, moved)
                     {
                         return Some(start + rank);
                     }

@@ -5,11 +5,14 @@
 //! allocation (`packed.rs`), and a larger one is a tree (`block_tree.rs`). Which of the two a node uses
 //! is not part of the state.
 
+mod ranges;
+
 use super::block::{Block, StoredElement};
 use super::block_tree::BlockTree;
 use super::bytes::Bytes;
 use super::entry_words::FieldNames;
 use super::leaf::{NewElement, Splice, shared_bytes};
+use super::long::LongElement;
 use super::order::OrderHash;
 use super::packed;
 use super::record::Encoded;
@@ -102,8 +105,6 @@ struct Large {
     order: Cell<OrderHash>,
     /// How many elements were removed or replaced since the collection became a tree.
     removals: u16,
-    /// See [`Collection::copied_bytes`].
-    copied_bytes: usize,
     names: FieldNames,
     tree: BlockTree,
 }
@@ -136,11 +137,6 @@ impl Collection {
         }
     }
 
-    /// The most that changes have copied so far because a clone shared the nodes of the tree.
-    pub fn copied_bytes(&self) -> usize {
-        if let Form::Large(large) = &self.0 { large.copied_bytes } else { 0 }
-    }
-
     /// The most that a command with so many arguments after its key copies of a shared tree. `adds`: it
     /// adds elements, which in a list or a stream lie together.
     pub fn bytes_to_edit(&self, arguments: usize, adds: bool) -> usize {
@@ -161,13 +157,11 @@ impl Collection {
     }
 
     #[inline]
-    pub fn len_of_packed(bytes: &[u8]) -> usize {
-        packed::totals(bytes).len
+    pub fn snapshot_bytes_of_packed(bytes: &[u8]) -> usize {
+        packed::totals(bytes).snapshot_bytes()
     }
 
-    /// [`Collection::memory_bytes`] of a packed collection.
-    #[inline]
-    pub fn memory_bytes_of_packed(bytes: &[u8]) -> usize {
+    pub fn loaded_bytes_of_packed(bytes: &[u8]) -> usize {
         packed::totals(bytes).loaded_bytes()
     }
 
@@ -177,7 +171,12 @@ impl Collection {
         evacuation.pass();
         let Form::Large(large) = &mut self.0 else { return None };
         let large = Rc::get_mut(large)?;
-        large.tree.evacuate(from_rank, evacuation).filter(|rank| *rank < large.totals.len)
+        let mut moved = Vec::new();
+        let next = large.tree.evacuate(from_rank, evacuation, &mut moved);
+        for member in moved {
+            large.share_again(&member);
+        }
+        next.filter(|rank| *rank < large.totals.len)
     }
 }
 
@@ -253,19 +252,18 @@ impl Collection {
         }
     }
 
-    /// An upper bound of the bytes of all decoded elements, for estimates of replies and snapshots.
-    /// `MEMORY USAGE` reads it from the key's record, so it must stay [`Collection::loaded_bytes`].
-    pub fn memory_bytes(&self) -> usize {
-        self.loaded_bytes()
+    /// The length of its elements in a snapshot, and about that in a reply. Every node has the same
+    /// figure.
+    pub fn snapshot_bytes(&self) -> usize {
+        self.totals().snapshot_bytes()
     }
 
-    /// The size by which work on the whole collection is counted. Every node has the same figure.
+    /// What the whole collection counts in an entry below feature level 10.
     pub fn tree_bytes(&self) -> usize {
         self.totals().tree_bytes()
     }
 
-    /// The size that `MEMORY USAGE` reports. Every node has the same figure, so an outcome may
-    /// contain it.
+    /// What `MEMORY USAGE` reports below feature level 10. No form of these elements takes much more.
     pub fn loaded_bytes(&self) -> usize {
         self.totals().loaded_bytes()
     }
@@ -388,7 +386,6 @@ impl Collection {
             totals: Totals::default(),
             order: Cell::default(),
             removals: 0,
-            copied_bytes: 0,
             names: FieldNames::default(),
             tree: BlockTree::default(),
         };
@@ -459,6 +456,11 @@ impl Large {
         }
         let added = pair.map(Footprint::of);
         let new = pair.zip(added).map(|(pair, added)| {
+            if self.layout == Layout::SortedSet
+                && let Some(member) = LongElement::of_member(pair, added.hash)
+            {
+                return NewElement::Long(self.shared(member));
+            }
             NewElement::new(Encoded::for_tree(self.layout, pair, &mut self.names), pair, added.hash)
         });
         let is_at_queue_end = (rank == 0 || rank + 1 >= self.totals.len)
@@ -469,15 +471,32 @@ impl Large {
             is_at_queue_end,
             names: &self.names,
             removed: None,
-            copied_nodes: 0,
+            added,
+            is_list,
         };
         self.tree.splice(rank, &mut splice);
-        self.copied_bytes += splice.copied_nodes * NODE_BYTES;
         self.totals.exchange(splice.removed, added);
         self.removals = self.removals.saturating_add(u16::from(removes));
         if is_list {
             let hash = |footprint: Footprint| footprint.hash;
             self.order.get_mut().splice(rank, splice.removed.map(hash), added.map(hash));
+        }
+    }
+
+    /// Lets an element of a sorted set share the allocation of its member's other element.
+    fn shared(&self, mut member: LongElement) -> LongElement {
+        if let Ok((_, StoredElement::Long(partner))) = self.tree.search(&member.partner_key()) {
+            member.share_with(partner);
+        }
+        member
+    }
+
+    /// The first element of this member has moved. Writing the second one anew makes it follow.
+    fn share_again(&mut self, member: &LongElement) {
+        let key = member.partner_key();
+        if let Ok((rank, StoredElement::Long(partner))) = self.tree.search(&key) {
+            let score = partner.value().to_vec();
+            self.splice(rank, true, Some((&key, &score)));
         }
     }
 
@@ -598,7 +617,7 @@ mod tests {
             let mut copy = Collection::new(Layout::Hash);
             pairs().for_each(|(key, value)| copy.push(&key, &value));
             prop_assert_eq!(copy.digest(), collection.digest());
-            prop_assert_eq!(copy.memory_bytes(), collection.loaded_bytes());
+            prop_assert_eq!(copy.loaded_bytes(), collection.loaded_bytes());
         }
     }
 }

@@ -7,17 +7,19 @@
 //!
 //! The capacity follows the contents in both directions, so a half-empty leaf wastes little.
 
-use super::block::{Block, LongElement, SIZE_OF_LONG, size_of_record, span, write_record};
+use super::block::{Block, SIZE_OF_LONG, StoredElement, size_of_record, span, write_record};
 use super::entry_words::FieldNames;
+use super::long::LongElement;
 use super::record::Encoded;
-use super::totals::{Footprint, RawPair};
+use super::sums::LeafSums;
+use super::totals::{Footprint, RawPair, Totals};
 use crate::kv::evacuation::Evacuation;
 use std::ops::Range;
 
 /// A heavier leaf splits. The weight is the length of the block, plus a share for each long element.
 pub(super) const LEAF_WEIGHT_MAX: usize = 2048;
-/// With its size byte, this limits a leaf to 32 long elements, and so bounds a step of freeing.
-const LONG_WEIGHT: usize = 63;
+/// With its size byte, this limits a leaf to 64 long elements, and so bounds a step of freeing.
+const LONG_WEIGHT: usize = 31;
 /// The least mean weight. This limits a leaf to 170 elements, which bounds the search for a rank, and
 /// how far a step of freeing exceeds a budget of elements.
 const ELEMENT_WEIGHT_MIN: usize = 12;
@@ -43,7 +45,10 @@ pub(super) fn shared_bytes(bytes: usize) -> usize {
 }
 
 fn capacity_for(bytes: usize) -> usize {
-    allocation_bytes(bytes.next_multiple_of(CAPACITY_STEP_BYTES))
+    // A leaf of long elements has only their sizes here.
+    const SIZES_BYTES: usize = LEAF_WEIGHT_MAX / (1 + LONG_WEIGHT);
+    let step = if bytes <= SIZES_BYTES { SIZES_BYTES } else { CAPACITY_STEP_BYTES };
+    allocation_bytes(bytes.next_multiple_of(step))
 }
 
 /// Unlike `shrink_to`, this never leaves the items in an allocation of a larger size class.
@@ -106,23 +111,35 @@ pub(super) struct Splice<'a> {
     pub names: &'a FieldNames,
     /// The leaf reports here what it has removed.
     pub removed: Option<Footprint>,
-    /// How many nodes on the way were shared.
-    pub copied_nodes: usize,
+    pub added: Option<Footprint>,
+    pub is_list: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Leaf {
     bytes: Vec<u8>,
-    longs: Vec<LongElement>,
+    /// Most leaves have none, and keep the space for their sums.
+    longs: Option<Box<Longs>>,
     len: usize,
-    /// The memory that `longs` points to.
-    long_bytes: usize,
+    sums: LeafSums,
+}
+
+#[derive(Default)]
+struct Longs {
+    elements: Vec<LongElement>,
+    /// The memory that they point to.
+    heap_bytes: usize,
 }
 
 impl Clone for Leaf {
     fn clone(&self) -> Self {
-        let (bytes, longs) = (clone_with_capacity(&self.bytes), clone_with_capacity(&self.longs));
-        Leaf { bytes, longs, ..*self }
+        let copy =
+            |it: &Longs| Box::new(Longs { elements: clone_with_capacity(&it.elements), ..*it });
+        Leaf {
+            bytes: clone_with_capacity(&self.bytes),
+            longs: self.longs.as_deref().map(copy),
+            ..*self
+        }
     }
 }
 
@@ -133,9 +150,42 @@ impl Leaf {
         for part in parts {
             bytes.extend_from_slice(part);
         }
-        let longs = [lower.longs, upper.longs].concat();
-        let long_bytes = longs.iter().map(|long| shared_bytes(long.bytes.len())).sum();
-        Leaf { bytes, longs, len: lower.sizes.len() + upper.sizes.len(), long_bytes }
+        let elements = [lower.longs, upper.longs].concat();
+        let heap_bytes = elements.iter().map(LongElement::heap_bytes).sum();
+        let longs = (!elements.is_empty()).then(|| Box::new(Longs { elements, heap_bytes }));
+        Leaf { bytes, longs, len: lower.sizes.len() + upper.sizes.len(), sums: LeafSums::stale() }
+    }
+
+    /// A leaf of the elements for which `stays` returns true.
+    pub fn filtered(
+        mut block: Block<'_>,
+        stays: &mut dyn FnMut(StoredElement<'_>) -> bool,
+    ) -> Self {
+        let mut records = Vec::with_capacity(block.records.len());
+        let mut sizes = Vec::with_capacity(block.sizes.len());
+        let mut longs = Vec::with_capacity(block.longs.len());
+        while let (before, Some(element)) = (block, block.pop_front()) {
+            if stays(element) {
+                sizes.push(before.sizes[0]);
+                match element {
+                    StoredElement::Long(long) => longs.push(long.clone()),
+                    StoredElement::Record(_) => {
+                        records.extend_from_slice(&before.records[..span(before.sizes[0])]);
+                    }
+                }
+            }
+        }
+        Leaf::joined(Block { records: &records, sizes: &sizes, longs: &longs }, Block::default())
+    }
+
+    #[inline]
+    fn longs(&self) -> &[LongElement] {
+        self.longs.as_ref().map_or(&[], |longs| &longs.elements)
+    }
+
+    /// See [`LeafSums::get`].
+    pub fn sums(&self) -> Option<(Totals, u64)> {
+        self.sums.get(self.len)
     }
 
     pub fn len(&self) -> usize {
@@ -144,7 +194,7 @@ impl Leaf {
 
     #[inline]
     pub fn block(&self) -> Block<'_> {
-        Block::new(&self.bytes, self.len, &self.longs)
+        Block::new(&self.bytes, self.len, self.longs())
     }
 
     pub fn weight(&self) -> usize {
@@ -152,7 +202,7 @@ impl Leaf {
     }
 
     fn weight_of_bytes(&self) -> usize {
-        self.bytes.len() + self.longs.len() * LONG_WEIGHT
+        self.bytes.len() + self.longs().len() * LONG_WEIGHT
     }
 
     pub fn has_space_for(&self, new: &NewElement<'_>) -> bool {
@@ -162,12 +212,11 @@ impl Leaf {
 
     #[inline]
     pub fn heap_bytes(&self) -> usize {
-        self.own_bytes() + self.long_bytes
-    }
-
-    #[inline]
-    fn own_bytes(&self) -> usize {
-        self.bytes.capacity() + allocation_bytes(self.longs.capacity() * size_of::<LongElement>())
+        let of_longs = self.longs.as_ref().map_or(0, |longs| {
+            let places = allocation_bytes(longs.elements.capacity() * size_of::<LongElement>());
+            size_of::<Longs>() + places + longs.heap_bytes
+        });
+        self.bytes.capacity() + of_longs
     }
 
     pub fn splice(&mut self, rank: usize, splice: &mut Splice<'_>) {
@@ -177,15 +226,18 @@ impl Leaf {
         if splice.removes {
             splice.removed = after.pop_front().map(|old| old.footprint(splice.names));
         }
-        if old_size == Some(SIZE_OF_LONG) {
-            self.long_bytes -= shared_bytes(self.longs.remove(long_at).bytes.len());
-            trim(&mut self.longs);
+        let list_rank = splice.is_list.then_some(rank);
+        let sums = self.sums.after(self.len, list_rank, splice.removed, splice.added);
+        self.sums = sums.unwrap_or_else(LeafSums::stale);
+        if let (Some(SIZE_OF_LONG), Some(longs)) = (old_size, &mut self.longs) {
+            longs.heap_bytes -= longs.elements.remove(long_at).heap_bytes();
+            trim(&mut longs.elements);
         }
         let new_size = splice.new.as_ref().map(NewElement::size);
         let (old_span, new_span) = (old_size.map_or(0, span), new_size.map_or(0, span));
         let needed = self.bytes.len() + new_span + usize::from(!splice.removes) - old_span;
         if needed > self.bytes.capacity() {
-            let will_fill = splice.is_at_queue_end && new_span > 0 && self.longs.is_empty();
+            let will_fill = splice.is_at_queue_end && new_span > 0 && self.longs().is_empty();
             let least = if will_fill { LEAF_WEIGHT_MAX } else { 0 };
             reallocate(&mut self.bytes, capacity_for(needed.max(least)));
         }
@@ -195,8 +247,9 @@ impl Leaf {
                 write_record(&mut self.bytes[start..start + new_span], record);
             }
             Some(NewElement::Long(long)) => {
-                self.long_bytes += shared_bytes(long.bytes.len());
-                insert_tightly(&mut self.longs, long_at, long.clone());
+                let longs = self.longs.get_or_insert_default();
+                longs.heap_bytes += long.heap_bytes();
+                insert_tightly(&mut longs.elements, long_at, long.clone());
             }
             None => {}
         }
@@ -252,11 +305,15 @@ impl Leaf {
         upper
     }
 
-    pub fn evacuate(&mut self, evacuation: &mut Evacuation) {
+    /// Adds the members of a sorted set that have moved to `moved`.
+    pub fn evacuate(&mut self, evacuation: &mut Evacuation, moved: &mut Vec<LongElement>) {
         evacuation.vec(&mut self.bytes);
-        evacuation.vec(&mut self.longs);
-        for long in &mut self.longs {
-            evacuation.bytes(&mut long.bytes);
+        let Some(longs) = &mut self.longs else { return };
+        evacuation.vec(&mut longs.elements);
+        for long in &mut longs.elements {
+            if long.evacuate(evacuation) {
+                moved.push(long.clone());
+            }
         }
     }
 }

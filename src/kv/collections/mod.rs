@@ -13,6 +13,7 @@ mod collection;
 mod entry_words;
 mod fields;
 mod leaf;
+mod long;
 #[cfg(test)]
 mod model_tests;
 mod order;
@@ -21,6 +22,7 @@ mod record;
 mod saved;
 mod sorted_set;
 mod stream;
+mod sums;
 mod totals;
 
 pub(super) use block_tree::BlockRemains;
@@ -113,8 +115,8 @@ impl Slot {
         )
     }
 
-    pub fn memory_bytes(&self) -> usize {
-        SLOT_BYTES + self.key.len() + self.collection.memory_bytes()
+    pub fn snapshot_bytes(&self) -> usize {
+        SLOT_BYTES + self.key.len() + self.collection.snapshot_bytes()
     }
 
     /// When the key or one of its fields expires next.

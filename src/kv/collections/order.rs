@@ -30,6 +30,41 @@ impl OrderHash {
         OrderHash { value, ..OrderHash::default() }
     }
 
+    /// The hash of `len` elements after a change, unless that depends on the other elements.
+    #[inline]
+    pub fn after_change(
+        value: u64,
+        len: usize,
+        rank: usize,
+        old: Option<u64>,
+        new: Option<u64>,
+    ) -> Option<u64> {
+        Some(match (old, new) {
+            (None, Some(new)) if rank == 0 => value.wrapping_mul(BASE).wrapping_add(new),
+            (Some(old), None) if rank == 0 => value.wrapping_sub(old).wrapping_mul(INVERSE_OF_BASE),
+            (None, Some(new)) if rank == len => OrderHash::joined(value, rank, new),
+            (Some(old), None) if rank + 1 == len => {
+                OrderHash::joined(value, rank, old.wrapping_neg())
+            }
+            (Some(old), Some(new)) => OrderHash::joined(value, rank, new.wrapping_sub(old)),
+            _ => return None,
+        })
+    }
+
+    /// The hash of two lists one after the other.
+    #[inline]
+    pub fn joined(front: u64, front_len: usize, back: u64) -> u64 {
+        front.wrapping_add(back.wrapping_mul(weight(front_len)))
+    }
+
+    /// The elements with these ranks, which are at an end of the list and have the hash `part`, are
+    /// gone.
+    pub fn cut(&mut self, ranks: Range<usize>, part: u64) {
+        let rest = OrderHash::joined(self.value, ranks.start, part.wrapping_neg());
+        let shift = if ranks.start == 0 { ranks.end as u32 } else { 0 };
+        *self = OrderHash::of(rest.wrapping_mul(INVERSE_OF_BASE.wrapping_pow(shift)));
+    }
+
     /// Moves the cursor in a list of `len` elements. `hashes` is asked for the elements between `rank`
     /// and the cursor or an end, whichever is nearest.
     pub fn seek<I>(&mut self, rank: usize, len: usize, hashes: impl FnOnce(Range<usize>) -> I)
@@ -112,7 +147,7 @@ mod tests {
                 }
                 let copy = list_of(list.iter(0..list.len()).map(|(_, value)| value));
                 prop_assert_eq!(copy.order_hash(), list.order_hash());
-                prop_assert_eq!(copy.memory_bytes(), list.loaded_bytes());
+                prop_assert_eq!(copy.loaded_bytes(), list.loaded_bytes());
             }
         }
     }

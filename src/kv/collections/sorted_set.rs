@@ -6,13 +6,16 @@
 //! | 1, hash of the member 4, member | score 8 |
 //!
 //! Scores are encoded so that their bytes have the order of the numbers. So the rank of a member's first
-//! element is its rank in the set.
+//! element is its rank in the set. In memory, both share the bytes of a long member (`long.rs`).
 
+use super::entry_words::FieldNames;
 use super::fields::{HASHED_BYTES, hashed_key};
 use super::{Bytes, Collection, Pair, number_at};
 
 pub(super) const BY_SCORE: u8 = 0;
 pub(super) const BY_MEMBER: u8 = 1;
+/// The section and the score before a member.
+pub(super) const SCORED_BYTES: usize = 9;
 const SIGN: u64 = 1 << 63;
 
 /// A member with its score.
@@ -38,7 +41,7 @@ fn score_key(ordered: u64, member: &[u8]) -> Vec<u8> {
 /// What either element of a member says.
 pub(crate) fn scored<'a>((key, value): Pair<'a>) -> Scored<'a> {
     let (skipped, score) = match key.first() {
-        Some(&BY_SCORE) => (9, score_at(&key, 1)),
+        Some(&BY_SCORE) => (SCORED_BYTES, score_at(&key, 1)),
         _ => (HASHED_BYTES, score_at(&value, 0)),
     };
     (key.skip(skipped), score)
@@ -86,6 +89,23 @@ impl Collection {
         self.remove_at(rank);
         self.delete(&key);
         key.len()
+    }
+
+    /// Removes the second elements of some members, in the leaf that has this rank. Their first elements
+    /// have the keys from `lowest` to `highest`. Returns the first rank of the next leaf.
+    pub fn remove_from_index(&mut self, rank: usize, lowest: &[u8], highest: &[u8]) -> usize {
+        let (low, high) = (number_at(lowest, 1), number_at(highest, 1));
+        self.remove_in_leaf(rank, &|element| {
+            let score = number_at(&element.value(FieldNames::NONE), 0);
+            if !(low..=high).contains(&score) {
+                return false;
+            }
+            let key = element.key();
+            let member = key.get(HASHED_BYTES..);
+            key.first() == Some(&BY_MEMBER)
+                && (score > low || member >= lowest.get(SCORED_BYTES..))
+                && (score < high || member <= highest.get(SCORED_BYTES..))
+        })
     }
 
     pub fn member_rank(&self, member: &[u8], score: f64) -> usize {

@@ -3,6 +3,9 @@
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+/// The two lengths of an element in a snapshot. From level 10 on, this is part of the log's format too.
+const SNAPSHOT_ELEMENT_BYTES: usize = 8;
+
 // These figures describe the memory of version 0.4. All are part of the log's format: a change needs a
 // feature level.
 const TREE_BASE_BYTES: usize = 96;
@@ -76,6 +79,19 @@ impl Totals {
             self.allocated_bytes -= old.allocated_bytes();
             self.wide -= usize::from(old.is_wide());
         }
+    }
+
+    pub fn remove(&mut self, part: Totals) {
+        self.digest = self.digest.wrapping_sub(part.digest);
+        self.len -= part.len;
+        self.bytes -= part.bytes;
+        self.allocated_bytes -= part.allocated_bytes;
+        self.wide -= part.wide;
+    }
+
+    #[inline]
+    pub fn snapshot_bytes(self) -> usize {
+        self.bytes + self.len * SNAPSHOT_ELEMENT_BYTES
     }
 
     pub fn tree_bytes(self) -> usize {

@@ -8,7 +8,7 @@ use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::store::{Data, EventClass, Stored};
 use crate::kv::units::BYTES_PER_WORK;
-use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, LEVEL_8, LEVEL_9, Stay};
+use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, LEVEL_8, LEVEL_9, LEVEL_10, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -28,12 +28,18 @@ pub(super) const PART_BYTES: usize = 64 * 1024;
 
 /// The memory of an element besides its bytes, roughly.
 const ELEMENT_BYTES: usize = 48;
+/// The same in a list or a set, from level 10 on. Both are part of the log's format.
+const MEMBER_BYTES: usize = 12;
+/// The work of dropping a leaf or passing one of its elements, and that of filtering a leaf. Both only
+/// decide when a command pauses.
+const VISIT_WORK: u64 = 60;
+const FILTER_WORK: u64 = 3000;
 
 /// See [`Context::keep_operand`]. Part of the log's format from level 9 on.
 const UNCOUNTED_OPERANDS: usize = 256;
 
 /// A removal copies the rest of a collection instead, if that is at most this part of it, and has at
-/// most so many bytes. A transaction keeps both until its end. Part of the log's format from level 9 on.
+/// most so many bytes. A transaction keeps both until its end. Part of the log's format at level 9.
 const COPIED_REST_PART: usize = 32;
 const COPIED_REST_BYTES_MAX: usize = 1024 * 1024;
 
@@ -68,6 +74,8 @@ pub(super) struct Context {
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
+    /// At how many places it has changed collections. Every node counts the same.
+    pub edits: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
 }
@@ -88,6 +96,9 @@ pub(super) struct Mailbox {
     /// The question and the answer of [`Context::key_from`].
     pub wanted_from: Option<(Db, Key)>,
     pub found_key: Option<Option<Key>>,
+    /// The question and the answer of [`Context::exchange_tables`].
+    pub wanted_exchange: Option<[Db; 2]>,
+    pub has_exchanged: Option<bool>,
     /// Collections that may be large, and that the store should free.
     pub discarded: Vec<Collection>,
 }
@@ -191,6 +202,17 @@ impl Context {
         })
     }
 
+    /// Returns whether the store has done so.
+    pub fn exchange_tables(&self, dbs: [Db; 2]) -> impl Future<Output = bool> {
+        poll_fn(move |_| {
+            let mut mailbox = self.mailbox.borrow_mut();
+            mailbox.has_exchanged.take().map(Poll::Ready).unwrap_or_else(|| {
+                mailbox.wanted_exchange = Some(dbs);
+                Poll::Pending
+            })
+        })
+    }
+
     /// The collection of a key, which is empty if the key does not exist.
     pub fn read(&self, key: &[u8], of: Type) -> impl Future<Output = Result<Collection, String>> {
         poll_fn(move |_| self.poll_read(key, of))
@@ -265,6 +287,25 @@ impl Context {
         self.built_bytes.set(self.built_bytes.get().saturating_add(ELEMENT_BYTES + bytes));
     }
 
+    /// Like `build`, for an element of a list or a set.
+    pub fn build_member(&self, bytes: usize) {
+        let overhead = if self.agreed_level >= LEVEL_10 { MEMBER_BYTES } else { ELEMENT_BYTES };
+        self.built_bytes.set(self.built_bytes.get().saturating_add(overhead + bytes));
+    }
+
+    pub fn add_edits(&self, count: usize) {
+        self.edits.set(self.edits.get() + count);
+    }
+
+    /// The longest reply of a pop with a count. A read only finds out whether there is anything to pop.
+    pub fn popped_bytes_max(&self) -> usize {
+        match self.agreed_level {
+            ..LEVEL_10 => usize::MAX,
+            _ if self.is_read => 0,
+            _ => self.fitting_bytes.get(),
+        }
+    }
+
     /// The command keeps what it has read of one more key, after so many `others`. A small value is a
     /// copy, which matters if it names very many keys.
     pub fn keep_operand(&self, others: usize, bytes: usize) {
@@ -323,6 +364,12 @@ impl Context {
     pub fn search(&self, bytes: usize) -> impl Future<Output = ()> {
         self.add_searches(1);
         self.step(bytes)
+    }
+
+    /// Counts work that depends on how this node stores a collection, and pauses like a step.
+    fn local_step(&self, work: u64) -> impl Future<Output = ()> {
+        self.search_work.set(self.search_work.get() + work);
+        self.pause()
     }
 
     /// A further search for an element that has had its step.
@@ -575,6 +622,9 @@ impl Edit<'_> {
         if ranks.len() == self.len() && !self.is_empty() {
             return self.clear();
         }
+        if self.context.agreed_level >= LEVEL_10 {
+            return self.remove_by_leaves(ranks).await;
+        }
         if self.keep_only(&[0..ranks.start, ranks.end..self.len()]).await {
             return;
         }
@@ -587,11 +637,38 @@ impl Edit<'_> {
         }
     }
 
+    async fn remove_by_leaves(&mut self, mut ranks: Range<usize>) {
+        self.context.add_edits(ranks.len().min(2));
+        while !ranks.is_empty() {
+            let removed = self.uncounted().remove_some(ranks.clone());
+            ranks.end -= removed.elements;
+            self.context.local_step(removed.visits as u64 * VISIT_WORK).await;
+        }
+    }
+
+    /// Removes the members of a large sorted set that have these ranks, in one pass over its index.
+    pub async fn sweep_members(&mut self, ranks: Range<usize>) {
+        let [lowest, highest] =
+            [ranks.start, ranks.end - 1].map(|rank| self.at(rank).unwrap_or_default().0.to_vec());
+        self.context.add_edits(ranks.len());
+        let mut rank = self.cardinality();
+        while rank < self.len() {
+            rank = self.uncounted().remove_from_index(rank, &lowest, &highest);
+            self.context.local_step(FILTER_WORK).await;
+        }
+        self.remove_by_leaves(ranks).await;
+    }
+
+    /// For changes whose number differs between nodes.
+    fn uncounted(&mut self) -> &mut Collection {
+        self.collection.as_mut().expect("the edit is not dropped")
+    }
+
     /// Replaces the collection by a copy of the elements with these ranks, if they are few. The others
     /// are then freed by whole leaves. Returns whether it has done so.
     pub async fn keep_only(&mut self, kept: &[Range<usize>]) -> bool {
         let count: usize = kept.iter().map(Range::len).sum();
-        if self.context.agreed_level < LEVEL_9 || COPIED_REST_PART * count >= self.len() {
+        if self.context.agreed_level != LEVEL_9 || COPIED_REST_PART * count >= self.len() {
             return false;
         }
         let bytes_max = COPIED_REST_BYTES_MAX.min(self.tree_bytes() / COPIED_REST_PART);
@@ -628,8 +705,9 @@ impl DerefMut for Edit<'_> {
     fn deref_mut(&mut self) -> &mut Collection {
         if self.key_type() != Type::List {
             self.context.add_searches(2);
+            self.context.add_edits(1);
         }
-        self.collection.as_mut().expect("the edit is not dropped")
+        self.uncounted()
     }
 }
 

@@ -163,8 +163,19 @@ impl<'a> Invocation<'a> {
         match self.row.undo {
             Undo::Never => false,
             Undo::WithCount => self.argument_count() > 1,
-            Undo::Always => true,
+            Undo::BelowLevel10 | Undo::Always => true,
         }
+    }
+
+    /// [`Invocation::may_be_given_up`] from feature level 10 on.
+    pub fn needs_undo(&self) -> bool {
+        matches!(self.row.undo, Undo::Always)
+    }
+
+    /// Whether it may lack the memory for what it writes, so that its transaction has to be undone.
+    pub fn builds(&self) -> bool {
+        self.needs_undo()
+            || matches!(self.row.growth, Growth::FirstKey | Growth::Sources | Growth::Estimate(_))
     }
 
     /// The most that the elements in its request take besides their bytes.
@@ -172,15 +183,6 @@ impl<'a> Invocation<'a> {
         let adds_elements =
             self.adds_bookkeeping() || (self.grows && matches!(self.row.growth, Growth::Request));
         if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
-    }
-
-    /// The most that it allocates for new elements, if that does not depend on the store.
-    pub fn new_bytes_max(&self) -> Option<usize> {
-        match self.row.growth {
-            Growth::None => Some(0),
-            Growth::Request => Some(2 * self.words.len() + self.element_bytes()),
-            _ => None,
-        }
     }
 
     /// Whether it may remove many members that it does not name from one of its keys.
@@ -209,7 +211,7 @@ impl<'a> Invocation<'a> {
     /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
     /// `missing_bytes`.
     pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>, missing_bytes: usize) -> usize {
-        let bytes_of = |key| store?.record(key).map(|record| record.value_bytes());
+        let bytes_of = |key| store?.record(key).map(|record| record.loaded_bytes());
         let copies = |skipped, count| {
             let sources = || self.arguments().skip(skipped).take(count).map(bytes_of);
             let missing_bytes = if sources().any(|it| it.is_none()) { missing_bytes } else { 0 };

@@ -6,7 +6,7 @@ use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
 use crate::kv::opcode::ReadOpcode;
-use crate::kv::{Budget, Failure, Found, LEVEL_9, Limits, ReadOp, Store, Value};
+use crate::kv::{Budget, CollectionSize, Failure, Found, LEVEL_9, Limits, ReadOp, Store, Value};
 use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -175,14 +175,8 @@ impl ReadOp {
             return range.page(store.scan(cursor, range), only, is_gone, budget).map(Found::reply);
         }
         let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
-        let length = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
         match self {
-            ReadOp::Lengths(keys) => {
-                let of_collection = |key| store.collections().get(key).map(|it| it.value_bytes());
-                let lengths =
-                    keys.iter().map(|key| store.value_bytes(key).or_else(|| of_collection(key)));
-                Ok(Found::Lengths(lengths.map(|bytes| bytes.map(length)).collect()))
-            }
+            ReadOp::Lengths(keys) => Ok(store.lengths(0, keys, CollectionSize::at(level))),
             ReadOp::Range(range) if !range.with_values && !range.reverse => {
                 let keys = store.keys_of_all_types(&range.start, range.end.as_deref());
                 let is_wanted = |key_type| only.is_none_or(|only| only == key_type);

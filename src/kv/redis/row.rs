@@ -43,7 +43,7 @@ macro_rules! run {
 pub(super) use run;
 
 /// How many members a write removes from one of its keys without naming them, if they lie scattered in
-/// a list or an index. It decides no result.
+/// a list or an index. Only a leader below feature level 10 asks (`node/undo_copies.rs`).
 pub(super) type Removal = fn(&Invocation<'_>, &Collection) -> Option<usize>;
 
 /// What a write can add to the store. The leader refuses a write that would overfill it.
@@ -70,7 +70,9 @@ pub(super) enum Growth {
 pub(super) enum Undo {
     /// It writes only what is in its request, or only at its end.
     Never,
-    /// Only if a count follows its key.
+    /// Only below level 10. From there on it knows its reply first, or takes only what fits.
+    BelowLevel10,
+    /// Like `BelowLevel10`, and only if a count follows its key.
     WithCount,
     Always,
 }

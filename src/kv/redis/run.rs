@@ -6,6 +6,7 @@ use super::{
 };
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
+use crate::kv::table::UNDO_VALUE_BYTES_MAX;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, LEVEL_9, Store};
 use crate::raft::Index;
 use crate::util::resp::error_reply;
@@ -47,6 +48,11 @@ pub(crate) trait Keyspace {
         true
     }
 
+    /// See [`Store::exchange_tables`].
+    fn exchange_tables(&mut self, _: [Db; 2]) -> bool {
+        false
+    }
+
     /// A database with all its keys. The scratch of scripts has only those that were named.
     fn to_search(&self, _: Db) -> Result<Option<&Store>, String> {
         Err("ERR this command cannot be in a transaction with scripts; nothing was done".to_owned())
@@ -85,6 +91,10 @@ impl Keyspace for Writable<'_> {
 
     fn to_write(&mut self, db: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
         Ok((self.0.database_mut(db), self.1))
+    }
+
+    fn exchange_tables(&mut self, dbs: [Db; 2]) -> bool {
+        self.0.exchange_tables(dbs, self.1)
     }
 
     fn to_search(&self, db: Db) -> Result<Option<&Store>, String> {
@@ -166,7 +176,7 @@ pub(crate) struct Run {
     command: Pin<Box<dyn Future<Output = Done>>>,
     bounds: Bounds,
     /// It has changed the store, or holds a collection of it. Then it cannot be given up.
-    has_written: bool,
+    pub has_written: bool,
     /// Its reply is an error, in place of what it had written.
     pub has_failed: bool,
     /// How many of the keys that it has looked at exist, and how many do not.
@@ -175,6 +185,10 @@ pub(crate) struct Run {
     pub source_bytes: usize,
     /// The length of the values that it has freed by replacing them within their transaction.
     pub rewritten_bytes: usize,
+    /// It has ended beyond its bounds, and has changed nothing.
+    pub is_too_large: bool,
+    /// While its entry can be undone: the first large collection that it edits, with its size.
+    pub edited: Option<(Key, usize)>,
 }
 
 impl Run {
@@ -204,6 +218,7 @@ impl Run {
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
+            edits: Cell::new(0),
             pause_at: Cell::new(0),
         });
         let Invocation { row, level, words, .. } = *invocation;
@@ -221,6 +236,8 @@ impl Run {
             lookups: (0, 0),
             source_bytes: 0,
             rewritten_bytes: 0,
+            is_too_large: false,
+            edited: None,
         }
     }
 
@@ -234,6 +251,11 @@ impl Run {
         let built_bytes = self.context.built_bytes.get();
         let (work, reply_bytes) = (self.context.work.get(), self.context.reply.borrow().len());
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
+    }
+
+    /// See [`Context::edits`].
+    pub fn edits(&self) -> usize {
+        self.context.edits.get()
     }
 
     /// Whether the command has ended with an error before it could change anything.
@@ -299,6 +321,7 @@ impl Run {
             let polled = self.command.as_mut().poll(&mut task::Context::from_waker(Waker::noop()));
             // Every replica gives up before the same write, or at the same end, however it has paused.
             if let Some(excess) = self.excess().filter(|_| !self.has_written) {
+                self.is_too_large = true;
                 return Err(excess);
             }
             let mut changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
@@ -309,6 +332,11 @@ impl Run {
             }
             let Some(wanted) = self.context.mailbox.borrow_mut().wanted.take() else {
                 let mut mailbox = self.context.mailbox.borrow_mut();
+                if let Some(dbs) = mailbox.wanted_exchange.take() {
+                    self.has_written |=
+                        *mailbox.has_exchanged.insert(keyspace.exchange_tables(dbs));
+                    continue;
+                }
                 let Some((db, from)) = mailbox.wanted_from.take() else { return Ok(Poll::Pending) };
                 let first =
                     |store: &Store| Some(store.keys_of_all_types(&from, None).next()?.0.into());
@@ -328,13 +356,21 @@ impl Run {
     ) -> Result<Option<Stored>, String> {
         if let Some(key_type) = to_edit.filter(|_| !keyspace.is_read_only()) {
             self.has_written = true;
-            return Ok(keyspace.to_write(*db, key)?.0.lend(key, key_type));
+            let (store, _) = keyspace.to_write(*db, key)?;
+            let lent = store.lend(key, key_type);
+            if store.can_undo()
+                && let Some(Stored { data: Data::Collection(collection), .. }) = &lent
+                && collection.snapshot_bytes() > UNDO_VALUE_BYTES_MAX
+            {
+                self.edited.get_or_insert_with(|| (key.clone(), collection.snapshot_bytes()));
+            }
+            return Ok(lent);
         }
         let stored = keyspace.to_read(*db, key)?.and_then(|store| store.stored(key));
         *if stored.is_some() { &mut self.lookups.0 } else { &mut self.lookups.1 } += 1;
         self.source_bytes += stored.as_ref().map_or(0, |stored| match &stored.data {
             Data::String(value) => value.len(),
-            Data::Collection(collection) => collection.memory_bytes(),
+            Data::Collection(collection) => collection.loaded_bytes(),
         });
 
         // The key may be deleted before a read ends, and then this is the last reference.

@@ -58,12 +58,13 @@ pub(crate) struct Outline {
     pub bytes: u64,
 }
 
-/// A head and its `bytes` without the state of an import and a setback of the time, which no
-/// restore needs.
+/// A head and its `bytes` without the state of an import, a setback of the time and an exchange of
+/// databases, which no restore needs.
 fn without_unneeded(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
     let loads = &mut head.figures.loads;
     let dropped_bytes = loads.import.take().map_or(0, |_| FollowState::ENCODED_BYTES)
-        + loads.setback.take().map_or(0, |_| super::Setback::ENCODED_BYTES);
+        + loads.setback.take().map_or(0, |_| super::Setback::ENCODED_BYTES)
+        + loads.exchanged_at.take().map_or(0, |_| size_of::<u64>());
     let mut shorter = Vec::new();
     head.figures.put(&mut shorter, &head.membership, &head.sessions, &head.users, &head.leases);
     let rest = bytes.get(shorter.len() + dropped_bytes..);
@@ -119,6 +120,7 @@ impl Downgrade {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
                     if self.protocol < LEVEL_9 && head.figures.loads.import.is_some()
                         || head.figures.loads.setback.is_some()
+                        || head.figures.loads.exchanged_at.is_some()
                     {
                         let (head, shorter) = without_unneeded(head, bytes);
                         self.source_bytes =

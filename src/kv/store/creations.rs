@@ -58,6 +58,12 @@ impl Store {
         CreationWatch { creations, hash }
     }
 
+    pub(super) fn note_creation_of_all(&self, at: Index) {
+        for key in self.events.creations.0.borrow_mut().values_mut() {
+            key.created = at;
+        }
+    }
+
     #[inline]
     pub(super) fn note_creation(&self, key: &[u8], at: Index) {
         let mut watched = self.events.creations.0.borrow_mut();

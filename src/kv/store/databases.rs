@@ -29,6 +29,7 @@ impl Store {
         while self.others.0.len() <= at {
             let mut other = Store::scratch();
             other.events = self.events.of_database(self.others.0.len() as Db + 1);
+            other.exchanged_at = self.exchanged_at;
             self.others.0.push(other);
         }
         let other = &mut self.others.0[at];
@@ -77,14 +78,14 @@ impl Store {
         self.databases().map(|(_, store)| store.expiry_figures().0).sum()
     }
 
-    /// The bytes of their names and values. A collection counts with its unpacked size.
+    /// The bytes of their names and values. A collection counts with its length in a snapshot.
     pub(crate) fn total_bytes(&self) -> usize {
         let own = |it: &Store| {
             it.bytes() + it.collections.totals().bytes + it.collections.len() * SLOT_BYTES
         };
         own(self)
             + self.others.0.iter().map(own).sum::<usize>()
-            + self.intake.unfinished.as_ref().map_or(0, Slot::memory_bytes)
+            + self.intake.unfinished.as_ref().map_or(0, Slot::snapshot_bytes)
     }
 
     /// Whether there is anything besides the strings of database 0, which is all that nodes below

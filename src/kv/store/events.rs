@@ -22,7 +22,7 @@ pub(crate) enum EventClass {
     Expired,
     Evicted,
     New,
-    /// The database was emptied, and the key is empty. Redis notifies nobody of that.
+    /// The database was emptied or exchanged, and the key is empty. Redis notifies nobody of that.
     Flushed,
     /// The key was changed by a command for which Redis has no notification, such as `XACK`.
     Unnamed,

@@ -7,6 +7,7 @@ mod creations;
 pub(super) mod databases;
 mod due;
 mod events;
+mod exchange;
 mod memory;
 mod rewrites;
 mod saving;
@@ -21,7 +22,7 @@ pub(crate) use creations::CreationWatch;
 pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
 pub(crate) use scan::Scanned;
 pub(crate) use scratch::Held;
-pub(crate) use typed::Stored;
+pub(crate) use typed::{CollectionSize, Stored};
 pub(super) use views::View;
 
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
@@ -46,6 +47,7 @@ pub struct Store {
     pub(super) collections: Table,
     /// The entry from which on the versions of keys are counted, if they are.
     counted_since: Option<Index>,
+    exchanged_at: Index,
     others: Others,
     pub(super) intake: Intake,
     events: Events,

@@ -1,11 +1,13 @@
 //! The keys of one database whatever their type: each is a string or a collection, never both.
 
 use super::{Data, EventClass, KeyRecord, Meta, Store, Table, Written};
-use crate::kv::Stay;
 use crate::kv::collections::{Collection, Slot, Type};
 use crate::kv::history::CollectionEffect;
 use crate::kv::ordered::merged;
+use crate::kv::redis::Db;
+use crate::kv::{FeatureLevel, Found, LEVEL_10, Stay};
 use crate::raft::Index;
+use std::rc::Rc;
 
 /// What a key holds. A clone costs nothing.
 #[derive(Debug, Clone)]
@@ -13,6 +15,21 @@ pub(crate) struct Stored {
     pub data: Data,
     /// Only a string can have a lease.
     pub stay: Stay,
+}
+
+/// What `MEMORY USAGE` reports of a collection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CollectionSize {
+    /// Its memory at this node, which may differ a little at another.
+    Real,
+    /// A higher figure that is the same at every node, so that the state may contain it.
+    Replicated,
+}
+
+impl CollectionSize {
+    pub fn at(level: FeatureLevel) -> Self {
+        if level >= LEVEL_10 { CollectionSize::Real } else { CollectionSize::Replicated }
+    }
 }
 
 impl Stored {
@@ -46,6 +63,17 @@ impl Store {
         self.collections.get(key).or_else(|| self.string(key)).map(Stored::of)
     }
 
+    /// The result of [`crate::kv::ReadOp::Lengths`] for keys of all types.
+    pub(crate) fn lengths(&self, db: Db, keys: &[Rc<[u8]>], size: CollectionSize) -> Found {
+        let length = |key: &Rc<[u8]>| {
+            let record = self.database(db)?.record(key)?;
+            let is_real = size == CollectionSize::Real && record.key_type() != Type::String;
+            let bytes = if is_real { record.heap_bytes() } else { record.loaded_bytes() };
+            Some(u32::try_from(bytes).unwrap_or(u32::MAX))
+        };
+        Found::Lengths(keys.iter().map(length).collect())
+    }
+
     /// How long a key stays, if it exists.
     pub(crate) fn stay_of(&self, key: &[u8]) -> Option<Stay> {
         self.record(key).map(|record| record.stay())
@@ -75,7 +103,11 @@ impl Store {
             return self.string(key).map(Stored::of);
         };
         let Some(tree) = record.shared_collection().filter(|it| it.key_type() == key_type) else {
-            return Some(Stored::of(record));
+            let (stored, has_type) = (Stored::of(record), record.key_type() == key_type);
+            if has_type {
+                self.collections.keep_for_undo(lookup, key);
+            }
+            return Some(stored);
         };
         let (empty, stay) = (Collection::new(tree.layout()), record.stay());
         Some(Stored {

@@ -4,6 +4,7 @@
 use super::rewrites::Rewritable;
 use super::{Key, OP_WORK, Revisions, Store};
 use std::collections::BTreeMap;
+use std::mem::take;
 
 /// What the current transaction needs besides the old records.
 #[derive(Debug)]
@@ -20,6 +21,20 @@ impl Store {
         self.undo = Some(Undo { revisions, events, rewritable: BTreeMap::new() });
         self.strings.begin();
         self.collections.begin();
+    }
+
+    #[inline]
+    pub(in crate::kv) fn can_undo(&self) -> bool {
+        self.undo.is_some()
+    }
+
+    /// What the old records of the transaction have grown by since the last call, in all databases.
+    pub(in crate::kv) fn take_undo_bytes(&mut self) -> usize {
+        let others =
+            self.others.0.iter_mut().filter(|it| it.can_undo()).map(Store::take_undo_bytes);
+        others.sum::<usize>()
+            + take(&mut self.strings.undo_bytes)
+            + take(&mut self.collections.undo_bytes)
     }
 
     pub(in crate::kv) fn commit(&mut self) {

@@ -2,7 +2,7 @@
 
 use crate::kv::collections::{Collection, Digests, Type};
 use crate::kv::evacuation::Evacuation;
-use crate::kv::{BUFFER_BYTES_MIN, KeyStat, Stay, Value};
+use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, LEVEL_10, Stay, Value};
 use crate::raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -25,9 +25,10 @@ impl Data {
     }
 
     /// What a copy of it counts in an entry's allowance. It is the same at every node.
-    pub fn bytes(&self) -> usize {
+    pub fn bytes(&self, level: FeatureLevel) -> usize {
         match self {
             Data::String(value) => value.len(),
+            Data::Collection(collection) if level >= LEVEL_10 => collection.snapshot_bytes(),
             Data::Collection(collection) => collection.tree_bytes(),
         }
     }

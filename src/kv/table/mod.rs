@@ -62,6 +62,11 @@ const COLLISIONS_MAX: usize = 8;
 /// A second copy of a shorter value takes no more than sharing it.
 const SHARED_FOR_UNDO_BYTES_MIN: usize = 128;
 
+/// What an old record counts besides its key, and at most for its value, because a longer one is shared.
+/// Both are part of the log's format from level 10 on.
+const UNDO_KEY_BYTES: usize = 128;
+pub(super) const UNDO_VALUE_BYTES_MAX: usize = 4096;
+
 pub(super) type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 pub(super) const ALL_KEYS: KeyBounds<'static> = (Bound::Unbounded, Bound::Unbounded);
 
@@ -82,6 +87,8 @@ pub(crate) struct Table {
     totals: Totals,
     journal: Journal,
     undo: Option<UndoRecords>,
+    /// What `undo` has grown by since somebody took this figure. Every node counts the same.
+    pub(super) undo_bytes: usize,
     copies: Copies,
 }
 
@@ -93,8 +100,6 @@ pub(super) struct Totals {
     pub bytes: usize,
     pub stored_bytes: usize,
     pub rope_bytes: usize,
-    /// The elements of all collections.
-    pub elements: usize,
     /// How many keys expire, and the sum of their times.
     pub expiring: usize,
     pub expiry_sum: u128,
@@ -113,7 +118,6 @@ impl Totals {
         }
         change(&mut self.bytes, record.key.len() + record.value_bytes());
         change(&mut self.stored_bytes, record.stored_bytes());
-        change(&mut self.elements, record.elements());
         if record.is_rope() {
             change(&mut self.rope_bytes, record.value_bytes());
         }
@@ -192,6 +196,10 @@ impl Table {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    pub(super) fn has_leases(&self) -> bool {
+        !self.leased.is_empty()
     }
 
     #[inline]
@@ -388,7 +396,20 @@ impl Table {
         self.copies.items.take();
         self.journal.keep(key, old, new);
         if let Some(undo) = &mut self.undo {
-            undo.entry(key.into()).or_insert_with(|| old.map(KeyRecord::owned));
+            undo.entry(key.into()).or_insert_with(|| {
+                let copied_bytes = old.map_or(0, |it| it.value_bytes().min(UNDO_VALUE_BYTES_MAX));
+                self.undo_bytes += UNDO_KEY_BYTES + key.len() + copied_bytes;
+                old.map(KeyRecord::owned)
+            });
+        }
+    }
+
+    /// A command is about to edit this key. Whether it lends a tree or copies a packed collection
+    /// differs between nodes, so a transaction keeps the record in both cases.
+    #[inline]
+    pub(super) fn keep_for_undo(&mut self, lookup: Lookup, key: &[u8]) {
+        if self.undo.is_some() {
+            self.keep_old(lookup, key, None);
         }
     }
 
@@ -542,6 +563,7 @@ impl Table {
 
     pub(super) fn begin(&mut self) {
         self.undo = Some(UndoRecords::new());
+        self.undo_bytes = 0;
     }
 
     pub(super) fn commit(&mut self, garbage: &mut Garbage) {

@@ -296,34 +296,38 @@ impl<'a> KeyRecord<'a> {
         self.due_at().is_some_and(|at_ms| at_ms <= now_ms)
     }
 
-    /// The length of a string, or the [`Collection::memory_bytes`] of a collection.
+    /// The length of a string, or the [`Collection::snapshot_bytes`] of a collection.
     #[inline(always)]
     pub fn value_bytes(&self) -> usize {
         match self.shared {
-            None if self.is_collection() => Collection::memory_bytes_of_packed(self.body),
+            None if self.is_collection() => Collection::snapshot_bytes_of_packed(self.body),
             None => self.body.len(),
             Some(Data::String(value)) => value.len(),
-            Some(Data::Collection(collection)) => collection.memory_bytes(),
+            Some(Data::Collection(collection)) => collection.snapshot_bytes(),
         }
     }
 
-    /// The [`Collection::len`] of a collection; 0 for a string.
-    #[inline(always)]
-    pub(super) fn elements(&self) -> usize {
+    /// The length of a string, or the [`Collection::loaded_bytes`] of a collection.
+    pub fn loaded_bytes(&self) -> usize {
         match self.shared {
-            _ if !self.is_collection() => 0,
-            Some(Data::Collection(collection)) => collection.len(),
-            _ => Collection::len_of_packed(self.body),
+            Some(Data::Collection(collection)) => collection.loaded_bytes(),
+            None if self.is_collection() => Collection::loaded_bytes_of_packed(self.body),
+            _ => self.value_bytes(),
         }
+    }
+
+    /// The memory of the value at this node.
+    #[inline(always)]
+    pub fn heap_bytes(&self) -> usize {
+        self.shared.map_or(self.body.len(), Data::heap_bytes)
     }
 
     /// What the key counts in the size of the store.
     #[inline(always)]
     pub fn stored_bytes(&self) -> usize {
-        let of_value = self.shared.map_or(self.body.len(), Data::heap_bytes);
         ITEM_BYTES
             + self.key.len()
-            + of_value
+            + self.heap_bytes()
             + if self.due_at().is_some() { EXPIRY_BYTES } else { 0 }
     }
 

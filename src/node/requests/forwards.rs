@@ -245,7 +245,9 @@ impl Node {
             matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
             self.forwards.answers_when_applied
-                || (is_left_out && forwarded.request.needs_collections())
+                || (is_left_out
+                    && (forwarded.request.needs_collections()
+                        || self.scripts.is_call(&forwarded.request)))
                 || matches!(&forwarded.request, Request::Write { command }
                 if Command::changes_users(command)
                     || Command::changes_leases(command)
@@ -285,7 +287,11 @@ impl Node {
     /// A forwarded request has its final answer.
     pub(in crate::node) fn end_forward(&mut self, id: u64, mut answer: Answer) {
         let Some(mut forwarded) = self.take_forward_back(id) else { return };
-        if let (Answer::Failed(_), Some(logged)) = (&answer, forwarded.logged.take()) {
+        let is_left_out =
+            matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
+        if let Some(logged) = forwarded.logged.take()
+            && (is_left_out || matches!(answer, Answer::Failed(_)))
+        {
             answer = *logged;
         }
         self.own_reads.placed.note_answer(id, &answer);

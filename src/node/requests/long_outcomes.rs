@@ -1,12 +1,12 @@
 //! Outcomes of Redis's commands that are too long for a frame between nodes, such as that of `LPOP` with
 //! a large count. The leader only says that the write is done. The client's node applies the same entry,
-//! and so it makes the same outcome itself.
+//! and so it makes the same outcome itself. The long reply of a script is in that entry.
 
 use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Outcome, Refusal, Request};
 use crate::raft::Index;
 
 /// The longest such outcome that a leader sends, in bytes.
-const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Whether the leader keeps the outcome of this command to itself.
 #[inline]
@@ -23,7 +23,7 @@ pub(super) fn sent_bytes(request: &Request, answer_bytes: usize) -> usize {
 }
 
 /// What the leader sends instead. It is also true if the client's node never applies the entry.
-pub(in crate::node) const LEFT_OUT: Outcome = Outcome::Refused(Refusal::AnswerForgotten);
+pub(crate) const LEFT_OUT: Outcome = Outcome::Refused(Refusal::AnswerForgotten);
 
 /// Those that this node has made, and that a forwarded request may still ask for.
 #[derive(Debug, Default)]

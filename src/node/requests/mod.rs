@@ -468,7 +468,7 @@ impl Node {
         if self.machine.is_read_only_for(&command) && self.has_applied_all_answered() {
             return Err(Failure::read_only());
         }
-        self.check_memory_for(&command, bytes.len())?;
+        self.check_memory_for(&command, bytes.len(), measured_growth.is_some())?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;
         // Other nodes leave it to their leader whether there is space.
         if self.raft.is_leader() && !self.scripts.is_exempt {

@@ -13,7 +13,7 @@
 
 use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
-use crate::kv::{Answer, FeatureLevel, Outcome, Request};
+use crate::kv::{Answer, FeatureLevel, Outcome, Request, STEP_ANSWER_BYTES};
 use crate::node::growth::counted_bytes;
 use crate::node::{HeldRequest, Node, Origin, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
@@ -312,10 +312,13 @@ impl Node {
         reply: Option<Outcome>,
     ) {
         let mut encoded = Vec::new();
-        reply.iter().for_each(|outcome| outcome.encode(&mut encoded));
+        if let Some(outcome) = reply {
+            encoded.reserve(outcome.value_bytes() + STEP_ANSWER_BYTES);
+            outcome.encode(&mut encoded);
+        }
         let caller = match Caller::of(script.origin, script.routing) {
             Caller::Own { client, .. } => Caller::Own { client, script: Some(script) },
-            Caller::Peer { node, id, term, .. } if reply.is_some() => {
+            Caller::Peer { node, id, term, .. } if !encoded.is_empty() => {
                 Caller::Peer { node, id, term, reply: &encoded }
             }
             Caller::Peer { .. } | Caller::Untraced => Caller::Untraced,

@@ -34,3 +34,12 @@ impl PurgePolicy {
         }
     }
 }
+
+/// Returns all free pages to the kernel now.
+pub(crate) fn purge() {
+    #[cfg(feature = "simulation")]
+    if crate::host::simulation::current().is_some() {
+        return;
+    }
+    mimalloc::collect(true);
+}

@@ -11,7 +11,7 @@
 //!
 //! Admission sees a connection only as a [`Load`]. It never looks into a handler.
 
-mod allocator;
+pub(crate) mod allocator;
 pub mod fair_queue;
 pub mod greediest;
 pub mod history;

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::LazyLock;
 
 /// A smaller limit of a container counts as this, because a node has no smaller configuration.
 const DETECTED_BYTES_MIN: usize = 128 * 1024 * 1024;
@@ -41,11 +42,13 @@ fn cgroup_limit(cgroups: &str, mounted_at: &Path) -> Option<usize> {
 
 /// Reads the resident memory. The file stays open, so that this works without a free descriptor.
 #[derive(Debug)]
-pub struct ResidentMeter(Option<File>);
+pub struct ResidentMeter(&'static Option<File>);
 
 impl ResidentMeter {
     pub fn open() -> Self {
-        ResidentMeter(File::open("/proc/self/statm").ok())
+        static STATM: LazyLock<Option<File>> =
+            LazyLock::new(|| File::open("/proc/self/statm").ok());
+        ResidentMeter(&STATM)
     }
 
     /// Without the pages of files, which the kernel can drop.

@@ -303,8 +303,6 @@ fn a_command_that_would_reply_or_build_too_much_does_nothing() {
     let digest = |client: &mut Resp| client.ask("DIGEST").split(" keys").next().map(str::to_owned);
     let before = digest(&mut client);
     for line in [
-        "LPOP l 40".to_owned(),
-        "BLMPOP 0 1 l LEFT COUNT 40".to_owned(),
         format!("XCLAIM s g other 0{}", " 1-1".repeat(3000)),
         format!("XREADGROUP GROUP g c STREAMS{}{}", " s".repeat(3000), " 0".repeat(3000)),
         format!("SORT l BY nosort{} STORE d", " GET #".repeat(100)),

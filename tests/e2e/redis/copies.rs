@@ -30,15 +30,85 @@ fn a_script_reads_and_deletes_more_short_values_than_it_could_copy() {
 }
 
 #[test]
-fn a_transaction_that_would_copy_every_tree_is_refused_and_its_commands_work_alone() {
+fn a_transaction_that_would_copy_every_tree_edits_them_in_place() {
     const HASHES: usize = 13_000;
-    let (_cluster, mut client) = start();
+    let (cluster, mut client) = start();
     let fields: String = (0..13).map(|field| format!(" {field} {}", "v".repeat(300))).collect();
     assert_eq!(for_each(&mut client, HASHES, |key| format!("HSET {key}{fields}")), ":13");
     client.expect(&[("MULTI", "+OK")]);
     for_each(&mut client, HASHES, |key| format!("HDEL {key} 0 12"));
-    assert!(client.ask("EXEC").contains("OOM"));
-    assert_eq!(for_each(&mut client, HASHES, |key| format!("HDEL {key} 0 12")), ":2");
+    assert_eq!(client.ask("EXEC").matches(":2").count(), HASHES);
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn a_script_deletes_a_full_store_by_a_pattern() {
+    let ((cluster, mut client), value) = (start(), "v".repeat(3000));
+    assert!(
+        for_each(&mut client, 32_000, |key| format!("SET page:{key} {value}")).starts_with("-OOM")
+    );
+    let script = "local keys = redis.call('keys', 'page:*') \
+        for i = 1, #keys, 7000 do redis.call('del', unpack(keys, i, math.min(i + 6999, #keys))) end \
+        return redis.call('dbsize')";
+    client.send(&["EVAL", script, "0"]);
+    assert_eq!([client.hear(), client.ask("DBSIZE")], [":0", ":0"]);
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn a_script_finds_each_key_once_after_it_has_read_and_deleted_some() {
+    let ((_cluster, mut client), value) = (start(), "v".repeat(300));
+    assert_eq!(for_each(&mut client, 2000, |key| format!("SET {key} {value}")), "+OK");
+    let script = "for _, key in ipairs(redis.call('keys', '*')) do \
+        redis.call(key % 4 == 0 and 'del' or 'get', key) end \
+        local cursor, scanned = '0', 0 repeat local page = redis.call('scan', cursor) \
+        cursor, scanned = page[1], scanned + #page[2] until cursor == '0' \
+        return {#redis.call('keys', '*'), scanned, redis.call('dbsize')}";
+    client.send(&["EVAL", script, "0"]);
+    assert_eq!(client.hear(), "[:1500 :1500 :1500]");
+}
+
+#[test]
+fn a_follower_moves_and_returns_a_backlog_within_the_memory_of_every_node() {
+    const JOBS: usize = 12_000;
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "128MiB"]].concat());
+    let mut client = Resp::connect(&cluster, (cluster.await_voters(&[0, 1, 2]) + 1) % 3);
+    assert_eq!(for_each(&mut client, JOBS, |job| format!("ZADD delayed 1 {job:j>990}")), ":1");
+    let script = "local due = redis.call('zrange', 'delayed', 0, -1) redis.call('del', 'delayed') \
+        for i = 1, #due, 100 do redis.call('rpush', 'ready', unpack(due, i, i + 99)) end return due";
+    client.send(&["EVAL", script, "0"]);
+    let reply = client.hear();
+    assert_eq!(reply.split(' ').count(), JOBS, "{reply:.300}");
+    assert_eq!(client.ask("LLEN ready"), format!(":{JOBS}"));
+    let peaks = [0, 1, 2].map(|node| cluster.peak_mib(node));
+    assert!(peaks.iter().all(|peak| *peak < 128), "{peaks:?} MiB");
+}
+
+#[test]
+fn a_key_has_one_size_alone_in_a_transaction_and_in_a_script() {
+    let (cluster, mut client) = start();
+    let ids: String = (0..1000).map(|id| format!(" {}", 10_000_000 + id)).collect();
+    for_each(&mut client, 100, |_| format!("RPUSH ids{ids}"));
+    let size = format!(":{}", cluster.info(0).expect("it answers")["store_bytes"]);
+    client.expect(&[
+        ("MEMORY USAGE ids", &size),
+        ("EVAL return(redis.call('memory','usage','ids')) 0", &size),
+    ]);
+    let replies = client.pipeline(&["MULTI", "MEMORY USAGE ids", "DEL ids", "EXEC"]);
+    assert_eq!(replies[3], format!("[{size} :1]"));
+}
+
+/// Keys with one hash lie in one chain, and Lua lists a chain in the reverse order of its insertion.
+#[test]
+fn lua_hashes_every_byte_of_a_job() {
+    let (_cluster, mut client) = start();
+    let script = "local jobs, neighbours, last = {}, 0, 0 \
+        for id = 100, 999 do jobs[id .. ('x'):rep(900)] = id end \
+        for _, id in pairs(jobs) do \
+        if math.abs(id - last) == 1 then neighbours = neighbours + 1 end last = id end return neighbours";
+    client.send(&["EVAL", script, "0"]);
+    let neighbours: usize = client.hear()[1..].parse().expect("a number");
+    assert!(neighbours < 100, "{neighbours}: is Lua built with src/script/raftkv_lua.h?");
 }
 
 #[test]

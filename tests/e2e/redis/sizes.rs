@@ -654,11 +654,12 @@ fn a_script_removes_a_tenth_of_a_sorted_set_that_fills_half_of_the_store() {
 }
 
 #[test]
-fn a_range_that_leaves_a_sorted_set_in_a_transaction_or_script_needs_memory_for_the_old_version() {
+fn a_range_that_leaves_a_sorted_set_needs_memory_for_the_old_version_only_below_level_10() {
     let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    client.expect(&[("RAFT LEVEL 9", "+OK")]);
     let add = |batch: usize| {
         let members =
-            (batch * 200..(batch + 1) * 200).map(|number| format!(" {number} {number:0200}"));
+            (batch * 200..(batch + 1) * 200).map(|number| format!(" {number} {number:090}"));
         format!("ZADD z{}", members.collect::<String>())
     };
     let members = 200 * (0..).take_while(|batch| client.ask(&add(*batch)) == ":200").count();
@@ -678,6 +679,8 @@ fn a_range_that_leaves_a_sorted_set_in_a_transaction_or_script_needs_memory_for_
         assert!(reply.starts_with("-OOM"), "{reply}");
     }
     assert_eq!(transaction(&mut client, ["ZREMRANGEBYRANK z 0 99".to_owned()]), "[:100]");
-    assert_eq!(client.ask(&trim), format!(":{}", members / 4 + 1));
+    client.expect(&[("RAFT LEVEL 10", "+OK")]);
+    let steps = ["RENAME z y".to_owned(), trim.replace(" z ", " y ")];
+    assert_eq!(transaction(&mut client, steps), format!("[+OK :{}]", members / 4 + 1));
     assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
 }

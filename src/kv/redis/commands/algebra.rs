@@ -203,7 +203,7 @@ impl<'a> Plan<'a> {
                     None if count == *limit => return count,
                     None => {}
                     Some(set) if set.key_type() == Type::Set => {
-                        set.set_field(&member, &[]).then(|| cx.build(member.len()));
+                        set.set_field(&member, &[]).then(|| cx.build_member(member.len()));
                     }
                     Some(set) => {
                         let old = set.score(&member);
@@ -280,7 +280,7 @@ async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
             cx.search(2 * member.len()).await;
             if operands[0].score(&member).is_some() {
                 cx.expect_copies(3, member.len()).await;
-                merged.set_field(&member, &[]).then(|| cx.build(member.len()));
+                merged.set_field(&member, &[]).then(|| cx.build_member(member.len()));
             }
         }
     }
@@ -290,7 +290,7 @@ async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
 
 /// Whether [`put_unbuilt`] should reply. What an entry builds is a part of the log's format.
 fn needs_no_result(cx: &Context, operation: Operation, operands: &[Operand]) -> bool {
-    let bytes: usize = operands.iter().map(|operand| operand.set.memory_bytes()).sum();
+    let bytes: usize = operands.iter().map(|operand| operand.set.loaded_bytes()).sum();
     let sets = operands.iter().filter(|operand| !operand.set.is_empty()).count();
     let is_quick = operation != Operation::Union || sets <= SEARCHED_SETS_MAX;
     cx.is_read && is_quick && bytes > BUILT_SOURCE_BYTES_MAX

@@ -144,7 +144,7 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.flag(false));
     }
     check_lease(stored.stay, db)?;
-    cx.build(stored.data.bytes());
+    cx.build(stored.data.bytes(cx.agreed_level));
     cx.create_in(db, to, stored);
     note(cx, db, to, "copy_to");
     Ok(cx.flag(true))

@@ -196,6 +196,7 @@ pub async fn lrem(cx: &Context, mut args: Args<'_>) -> Done {
         let bytes = other.len();
         if other == value {
             list.remove_at(rank);
+            cx.add_edits(1);
             removed += 1;
         } else {
             kept += 1;

@@ -52,7 +52,7 @@ mod prelude {
     pub(super) use crate::kv::redis::signature::{at_least, exactly};
     pub(super) use crate::kv::redis::{Invocation, extent, waiting};
     pub(super) use crate::kv::store::{Data, Stored};
-    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8};
+    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_10};
 }
 
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.

@@ -16,7 +16,7 @@ pub const LIST_ROWS: &[Row] = &[
         .doc("RPOP key [count]", "take from the tail"),
     command("lmpop", at_least(3), "write @write @list @slow", &[counted(0, ReadWrite)],
         run!(several, Type::List, false))
-        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .doc("LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT n]", "take from the first list that exists"),
     command("lmove", exactly(4), "write denyoom @write @list @slow", &[key(0, ReadWrite), key(1, Write)],
         run!(lmove, None))
@@ -42,7 +42,7 @@ pub const LIST_ROWS: &[Row] = &[
         .doc("BRPOP key [key ...] timeout", "take from the tail, or wait"),
     command("blmpop", at_least(4), "write blocking @write @list @slow @blocking",
         &[counted(1, ReadWrite)], run!(several, Type::List, true))
-        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .waits(|args| waiting::counted_keys(Source::List, args))
         .doc("BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT n]", "LMPOP, or wait"),
     command("blmove", exactly(5), "write denyoom blocking @write @list @slow @blocking",
@@ -73,7 +73,7 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         .doc("ZPOPMAX key [count]", "take the members with the highest scores"),
     command("zmpop", at_least(3), "write @write @sortedset @slow", &[counted(0, ReadWrite)],
         run!(several, Type::SortedSet, false))
-        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .removes(|command, _| counted_members(command))
         .doc("ZMPOP numkeys key [key ...] MIN|MAX [COUNT n]", "take from the first set that exists"),
     command("bzpopmin", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
@@ -88,7 +88,7 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         .doc("BZPOPMAX key [key ...] timeout", "ZPOPMAX, or wait"),
     command("bzmpop", at_least(4), "write blocking @write @sortedset @slow @blocking",
         &[counted(1, ReadWrite)], run!(several, Type::SortedSet, true))
-        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .waits(|args| waiting::counted_keys(Source::SortedSet, args))
         .removes(|command, _| counted_members(command))
         .doc("BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT n]", "ZMPOP, or wait"),
@@ -131,6 +131,28 @@ impl End {
     }
 }
 
+/// How many of the `wanted` members exist and fit into the reply. The first one always fits.
+async fn fitting_count(cx: &Context, from: &Collection, end: End, wanted: usize) -> usize {
+    /// What a reply has besides the element: its length, and for a sorted set the digits of its score.
+    /// Part of the log's format.
+    const FRAMING_BYTES: [usize; 2] = [8, 32];
+    let (count, mut left) = (wanted.min(from.cardinality()), cx.popped_bytes_max());
+    let framing_bytes = FRAMING_BYTES[usize::from(from.key_type() == Type::SortedSet)];
+    if count <= 1 || from.snapshot_bytes() + count * framing_bytes <= left {
+        return count;
+    }
+    let mut members = from.iter(0..from.cardinality());
+    for fitting in 0..count {
+        let (key, value) = members.next_from(end == End::Back).unwrap_or_default();
+        match left.checked_sub(key.len() + value.len() + framing_bytes) {
+            Some(rest) => left = rest,
+            None => return fitting.max(1),
+        }
+        cx.step(0).await;
+    }
+    count
+}
+
 /// Moves `count` members, which must exist, into the reply. With `nests`, a member and its score are an
 /// array.
 async fn pop(cx: &Context, from: &mut Edit<'_>, end: End, count: usize, nests: bool) -> Replied {
@@ -165,9 +187,12 @@ pub async fn lpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
     if list.is_empty() {
         return Ok(if count.is_some() { cx.null_array() } else { cx.null() });
     }
-    let count = count.map(|count| count.min(list.len()));
-    count.map(|count| cx.array(count));
-    Ok(pop(cx, &mut list, end, count.unwrap_or(1), false).await)
+    let mut popped = 1;
+    if let Some(wanted) = count {
+        popped = fitting_count(cx, &list, end, wanted).await;
+        cx.array(popped);
+    }
+    Ok(pop(cx, &mut list, end, popped, false).await)
 }
 
 pub async fn zpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
@@ -177,8 +202,8 @@ pub async fn zpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
         _ => return Err(syntax_error()),
     };
     let mut set = cx.edit(key, Type::SortedSet).await?;
-    let (count, nests) =
-        (set.cardinality().min(wanted.unwrap_or(1)), wanted.is_some() && cx.is_resp3());
+    let count = fitting_count(cx, &set, end, wanted.unwrap_or(1)).await;
+    let nests = wanted.is_some() && cx.is_resp3();
     cx.array(if nests { count } else { 2 * count });
     Ok(pop(cx, &mut set, end, count, nests).await)
 }
@@ -225,7 +250,7 @@ pub async fn several(cx: &Context, mut args: Args<'_>, key_type: Type, blocks: b
     let Some((key, mut from)) = first_filled(cx, keys, key_type).await? else {
         return Ok(cx.null_array());
     };
-    let count = count.min(from.cardinality());
+    let count = fitting_count(cx, &from, end, count).await;
     cx.array(2);
     cx.bulk(key);
     cx.array(count);

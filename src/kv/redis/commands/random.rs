@@ -91,7 +91,7 @@ pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
     match wanted {
         None if count == 0 => return Ok(cx.null()),
         None => {}
-        Some(_) if count == set.len() => {
+        Some(_) if count == set.len() && set.snapshot_bytes() <= cx.popped_bytes_max() => {
             put_members(cx, &set).await;
             set.note_if(count > 0, "spop");
             set.clear();
@@ -101,7 +101,13 @@ pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
             cx.set_of(count);
         }
     }
-    for _ in 0..count {
+    let head = 0..cx.mark();
+    for popped in 0..count {
+        if popped > 0 && cx.mark() >= cx.popped_bytes_max() {
+            cx.reply.borrow_mut().drain(head);
+            cx.insert_at(0, &|| cx.set_of(popped));
+            break;
+        }
         let rank = cx.random_below(set.len());
         let bytes = put_member(cx, &set, rank, false).await;
         set.remove_at(rank);

@@ -10,13 +10,13 @@ use std::ops::Range;
 pub const ROWS: &[Row] = &[
     command("xdelex", at_least(4), "write fast @write @stream @fast", &[key(0, Write)],
         run!(delete, false))
-        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_8, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .returns(extent::nothing)
         .doc("XDELEX key [KEEPREF|DELREF|ACKED] IDS n id [id ...]",
             "remove entries: for each 1 if so, -1 if there is none, 2 if a group needs it"),
     command("xackdel", at_least(5), "write fast @write @stream @fast", &[key(0, Write)],
         run!(delete, true))
-        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_8, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .returns(extent::nothing)
         .doc("XACKDEL key group [KEEPREF|DELREF|ACKED] IDS n id [id ...]",
             "acknowledge entries, and do the same"),

@@ -167,6 +167,11 @@ fn count_removed(command: &Invocation<'_>, set: &Collection, by: By) -> Option<u
     is_sorted.then(|| span.ranks(set, false).len()).filter(|count| *count < set.cardinality())
 }
 
+/// For so many members, and such a part of their set, one pass over the index is faster than a search
+/// for each. No such set is packed. Both are part of the log's format.
+const SWEPT_MEMBERS_MIN: usize = 1024;
+const SWEPT_PART: usize = 16;
+
 pub async fn remove(cx: &Context, mut args: Args<'_>, by: By) -> Done {
     let [key, min, max] = args.take()?;
     let span = Span::parse(min, max, by)?;
@@ -174,9 +179,14 @@ pub async fn remove(cx: &Context, mut args: Args<'_>, by: By) -> Done {
     let ranks = span.ranks(&set, false);
     if ranks.len() == set.cardinality() {
         set.clear();
-    }
-    for rank in ranks.clone().rev().take(set.len()) {
-        cx.step(2 * set.remove_member_at(rank)).await;
+    } else if cx.agreed_level >= LEVEL_10
+        && ranks.len() >= SWEPT_MEMBERS_MIN.max(set.cardinality() / SWEPT_PART)
+    {
+        set.sweep_members(ranks.clone()).await;
+    } else {
+        for rank in ranks.clone().rev().take(set.len()) {
+            cx.step(2 * set.remove_member_at(rank)).await;
+        }
     }
     set.note_if(!ranks.is_empty(), args.name);
     Ok(cx.count(ranks.len()))

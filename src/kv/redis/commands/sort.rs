@@ -174,7 +174,7 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
             match &mut result {
                 Some(list) => {
                     list.push(&[], bytes);
-                    cx.build(bytes.len());
+                    cx.build_member(bytes.len());
                 }
                 None => {
                     if value.is_some() {

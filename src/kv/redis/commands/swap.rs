@@ -1,5 +1,5 @@
-//! `SWAPDB`. Database 0 has revisions, a history and watchers, and a snapshot may be reading either
-//! database. So the keys change sides one by one, and all of these see ordinary writes.
+//! `SWAPDB`. Large databases exchange their tables (`store/exchange.rs`). The keys of small ones change
+//! sides one by one, so that watchers and change streams see ordinary writes.
 
 use super::keys::check_lease;
 use super::prelude::*;
@@ -16,8 +16,8 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .nesting(Nesting::NoScript)
         .doc("SWAPDB db db", "exchange the keys of two databases")
-        .differs("One [long write](#collections) that moves every key, and takes seconds for a \
-            million. Refused if a key has a lease, and in or with scripts."),
+        .differs("With over 1,024 keys, a swap of database 0 ends etcd's watches and change streams as \
+            compacted. Refused if a key has a lease, and in or with scripts."),
 ];
 
 /// The lowest key of both databases after `passed`.
@@ -34,7 +34,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
         number.ok_or_else(|| format!("ERR invalid {which} DB index"))?;
     }
     let dbs = [database(first)?, database(second)?];
-    if dbs[0] == dbs[1] {
+    if dbs[0] == dbs[1] || cx.exchange_tables(dbs).await {
         return Ok(cx.ok());
     }
     // The first pass only checks and counts, because a command cannot fail once it has written.
@@ -53,7 +53,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
                     cx.change_in(db, &key, Change::Event(EventClass::Unnamed, "changed"));
                 }
             }
-            if !writes {
+            if !writes && cx.agreed_level < LEVEL_10 {
                 cx.build(bytes);
             }
             cx.search(bytes).await;

@@ -5,6 +5,7 @@ mod bounds;
 mod costs;
 mod estimates;
 mod garbage;
+mod in_place;
 mod pauses;
 mod payloads;
 mod pinned;

@@ -189,12 +189,10 @@ impl WaitQueues {
     }
 
     pub(super) fn note_event(&mut self, event: &KeyEvent) {
-        let changed: Vec<WaitQueue> = if event.class == EventClass::Flushed {
-            self.parked.keys().filter(|it| matches!(it.source, Source::Group(_))).cloned().collect()
-        } else {
-            self.of_key(event.db, &event.key).cloned().collect()
-        };
-        for queue in changed {
+        if event.class == EventClass::Flushed {
+            return self.list_all();
+        }
+        for queue in self.of_key(event.db, &event.key).cloned().collect::<Vec<_>>() {
             self.list(queue);
         }
     }

@@ -31,7 +31,7 @@ const ROWS: &[Row] = &[
         unknown_subcommand)
         .doc("MEMORY USAGE key [SAMPLES n]|STATS|MALLOC-STATS|DOCTOR|PURGE|HELP",
             "the bytes that a key takes, or this node")
-        .differs("`USAGE` is an estimate; for short values about 10 % too high. `MALLOC-STATS` is \
+        .differs("`USAGE` is what the key counts towards `maxmemory` there. `MALLOC-STATS` is \
             `INFO memory`.")
         .with_subcommands(MEMORY),
     command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
@@ -65,7 +65,7 @@ const MEMORY: &[Row] = &[
         .doc("MEMORY STATS", "what this node's memory is used for"),
     command("memory|usage", between(1, 3), Anywhere, "readonly no_touch @read @slow",
         &[key(0, Metadata)], memory_usage)
-        .doc("MEMORY USAGE key [SAMPLES n]", "an estimate, in bytes"),
+        .doc("MEMORY USAGE key [SAMPLES n]", "the bytes that a key takes"),
 ];
 
 fn exists(args: &mut Args<'_>) -> Parsed {

@@ -43,7 +43,7 @@ fn hash(bytes: &[u8]) -> u32 {
     xxh3_64(bytes) as u32
 }
 
-fn machine_at(level: FeatureLevel) -> Machine {
+pub(super) fn machine_at(level: FeatureLevel) -> Machine {
     let payload = Payload::Members(Rc::new(Membership { level, ..Membership::default() }));
     let mut machine = Machine::default();
     machine.apply(&Entry { term: 1, index: 1, payload }).expect("the level is known");

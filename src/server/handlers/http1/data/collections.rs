@@ -161,7 +161,7 @@ impl Viewer<'_> {
             .with("key", &text::line(key))
             .with("id", &base64::encode(key))
             .with("type", collection.key_type().name())
-            .with("bytes", collection.memory_bytes())
+            .with("bytes", collection.heap_bytes())
             .with("elements", collection.cardinality());
         match self.may_read_expiry(key) {
             true => object.with("expires_at_ms", Some(*expires_at).filter(|at| *at > 0)),

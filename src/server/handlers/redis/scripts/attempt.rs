@@ -1,6 +1,7 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
 use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
+use super::runner::UNAPPLIED_KEYS_MAX;
 use super::transaction;
 use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
@@ -14,9 +15,11 @@ use crate::protocol::redis::resp::{Version, error_reply};
 use crate::protocol::redis::{self, Local, Published, Support, transaction_once};
 use crate::raft::Bytes;
 use crate::script::{
-    Arguments, CallHost, Effects, KnownKeys, Pulse, Scratch, Script, Scripts, Seen, Setting,
-    Unapplied, convert_reply,
+    Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, Scripts, Seen,
+    Setting, Unapplied, convert_reply,
 };
+use crate::server::admission::allocator::purge;
+use crate::server::admission::resident::ResidentMeter;
 use crate::server::handlers::redis::admin::{Monitors, put_monitor_line};
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::ChannelKind;
@@ -28,6 +31,9 @@ use std::time::Duration;
 
 /// What a changed collection does not share with the store, roughly, in bytes.
 const COLLECTION_BYTES: usize = 1024;
+/// The results of a script that has taken more memory are not kept for the next one, which waits until
+/// the entry is applied.
+pub(super) const UNAPPLIED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The time of a script below feature level 8. Older members would elect another leader during a long
 /// one.
 const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
@@ -44,6 +50,8 @@ pub struct ScriptEnd {
     pub reply: Vec<u8>,
     pub published: Vec<Published>,
     pub notes: Notes,
+    /// The reply is long, and only the entry carries it to the node of the client.
+    pub is_reply_logged: bool,
 }
 
 /// The form of [`ScriptEnd::reply`].
@@ -188,6 +196,12 @@ pub fn run_script(
     scripts.execute(script, &arguments, scratch, host).unwrap_or_else(|error| error_reply(&error))
 }
 
+/// `None`: this node measures nothing.
+pub(super) fn process_memory(node: &Node) -> Option<ProcessMemory> {
+    let base_bytes = Some(node.process_bytes()).filter(|bytes| *bytes > 0)?;
+    Some(ProcessMemory { base_bytes, resident_bytes: || ResidentMeter::open().bytes(), purge })
+}
+
 impl Site<'_> {
     fn setting(&self, call: &Call<'_>) -> Setting {
         let Site { node, seed, time, .. } = *self;
@@ -209,7 +223,8 @@ impl Site<'_> {
             is_full: self.unapplied.is_some() && node.is_store_full(),
             time,
             memory_bytes: node.script_memory_bytes().unwrap_or(usize::MAX / 8),
-            tree_copies_bytes: node.script_tree_copies_bytes(),
+            process: process_memory(node),
+            written_keys_max: UNAPPLIED_KEYS_MAX,
             entry_bounds: node.bounds_of_script_write(),
         }
     }
@@ -258,12 +273,13 @@ impl Attempt {
         };
         let mut effects = scratch.finish();
         let published = std::mem::take(&mut effects.published);
-        let end = ScriptEnd { reply: Vec::new(), published, notes: host.notes };
+        let end = ScriptEnd { published, notes: host.notes, ..ScriptEnd::default() };
         let mut attempt = Attempt { end, effects, question: host.question };
         match reply {
             Ok(reply) => attempt.end.reply = reply,
             Err(error) => attempt.fail(call, &error),
         }
+        attempt.check_memory(call, node);
         attempt.check_leases(call, &mut host.login, node);
         if call.wanted.reads {
             attempt.end.notes.reads = host.read_keys.with_versions(&attempt.effects.seen);
@@ -276,6 +292,21 @@ impl Attempt {
     fn fail(&mut self, call: &Call<'_>, error: &str) {
         (self.effects.steps, self.effects.written, self.end.published) = Default::default();
         self.end.reply = ReplyForm::of(call).of_resp(error_reply(error));
+    }
+
+    /// Frees what a large script has made, for its entry. Refuses a script whose entry does not fit.
+    fn check_memory(&mut self, call: &Call<'_>, node: &Node) {
+        let Effects { built_bytes, peak_bytes, ref steps, .. } = self.effects;
+        let checked =
+            node.check_memory_for_effects(steps.bytes(), self.end.reply.len(), built_bytes);
+        if let Err(failure) = checked {
+            self.fail(call, &format!("OOM {}", failure.message));
+        }
+        if built_bytes.max(peak_bytes) > UNAPPLIED_BYTES_MAX {
+            self.effects.written = Vec::new();
+            self.effects.is_predictable = false;
+            purge();
+        }
     }
 
     /// A script that attaches a key to a lease that its user may not use writes nothing.
@@ -327,7 +358,7 @@ impl Attempt {
 
     /// The memory that it keeps until its entry is applied.
     pub fn bytes(&self) -> usize {
-        let ScriptEnd { reply, published, notes } = &self.end;
+        let ScriptEnd { reply, published, notes, .. } = &self.end;
         let published = published.iter().map(|(channel, message)| channel.len() + message.len());
         let denied = notes.denials.iter().map(|denial| denial.object().len());
         let read = notes.reads.iter().map(|read| size_of_val(read) + read.key.len());
@@ -335,10 +366,10 @@ impl Attempt {
         let written = self.effects.written.iter().map(|(.., held)| match held {
             // A long value is shared with the store, or counted with the step that has made it.
             Held::Item(item) => item.as_ref().map_or(0, |it| it.value.len().min(BUFFER_BYTES_MIN)),
-            Held::Slot(slot) => slot.memory_bytes().min(COLLECTION_BYTES),
+            Held::Slot(slot) => slot.snapshot_bytes().min(COLLECTION_BYTES),
         });
         let parts: usize = published.chain(denied).chain(read).chain(seen).chain(written).sum();
-        reply.capacity() + notes.monitor_lines.len() + self.effects.built_bytes + parts
+        reply.len() + notes.monitor_lines.len() + self.effects.built_bytes + parts
     }
 }
 

@@ -56,6 +56,7 @@ fn detached_context(now_ms: u64) -> Context {
         mailbox: Default::default(),
         work: Cell::default(),
         search_work: Cell::default(),
+        edits: Cell::default(),
         built_bytes: Cell::default(),
         pause_at: Cell::new(u64::MAX),
     }

@@ -24,10 +24,13 @@ use super::notes::{NodeAnswers, NodeQuestion};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, Key, LEVEL_9, Outcome, ReadOp, Request, STEPS_MAX, Store,
-    UsedKey, WATCHED_KEYS_MAX,
+    Answer, Failure, FailureCode, Found, Key, LEVEL_9, LEVEL_10, Outcome, ReadOp, Request,
+    STEPS_MAX, Store, UsedKey, WATCHED_KEYS_MAX,
 };
-use crate::node::{DueKeys, Node, RequestSource, ScriptRequest, ScriptSite, Ticket};
+use crate::node::{
+    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT, Node, RequestSource, ScriptRequest, ScriptSite,
+    Ticket,
+};
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
@@ -44,9 +47,7 @@ use std::time::{Duration, Instant};
 const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After a script that has written more keys, the next one waits until its entry is applied. Forgetting
 /// them would take a long turn.
-const UNAPPLIED_KEYS_MAX: usize = 4096;
-/// Like `UNAPPLIED_KEYS_MAX`, but for what it has copied of trees. Its entry copies as much again.
-const UNAPPLIED_COPIES_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(super) const UNAPPLIED_KEYS_MAX: usize = 4096;
 /// Runs of one script before it fails as not done.
 const SCRIPT_RUNS_MAX: u32 = 16;
 /// After so many runs, a script that meets a due key has all due keys removed.
@@ -331,7 +332,7 @@ impl ScriptRunner {
         for read in self.reads.remove(&source).unwrap_or_default() {
             let Some(mut script) = self.remove_in_flight(read) else { continue };
             let (ticket, request) = (self.next_ticket(), &mut script.job.request);
-            let reply = logged_reply(request, &script.end);
+            let reply = logged_reply(request, &mut script.end, node);
             node.propose_for_script((ticket, request), empty_command(node), 0, reply);
             node.place_script(request);
             self.add_in_flight(ticket, InFlight { awaits: Awaited::Entry(None), ..script });
@@ -478,16 +479,15 @@ impl ScriptRunner {
         let awaits = if needs_entry {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(call, id.unwrap_or_default(), is_unapplied, node);
-            let reply = logged_reply(&job.request, &attempt.end).filter(|_| id.is_none());
-            let Effects {
-                growth_bytes, is_predictable, tree_copies_bytes, ref mut written, ..
-            } = attempt.effects;
+            (attempt.effects.steps, attempt.effects.seen) = Default::default();
+            let reply = if id.is_none() {
+                logged_reply(&job.request, &mut attempt.end, node)
+            } else {
+                None
+            };
+            let Effects { growth_bytes, is_predictable, ref mut written, .. } = attempt.effects;
             node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
-            if node.raft().log().last() != last
-                && is_predictable
-                && written.len() <= UNAPPLIED_KEYS_MAX
-                && tree_copies_bytes <= UNAPPLIED_COPIES_BYTES_MAX
-            {
+            if node.raft().log().last() != last && is_predictable {
                 self.unapplied.add_written(last.index + 1, std::mem::take(written));
             } else if node.raft().log().last() != last {
                 self.unapplied.invalidate();
@@ -674,14 +674,21 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
 }
 
 /// What an entry carries to the node that has forwarded the script.
-fn logged_reply(request: &ScriptRequest, end: &ScriptEnd) -> Option<Outcome> {
-    request.is_traced().then(|| to_outcome(end.reply.clone(), &end.notes))
+fn logged_reply(request: &ScriptRequest, end: &mut ScriptEnd, node: &Node) -> Option<Outcome> {
+    request.is_traced().then(|| {
+        end.is_reply_logged = end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX
+            && node.raft().membership().level >= LEVEL_10;
+        let reply =
+            if end.is_reply_logged { std::mem::take(&mut end.reply) } else { end.reply.clone() };
+        to_outcome(reply, &end.notes)
+    })
 }
 
 /// Answers a script that has taken effect, possibly in this `entry`. Returns its messages.
 fn finish(node: &mut Node, job: Job, end: ScriptEnd, entry: Option<Index>) -> Messages {
     let origin = job.request.peer();
-    let mut answer = written(node, to_outcome(end.reply, &end.notes));
+    let outcome = if end.is_reply_logged { LEFT_OUT } else { to_outcome(end.reply, &end.notes) };
+    let mut answer = written(node, outcome);
     if let (Answer::Written { index, .. }, Some(entry), true) =
         (&mut answer, entry, end.notes.has_entry)
     {

@@ -1,5 +1,6 @@
 //! Brings the overlay of the scripts up to the end of the leader's log (`script/unapplied.rs`).
 
+use super::super::attempt::{UNAPPLIED_BYTES_MAX, process_memory};
 use super::{ScriptRunner, UNAPPLIED_KEYS_MAX};
 use crate::kv::redis::Bounds;
 use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
@@ -65,15 +66,17 @@ impl ScriptRunner {
             may_search: false,
             is_full: false,
             time: self.tick,
-            memory_bytes: CERTAIN_BYTES,
-            tree_copies_bytes: 0,
+            memory_bytes: node.script_memory_bytes().unwrap_or(usize::MAX).min(UNAPPLIED_BYTES_MAX),
+            process: process_memory(node),
+            written_keys_max: UNAPPLIED_KEYS_MAX,
             entry_bounds: Bounds::allowance(CERTAIN_BYTES),
         };
         let known = KnownKeys::All { store: machine.store(), unapplied: Some(&self.unapplied) };
         let at = EntryMoment { index: machine.revision_of(index), now_ms };
         let written =
             Scratch::new(setting, known, &mut self.scratch, pulse).replay(&op.ops(), at)?;
-        (written.len() <= UNAPPLIED_KEYS_MAX).then(|| self.unapplied.add_written(index, written))
+        self.unapplied.add_written(index, written);
+        Some(())
     }
 
     /// The log removes the due keys among these. Unless all are gone then, the log has to be applied.

@@ -1,0 +1,192 @@
+//! Removes many elements a leaf at a time. Leaves differ between nodes, so how far one call gets may
+//! decide when a command pauses, but no result.
+
+use super::{Collection, Form, Large, Layout, OrderHash, StoredElement};
+use crate::kv::collections::leaf::Leaf;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A shorter range is not worth looking for a whole leaf.
+const CUT_ELEMENTS_MIN: usize = 8;
+
+/// What one call of [`Collection::remove_some`] has done.
+pub(crate) struct Removed {
+    pub elements: usize,
+    /// How many leaves and single elements it has had to look at.
+    pub visits: usize,
+}
+
+impl Collection {
+    /// Removes at least one of the elements with these ranks. The others of them then begin at the same
+    /// rank. The ranks must not be empty.
+    pub fn remove_some(&mut self, ranks: Range<usize>) -> Removed {
+        // The last element goes alone, which packs the collection again if it has become small.
+        if ranks.len() >= CUT_ELEMENTS_MIN
+            && let Form::Large(large) = &mut self.0
+            && let within =
+                if ranks.start == 0 { 0..ranks.end - 1 } else { ranks.start + 1..ranks.end }
+            && let Some(rank) = large.whole_leaf(&within)
+        {
+            return Rc::make_mut(large).cut(rank, &within);
+        }
+        self.remove_at(if ranks.start == 0 { 0 } else { ranks.end - 1 });
+        Removed { elements: 1, visits: 4 }
+    }
+
+    /// Removes the matching elements from this rank to the end of its leaf. Returns the first rank of
+    /// the next leaf. The collection must be a tree, and no list.
+    pub(in crate::kv::collections) fn remove_in_leaf(
+        &mut self,
+        rank: usize,
+        matches: &dyn Fn(StoredElement<'_>) -> bool,
+    ) -> usize {
+        let Form::Large(large) = &mut self.0 else { unreachable!("only a tree has leaves") };
+        let Large { tree, totals, names, .. } = Rc::make_mut(large);
+        let ((block, at), mut passed) = (tree.block_at(rank), 0);
+        let rest = Leaf::filtered(block, &mut |element| {
+            passed += 1;
+            let stays = passed <= at || !matches(element);
+            if !stays {
+                totals.exchange(Some(element.footprint(names)), None);
+            }
+            stays
+        });
+        let next = rank - at + rest.len();
+        if rest.len() < passed {
+            tree.replace_leaf(rank, rest);
+        }
+        next
+    }
+}
+
+impl Large {
+    /// A rank in a leaf that lies within these ranks: the first leaf of the tree, or else the last one
+    /// of the range. The hash of a list's order can only follow a cut at one of its ends.
+    fn whole_leaf(&self, ranks: &Range<usize>) -> Option<usize> {
+        let rank = if ranks.start == 0 {
+            0
+        } else if ranks.end == self.totals.len {
+            ranks.end - 1
+        } else if self.layout == Layout::List {
+            return None;
+        } else {
+            ranks.end.checked_sub(self.tree.block_at(ranks.end).1 + 1)?
+        };
+        let (block, at) = self.tree.block_at(rank);
+        (ranks.start <= rank - at && rank - at + block.sizes.len() <= ranks.end).then_some(rank)
+    }
+
+    fn cut(&mut self, rank: usize, within: &Range<usize>) -> Removed {
+        let (len, is_list) = (self.totals.len, self.layout == Layout::List);
+        let (mut order, mut visits) = (0, 0);
+        self.tree.cut(rank, within).for_each_leaf(&mut |leaf| {
+            let (before, block) = (len - self.totals.len, leaf.block());
+            let of_leaf = if let Some((totals, of_leaf)) = leaf.sums() {
+                self.totals.remove(totals);
+                of_leaf
+            } else {
+                visits += leaf.len();
+                let mut rest = block;
+                std::iter::from_fn(|| rest.pop_back()).fold(0, |later, element| {
+                    let footprint = element.footprint(&self.names);
+                    self.totals.exchange(Some(footprint), None);
+                    OrderHash::joined(footprint.hash, 1, later)
+                })
+            };
+            order = OrderHash::joined(order, before, of_leaf);
+            visits += 2 + block.longs.len();
+        });
+        let elements = len - self.totals.len;
+        if is_list {
+            self.order
+                .get_mut()
+                .cut(if rank == 0 { 0..elements } else { len - elements..len }, order);
+        }
+        self.removals = self.removals.saturating_add(u16::try_from(elements).unwrap_or(u16::MAX));
+        Removed { elements, visits }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::evacuation::{Evacuation, STRIPES};
+
+    fn summary(it: &Collection) -> (usize, u64, u64, usize, usize) {
+        it.check();
+        (it.len(), it.digest(), it.order_hash(), it.snapshot_bytes(), it.loaded_bytes())
+    }
+
+    /// Returns the visits.
+    fn remove(collection: &mut Collection, mut ranks: Range<usize>) -> usize {
+        let mut visits = 0;
+        while !ranks.is_empty() {
+            let removed = collection.remove_some(ranks.clone());
+            ranks.end -= removed.elements;
+            visits += removed.visits;
+        }
+        visits
+    }
+
+    #[test]
+    fn a_range_leaves_what_removing_each_element_leaves() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for round in 0..90 {
+            let layout = [Layout::List, Layout::Stream][round % 2];
+            let (mut collection, longest) =
+                (Collection::new(layout), [9, 300, 3000][round / 2 % 3]);
+            for number in 0..rng.u32(2..6000) {
+                let (value, len) = (vec![rng.u8(..); rng.usize(..longest)], collection.len());
+                match rng.u8(..200) {
+                    0 if len > 1 => collection.remove_at(rng.usize(..len)),
+                    1..20 if len > 1 => collection.remove_at([0, len - 1][rng.usize(..2)]),
+                    _ if layout == Layout::Stream => collection.push(&number.to_be_bytes(), &value),
+                    20..24 if len > 0 => collection.replace_at(rng.usize(..len), &[], &value),
+                    24 => collection.insert_at(rng.usize(..=len), &[], &value),
+                    _ => collection.insert_at([0, len][rng.usize(..2)], &[], &value),
+                }
+            }
+            let (before, len) = (summary(&collection), collection.len());
+            let middle = rng.usize(..len);
+            for ranks in [0..middle, middle..len, middle / 2..middle, 1..len] {
+                let (mut cut, mut expected) = (collection.clone(), collection.clone());
+                remove(&mut cut, ranks.clone());
+                ranks.rev().for_each(|rank| expected.remove_at(rank));
+                assert_eq!(summary(&cut), summary(&expected), "round {round}");
+                assert!(cut.iter(0..len).eq(expected.iter(0..len)));
+            }
+            assert_eq!(summary(&collection), before);
+        }
+    }
+
+    #[test]
+    fn a_trim_of_a_queue_looks_at_few_of_its_elements() {
+        let mut list = Collection::new(Layout::List);
+        (0..200_000).for_each(|id| list.push(&[], id.to_string().as_bytes()));
+        assert!(remove(&mut list, 150_000..200_000) + remove(&mut list, 0..100_000) < 4000);
+    }
+
+    #[test]
+    fn a_long_member_is_stored_once_however_it_came_and_wherever_it_moves() {
+        let (mut set, member) = (Collection::new(Layout::SortedSet), |it| format!("{it:0250}"));
+        for number in 0..3000 {
+            set.put_by_member(member(number).as_bytes(), 1.0);
+            set.put_by_score(member(number).as_bytes(), 1.0);
+        }
+        (0..1500).for_each(|it| set.set_score(member(it).as_bytes(), Some(1.0), f64::from(it)));
+        let mut loaded = Collection::new(Layout::SortedSet);
+        set.iter(0..6000).for_each(|(key, value)| loaded.push(&key, &value));
+        let mut evacuation = Evacuation::default();
+        for _ in 0..STRIPES {
+            evacuation.budget_bytes = usize::MAX;
+            assert_eq!(set.evacuate(0, &mut evacuation), None);
+            evacuation.end_round();
+        }
+        assert_eq!(summary(&set), summary(&loaded));
+        for set in [set, loaded] {
+            let is_shared = |rank| matches!(set.stored_at(rank), Some(StoredElement::Long(it)) if it.owners() == 2);
+            assert!((0..6000).all(is_shared) && set.heap_bytes() < 3000 * 460);
+            assert_eq!(set.score(member(77).as_bytes()), Some(77.0));
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! What feature level 10 does without old versions: removals, trims by whole leaves, and swaps.
+
+use super::pinned::machine_at;
+use super::*;
+use crate::kv::redis::Bounds;
+use crate::kv::steps::Execution;
+use crate::kv::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
+
+const MIB: usize = 1 << 20;
+
+fn repeated(head: &str, form: &str, count: usize) -> String {
+    let words =
+        (0..count).map(|it| form.replace('#', &it.to_string()).replace('@', &format!("{it:0200}")));
+    std::iter::once(head.to_owned()).chain(words).collect()
+}
+
+/// Applies an entry whose allowance is 2 MiB, as at a full node.
+fn apply_at_limit(machine: &mut Machine, mut command: Vec<u8>) -> Outcome {
+    Command::stamp_in_place(
+        &mut command,
+        Stamp { now_ms: 1, allowance_bytes: Some(2 * MIB) }.encode(),
+    );
+    let entry =
+        Entry { term: 1, index: machine.applied() + 1, payload: Payload::Command(command.into()) };
+    machine.apply(&entry).unwrap().unwrap().outcome
+}
+
+fn multi(machine: &mut Machine, commands: &str) -> Option<Vec<String>> {
+    let commands = lines(0, &commands.split("; ").collect::<Vec<_>>());
+    match apply_at_limit(machine, transaction(&commands, u32::MAX)) {
+        Outcome::Transaction(Some(steps)) => Some(
+            steps
+                .iter()
+                .map(|it| String::from_utf8_lossy(it.as_reply().unwrap_or_default()).into())
+                .collect(),
+        ),
+        outcome => {
+            assert_eq!(outcome, Outcome::Refused(Refusal::TransactionTooLarge));
+            None
+        }
+    }
+}
+
+fn with_jobs() -> Machine {
+    let mut machine = machine_at(LEVEL_10);
+    for (head, form) in
+        [("zadd z", " # @"), ("sadd s", " @"), ("rpush l", " @"), ("hset h", " # @")]
+    {
+        apply(&mut machine, &single(0, &repeated(head, form, 15_000)));
+    }
+    machine
+}
+
+fn size(machine: &Machine, key: &str) -> usize {
+    machine.store().collection(key.as_bytes()).map_or(0, |slot| slot.collection.cardinality())
+}
+
+#[test]
+fn a_transaction_removes_more_than_it_could_undo() {
+    let mut machine = with_jobs();
+    let commands = repeated("zcard z", "; zrem z @; spop s; hdel h #", 3000)
+        + "; zremrangebyrank z 0 4999; zcard z";
+    let replies = multi(&mut machine, &commands).unwrap();
+    assert!(replies.iter().all(|reply| !reply.starts_with('-')) && replies.len() == 9003);
+    assert_eq!(["z", "s", "h"].map(|key| size(&machine, key)), [7000, 12_000, 12_000]);
+}
+
+#[test]
+fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
+    let mut machine = with_jobs();
+    let before = machine.digest();
+    for commands in [
+        "zunionstore c 1 z; DEL z".to_owned(),
+        "zremrangebyrank z 0 4999; sunionstore c s; DEL s".to_owned(),
+        "SET a b; lrange l 0 -1; DEL l".to_owned(),
+        repeated("SET a b; hgetdel h fields 15000", " #", 15_000) + "; DEL h",
+        repeated("scard s", "; spop s", 15_000),
+    ] {
+        assert_eq!(
+            (multi(&mut machine, &commands), machine.digest()),
+            (None, before),
+            "{commands:.60}"
+        );
+    }
+}
+
+#[test]
+fn a_pop_with_a_count_delivers_what_fits_and_leaves_the_rest() {
+    let mut machine = with_jobs();
+    for (pop, key, words) in
+        [("lpop l 20000", "l", 1), ("spop s 20000", "s", 1), ("zpopmax z 20000", "z", 2)]
+    {
+        let outcome = apply_at_limit(&mut machine, single(0, pop));
+        let (reply, popped) = (outcome.as_reply().unwrap(), 15_000 - size(&machine, key));
+        assert!(reply.starts_with(format!("*{}\r\n$", words * popped).as_bytes()), "{pop}");
+        assert_eq!(reply.iter().filter(|byte| **byte == b'$').count(), words * popped);
+        assert!((3 * MIB / 2..2 * MIB + 300).contains(&reply.len()), "{pop}: {}", reply.len());
+    }
+}
+
+#[test]
+fn ranges_leave_as_they_did_one_by_one() {
+    let fills = [("zadd z", " 7 m#"), ("zadd z", " # @"), ("zadd z", " -# n#"), ("rpush l", " #")];
+    let removals = "zremrangebyrank z 2000 4500; zremrangebyscore z 7 1500; \
+        zremrangebyrank z -1100 -1; \
+        zremrangebyrank z 0 1500; ltrim l 700 -900; ltrim l 5 6; \
+        xtrim x maxlen 1234; xgroup|destroy x g";
+    let [old, new] = [LEVEL_9, LEVEL_10].map(|level| {
+        let mut machine = machine_at(level);
+        fills.iter().for_each(|(head, form)| {
+            drop(apply(&mut machine, &single(0, &repeated(head, form, 3000))))
+        });
+        multi(
+            &mut machine,
+            &(repeated("xgroup|create x g 0 mkstream", "; xadd x * f #", 3000)
+                + "; xreadgroup group g c streams x >"),
+        )
+        .unwrap();
+        let results: Vec<_> = removals
+            .split("; ")
+            .map(|line| (apply(&mut machine, &single(0, line)), machine.store().digest()))
+            .collect();
+        (results, contents(&machine))
+    });
+    assert_eq!(old.0, new.0);
+    assert!(old.1 == new.1);
+}
+
+/// The allowance is so small that many transactions drop their undo, and many are given up.
+#[test]
+fn where_an_undo_is_dropped_depends_neither_on_pauses_nor_on_packing() {
+    let (mut dropped, mut refused) = (0, 0);
+    for seed in 0..12 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut stores = [Store::default(), Store::default()];
+        for index in 1..300 {
+            let lines: Vec<Line> = (0..rng.u32(2..7)).map(|_| any_line(&mut rng)).collect();
+            let bytes = transaction(&lines, ANSWER_BYTES);
+            let Ok(Command::Write { op, .. }) = Command::decode(&bytes) else { panic!("a write") };
+            let (at, bounds) = (
+                EntryMoment { index, now_ms: index * ENTRY_MS },
+                Bounds::allowance(rng.usize(200..20_000)),
+            );
+            let mut results = stores.iter_mut().zip([u64::MAX, 1]).map(|(store, work)| {
+                store.set_agreed_level(LEVEL_10);
+                let mut execution = Execution::within(bounds);
+                let outcome =
+                    std::iter::repeat_with(|| execution.resume(store, (&op.ops(), at), work))
+                        .flatten()
+                        .next();
+                (outcome, execution.is_in_place(), store.digest())
+            });
+            let whole = results.next().unwrap();
+            assert_eq!(results.next().unwrap(), whole, "entry {index} of seed {seed}");
+            dropped += usize::from(whole.1);
+            refused += usize::from(matches!(whole.0, Some(Outcome::Refused(_))));
+            // A node that has loaded a snapshot has packed what fits.
+            let key = KEYS[rng.usize(..KEYS.len())].as_bytes();
+            if let Some(slot) = stores[1].collection(key) {
+                let mut loaded = crate::kv::collections::Collection::new(slot.collection.layout());
+                slot.collection
+                    .iter(0..usize::MAX)
+                    .for_each(|(key, value)| loaded.push(&key, &value));
+                stores[1].take_back(key, loaded);
+            }
+        }
+    }
+    assert!(dropped > 100 && refused > 100, "{dropped} dropped, {refused} refused");
+}
+
+#[test]
+fn large_databases_are_swapped_at_once_also_during_a_snapshot_and_watches_notice() {
+    let mut machine = machine_at(LEVEL_10);
+    let sets = (0..3000).map(|it| (it as Db % 2 * 3, format!("SET {} {it}", it / 4)));
+    apply(&mut machine, &transaction(&sets.collect::<Vec<_>>(), ANSWER_BYTES));
+    let (frozen, watched) = (snapshot(&mut machine), machine.store().watched_version(b"0"));
+    machine.limit_entry_work(5000);
+    machine.begin_snapshot();
+    apply_pausing(&mut machine, &single(0, "swapdb 3 0"), |_| panic!("it pauses"));
+    apply(&mut machine, &single(3, "DEL 1"));
+    assert!(machine.snapshot_piece(usize::MAX).0 == frozen);
+    assert!(machine.store().changes_since(3).is_err());
+    let mut restarted = load([&snapshot(&mut machine)[..]].into_iter()).unwrap();
+    for machine in [&mut machine, &mut restarted] {
+        assert_eq!(machine.store().get(b"0").as_deref(), Some(&b"3"[..]));
+        assert!(machine.store().watched_version(b"0") > watched);
+        let back = transaction(&lines(0, &["SET 5 x", "swapdb 0 3", "SET 6 y"]), ANSWER_BYTES);
+        apply_pausing(machine, &back, |_| panic!("it pauses"));
+        assert_eq!(machine.store().get(b"0").as_deref(), Some(&b"2"[..]));
+    }
+    assert!(snapshot(&mut machine) == snapshot(&mut restarted));
+}
+
+#[test]
+fn the_expected_size_of_a_snapshot_is_its_size() {
+    let mut machine = machine_at(LEVEL_10);
+    (0..20).for_each(|key| {
+        drop(apply(&mut machine, &single(0, &repeated(&format!("rpush {key}"), " #", 5000))))
+    });
+    let (expected, real) = (machine.snapshot_bytes(), snapshot(&mut machine).len());
+    assert!((real..real + real / 100).contains(&expected), "{expected} for {real}");
+}
