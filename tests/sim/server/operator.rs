@@ -3,6 +3,7 @@
 
 use super::Run;
 use super::excuses::Event;
+use super::logins::PASSWORD;
 use super::plan::NEWEST_LEVEL;
 use crate::world::{MS, Micros, SECOND};
 use raftkv::kv::FeatureLevel;
@@ -79,6 +80,16 @@ pub async fn lose_disk(run: &Run, node: usize, downtime: Micros) {
     cluster.kill(node);
     cluster.sleep(downtime).await;
     cluster.nodes[node].machine.replace_disk();
+    // A member with `--requirepass` demands the password of a new disk (docs/users.md). The spare
+    // machine may have brought that flag into a cluster that had none.
+    let has_flag =
+        |it: usize| cluster.nodes[it].flags.borrow().iter().any(|it| it == "--requirepass");
+    if !has_flag(node) && (0..run.members.get()).any(has_flag) {
+        cluster.nodes[node]
+            .flags
+            .borrow_mut()
+            .extend(["--requirepass", PASSWORD].map(String::from));
+    }
     cluster.start_node(node);
     run.restarting.borrow_mut().remove(&node);
     cluster.await_condition("a node with a new disk to vote", async || is_voting(run, node)).await;
