@@ -79,6 +79,8 @@ pub struct Replica<D: Disk> {
     snapshot_after_ticks: u64,
     /// Like `snapshot_after_ticks`, but for a leader's snapshot that could not be read.
     receive_after_ticks: u64,
+    /// The disk space that was too little for the last snapshot, if that has failed.
+    insufficient_bytes: Option<u64>,
     /// The node that has sent such a snapshot, and why it is rejected.
     distrusted: Option<(NodeId, Distrust)>,
 }
@@ -213,6 +215,7 @@ impl<D: Disk> Replica<D> {
             told_no_space: false,
             snapshot_after_ticks: 0,
             receive_after_ticks: 0,
+            insufficient_bytes: None,
             distrusted: None,
         };
         Ok((replica, Opened { torn_bytes, damaged, notes }))

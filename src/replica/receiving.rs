@@ -38,16 +38,23 @@ impl Receiving {
 
 impl<D: Disk> Replica<D> {
     /// Takes a piece of a leader's snapshot. Without room on the disk, the piece and all before it are
-    /// dropped, as if the network had lost them. After a while the node accepts the leader's next
-    /// attempt.
+    /// dropped, as if the network had lost them. The node accepts the leader's next attempt once it has
+    /// more space, or after a while.
     pub(super) fn receive(&mut self, chunk: SnapshotChunk) -> Result<(), WalError> {
-        if self.waits_for_space() || self.node.now_ticks() < self.receive_after_ticks {
+        // The pause after a snapshot that has succeeded concerns only this node's own snapshots.
+        let lacks_space = self.waits_for_space() && self.insufficient_bytes.is_some();
+        if lacks_space || self.node.now_ticks() < self.receive_after_ticks {
             return Ok(());
         }
+        // After a failure, the length of the file may no longer be known.
+        let progress = self.wal.snapshot_progress(SnapshotKind::Incoming);
+        let early = self.receiving.iter().flat_map(|it| &it.early);
+        let arrived: usize = early.chain([&chunk]).map(|it| it.data.len()).sum();
+        let written = progress.map_or(0, |(_, bytes)| bytes) + arrived as u64;
         match self.receive_piece(chunk) {
             Err(error) if error.is_full() => {
                 self.receiving = None;
-                self.wait_for_space("the leader's snapshot", &error);
+                self.wait_for_space("the leader's snapshot", written, &error)?;
                 self.wal.abandon_snapshot(SnapshotKind::Incoming)?;
                 self.give_up_older()
             }

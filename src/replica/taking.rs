@@ -94,6 +94,7 @@ impl<D: Disk> Replica<D> {
                 self.taking = None;
                 self.tidying = Some(position);
                 self.told_no_space = false;
+                self.insufficient_bytes = None;
                 if self.is_low {
                     self.snapshot_after_ticks = self.node.now_ticks() + RETRY_TICKS;
                     return self.give_up_older();
@@ -169,6 +170,9 @@ impl<D: Disk> Replica<D> {
                 has_room = self.has_room_for_snapshot()?;
             }
             self.lacks_room = !has_room;
+            if has_room {
+                self.end_wait_for_space();
+            }
         }
         if self.wal.is_low() {
             self.low_turns += 1;
@@ -224,7 +228,8 @@ impl<D: Disk> Replica<D> {
         match result {
             Err(error) if error.is_full() => {
                 self.taking = None;
-                self.wait_for_space("a snapshot", &error);
+                let progress = self.wal.snapshot_progress(SnapshotKind::Own);
+                self.wait_for_space("a snapshot", progress.map_or(0, |(_, bytes)| bytes), &error)?;
                 self.node.abandon_snapshot();
                 self.node.take_snapshot_soon();
                 self.wal.abandon_snapshot(SnapshotKind::Own)?;
@@ -234,7 +239,13 @@ impl<D: Disk> Replica<D> {
         }
     }
 
-    pub(super) fn wait_for_space(&mut self, what: &str, error: &WalError) {
+    /// `written`: the bytes of the failed snapshot, which are about to be freed.
+    pub(super) fn wait_for_space(
+        &mut self,
+        what: &str,
+        written: u64,
+        error: &WalError,
+    ) -> Result<(), WalError> {
         if !std::mem::replace(&mut self.told_no_space, true) {
             let name = &self.node.config().name;
             log::warn!(
@@ -242,6 +253,19 @@ impl<D: Disk> Replica<D> {
             );
         }
         self.snapshot_after_ticks = self.node.now_ticks() + RETRY_TICKS;
+        let free = self.wal.free_bytes()?.unwrap_or(0);
+        self.insufficient_bytes =
+            Some(free.saturating_add(written + written / CHECKSUMS_FRACTION as u64));
+        Ok(())
+    }
+
+    /// A follower that needs a snapshot serves nobody, so it must not wait longer than space is lacking.
+    /// What the failed attempt has freed is no new space, or the node would fill its disk without pause.
+    fn end_wait_for_space(&mut self) {
+        let free = self.room.map_or(0, |room| room.free).saturating_sub(self.wal.segment_bytes());
+        if self.insufficient_bytes.take_if(|bytes| free > *bytes).is_some() {
+            self.snapshot_after_ticks = 0;
+        }
     }
 
     pub(super) fn waits_for_space(&self) -> bool {

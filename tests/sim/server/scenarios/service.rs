@@ -1,6 +1,6 @@
 //! What clients get from a node that is starting, or that has stalled.
 
-use crate::support::processes::{Cluster, QUICK, await_condition, sleep};
+use crate::support::processes::{Cluster, QUICK, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -118,6 +118,27 @@ fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stal
     assert_refused(&mut Resp::connect(&cluster, node), "PING", "-LOADING");
     cluster.machine(node).disk.borrow().set_full(false);
     await_condition("the node to serve", || Resp::connect(&cluster, node).ask("GET a") == "1");
+}
+
+#[test]
+fn a_follower_takes_the_leaders_snapshot_as_soon_as_its_disk_has_space_again() {
+    let mut cluster = Cluster::start(3, &["--snapshot-log-bytes", "16KiB"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let node = (leader + 1) % 3;
+    cluster.kill(node);
+    let mut writer = Resp::connect(&cluster, leader);
+    for _ in 0..40 {
+        writer.expect(&[(&format!("SET ballast {}", "x".repeat(32 << 10)), "+OK")]);
+        sleep(Duration::from_millis(100));
+    }
+    cluster.start_node(node);
+    cluster.machine(node).disk.borrow().set_full(true);
+    cluster.await_log(node, "no space for");
+    cluster.machine(node).disk.borrow().set_full(false);
+    let freed_at = unix_time();
+    cluster.await_same_applied();
+    let took = unix_time() - freed_at;
+    assert!(took < Duration::from_secs(1), "{took:?}");
 }
 
 #[test]
