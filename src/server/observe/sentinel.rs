@@ -8,7 +8,7 @@
 use super::info::{Sections, cpu_section, fields};
 use super::{View, log_lines};
 use crate::config::parse_host_port;
-use crate::node::Node;
+use crate::node::{DiskSpace, Node};
 use crate::protocol::redis::SentinelQuery;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_simple,
@@ -161,14 +161,29 @@ impl View<'_> {
         instance
     }
 
+    /// Members do not report whether they serve, but they report a full disk, which stalls them.
+    fn refuses_clients(&self, id: NodeId) -> bool {
+        if id == self.node.raft().id() {
+            return self.node.is_loading();
+        }
+        self.node.disk_of(id) == Some(DiskSpace::Full)
+    }
+
     fn replicas(&self) -> Vec<InstanceFields> {
         let master = self.leader_address();
         let matches = self.node.raft().match_indexes();
         let fields_of = |(id, place, is_up): (NodeId, MasterAddress, bool)| {
             let name = format!("{}:{}", place.host, place.port);
-            let flags = if is_up { "slave" } else { "slave,s_down,disconnected" };
+            let serves = is_up && !self.refuses_clients(id);
+            let flags = if serves {
+                "slave"
+            } else if is_up {
+                "slave,s_down"
+            } else {
+                "slave,s_down,disconnected"
+            };
             let offset = self.offset_of(id, &matches);
-            let has_link = is_up && master.is_some();
+            let has_link = serves && master.is_some();
             let master = master.clone().unwrap_or_default();
             let mut fields = self.instance(&name, &place, self.run_id(id), flags);
             fields.extend(self::fields(&[

@@ -116,7 +116,11 @@ fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stal
     assert_refused(&mut late, "BLPOP jobs 0", "-LOADING");
     assert!(late.is_over());
     assert_refused(&mut Resp::connect(&cluster, node), "PING", "-LOADING");
+    let replicas = |at| Resp::connect(&cluster, at).ask("SENTINEL REPLICAS mymaster");
+    let all_list_as_down = |count| (0..3).all(|at| replicas(at).matches("s_down").count() == count);
+    await_condition("sentinels to notice the stall", || all_list_as_down(1));
     cluster.machine(node).disk.borrow().set_full(false);
+    await_condition("sentinels to notice its end", || all_list_as_down(0));
     await_condition("the node to serve", || Resp::connect(&cluster, node).ask("GET a") == "1");
 }
 
