@@ -79,6 +79,11 @@ impl Node {
         self.term_in_charge().is_some() && self.raft.read_index().is_some_and(is_applied)
     }
 
+    /// Whether this node may lack an acknowledged write. A leader may have been deposed without knowing.
+    pub(crate) fn may_lag(&self) -> bool {
+        self.raft.membership().voter_count() > 1 || !self.has_applied_all_answered()
+    }
+
     /// Whether the present users allow a request. A node that is behind may always ask how far it is.
     #[inline]
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {

@@ -76,7 +76,8 @@ impl<D: Disk> Server<D> {
         let is_short = waiting.since.is_some_and(|since| now < since + SHORT_WAIT);
         let (users, mut departed) = (replica.node().users(), Vec::new());
         for (conn, handler) in handlers.all.iter() {
-            let awaits_leader = waiting.since.is_some() && handler.owed().answers > 0;
+            let has_asked = handler.owed().answers > 0 || handlers.access.barriers.holds(conn);
+            let awaits_leader = waiting.since.is_some() && has_asked;
             if !awaits_leader && !handlers.access.penalties.holds(conn) {
                 continue;
             }

@@ -63,7 +63,7 @@ impl<D: Disk> Server<D> {
         self.admission.serve(conn, now);
         self.expect_input(self.unread(conn), handler.pending_bytes(), now);
         let pause = loop {
-            if self.unread(conn) == 0 {
+            if self.unread(conn) == 0 && !matches!(&handler, Handler::Etcd(it) if it.has_parked()) {
                 break Pause::NeedMore;
             }
             let step = match handler {

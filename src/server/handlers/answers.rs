@@ -55,6 +55,10 @@ impl Handlers {
             ReplyTo::RequiredPassword => {
                 self.access.required_password_answered(&answer, asked.recipient.arrived)
             }
+            ReplyTo::UserBarrier => {
+                let applied = node.machine().applied();
+                self.access.barriers.note_answer(asked.recipient.conn, &answer, applied);
+            }
             ReplyTo::Withdrawal(id) => {
                 self.etcd.withdrawals.note_answer(id, answer, &mut self.requests, node)
             }

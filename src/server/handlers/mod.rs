@@ -114,7 +114,7 @@ impl Handler {
         }
         match self {
             Handler::Undecided => self.decide(context),
-            Handler::Binary(client) => client.receive(context),
+            Handler::Binary(client) => context.with_user_barrier(|it| client.receive(it)),
             Handler::Redis(client) => client.receive(context),
             Handler::Sentinel(client) => client.receive(context),
             Handler::Http if etcd::is_call(context) => {
@@ -128,8 +128,8 @@ impl Handler {
                 context.hold_until_password_is_set();
                 Ok(())
             }
-            Handler::Http => context.receive_http(),
-            Handler::Etcd(client) => client.receive(context),
+            Handler::Http => context.with_user_barrier(Context::receive_http),
+            Handler::Etcd(client) => context.with_user_barrier(|it| client.receive(it)),
             Handler::AwaitingHello
             | Handler::AwaitingWelcome { .. }
             | Handler::AwaitingProof { .. }
@@ -281,7 +281,9 @@ impl Handlers {
     /// What a client has this node keep. `unsent`, `unread`: bytes in its outbox and inbox.
     pub fn load(&self, conn: ConnId, unsent: usize, unread: usize) -> Load {
         let Some(handler) = self.all.get(&conn) else { return Load::default() };
-        let is_blocked = handler.is_blocked() || self.access.penalties.holds(conn);
+        let is_blocked = handler.is_blocked()
+            || self.access.penalties.holds(conn)
+            || self.access.barriers.holds(conn);
         Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
@@ -323,5 +325,6 @@ impl Handlers {
         self.etcd.forget(conn);
         self.redis.forget(conn);
         self.access.penalties.forget(conn);
+        self.access.barriers.forget(conn);
     }
 }

@@ -61,6 +61,8 @@ pub enum ReplyTo {
     Withdrawal(usize),
     /// Nobody: the node sets the password of `--requirepass`.
     RequiredPassword,
+    /// Nobody: the connection waits until this node has the newest users.
+    UserBarrier,
     /// A blocking command.
     Waiter(WaiterId),
     /// A blocking command while it waits in the node. Its answer matters even if its connection has

@@ -8,7 +8,7 @@ use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
-use super::users::{Login, NotAllowed, WRONG_PASSWORD};
+use super::users::{Login, NotAllowed, USERS_IN_DOUBT, WRONG_PASSWORD};
 use crate::kv::redis::flush_all;
 use crate::kv::{Answer, Command, Failure, FailureCode, Machine, Opcode, Request, WriteOp};
 use crate::node::{RequestKind, Routing, Sequence};
@@ -146,10 +146,17 @@ impl BinaryClient {
         if self.is_blocked {
             return Err(Pause::Stalled);
         }
+        let mut allowed = Ok(());
+        if let Ok(RequestFrame { body, .. }) = &request {
+            allowed = check_body(context, &mut self.login, body);
+            if matches!(allowed, Err(NotAllowed::Denied(_))) || is_refused_login(context, body) {
+                context.await_users()?;
+            }
+        }
         context.consume(consumed);
         context.shared.counts.requests += 1;
         match request {
-            Ok(RequestFrame { id, body }) => self.dispatch(context, id, body),
+            Ok(RequestFrame { id, body }) => self.dispatch(context, id, body, allowed),
             Err(bad) => match bad.id {
                 Some(id) => {
                     let (code, message) = (FailureCode::Malformed, bad.malformed.to_string());
@@ -165,7 +172,13 @@ impl BinaryClient {
         Failure { code: FailureCode::NotPossible, message, leader: None }
     }
 
-    fn dispatch(&mut self, context: &mut Context<'_>, id: u64, body: RequestBody) -> Step {
+    fn dispatch(
+        &mut self,
+        context: &mut Context<'_>,
+        id: u64,
+        body: RequestBody,
+        allowed: Result<(), NotAllowed>,
+    ) -> Step {
         if let RequestBody::LogIn { user, password } = &body {
             return self.log_in_binary(
                 context,
@@ -173,7 +186,7 @@ impl BinaryClient {
                 &Credentials::new(Some(user.as_bytes()), password),
             );
         }
-        if let Err(refused) = check_body(context, &mut self.login, &body) {
+        if let Err(refused) = allowed {
             if let NotAllowed::Denied(denial) = &refused {
                 context.note_denial(self.login.name(), None, denial, "toplevel");
             }
@@ -250,9 +263,10 @@ impl BinaryClient {
         if error == WRONG_PASSWORD {
             context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         }
-        let (code, message) = match context.node.has_caught_up_once() {
-            true => (FailureCode::NotPossible, format!("{error}; nothing was done")),
-            false => (FailureCode::Overloaded, context.refusal_of_login(error).to_owned()),
+        let (code, message) = if context.may_lack_password(wanted) {
+            (FailureCode::Overloaded, context.refusal_of_login(USERS_IN_DOUBT).to_owned())
+        } else {
+            (FailureCode::NotPossible, format!("{error}; nothing was done"))
         };
         reply_failed(context, id, Failure { code, message, leader: None })
     }
@@ -266,6 +280,12 @@ fn widen_flush(request: &mut Request) {
     {
         *command = Command::Write { request, op: flush_all() }.to_bytes().into();
     }
+}
+
+fn is_refused_login(context: &Context<'_>, body: &RequestBody) -> bool {
+    let RequestBody::LogIn { user, password } = body else { return false };
+    let wanted = Credentials::new(Some(user.as_bytes()), password);
+    Login::of_password(context.node.users(), &wanted).is_err()
 }
 
 /// Whether its user may do that. It has the same rules as the text command that does the same.

@@ -64,6 +64,10 @@ impl EtcdClient {
         if body.bytes > bytes_max && !method.is_ok_and(Method::hears_many) {
             return Err(refuse_last(context, http1::Status::ContentTooLarge));
         }
+        let (token, credentials) = (request.token.as_deref(), request.credentials.as_ref());
+        if Self::find_caller(context.node, token, credentials).is_err() {
+            context.await_users()?;
+        }
         context.consume(consumed);
         context.shared.counts.requests += 1;
         let CallWire::Json(json) = &mut self.wire else { unreachable!("it speaks JSON") };

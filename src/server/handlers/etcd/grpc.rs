@@ -1,5 +1,6 @@
 //! Calls over HTTP/2, as gRPC has them. Other requests get the pages that HTTP/1 gets.
 
+use super::parked::ParkedRequest;
 use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
 use super::{CallId, CallOptions, EtcdClient};
@@ -32,11 +33,7 @@ impl EtcdClient {
             None => {}
             Some(Http2Event::Request { stream, head, is_end }) => {
                 context.shared.counts.requests += 1;
-                let kind = head.header("content-type").unwrap_or_default();
-                match kind.starts_with("application/grpc") {
-                    true => self.take_call(context, stream, &head, is_end),
-                    false => self.take_page(context, stream, &head),
-                }
+                self.take_request(context, stream, head, is_end);
             }
             Some(Http2Event::Data { stream, bytes, is_end }) if self.health.contains(stream) => {
                 self.take_health_data(context, stream, bytes, is_end);
@@ -49,6 +46,23 @@ impl EtcdClient {
         }
         context.consume(consumed);
         Ok(())
+    }
+
+    pub(super) fn take_request(
+        &mut self,
+        context: &mut Context<'_>,
+        id: CallId,
+        head: RequestHead,
+        is_end: bool,
+    ) {
+        if head.header("content-type").is_some_and(|kind| kind.starts_with("application/grpc")) {
+            self.take_call(context, id, &head, is_end);
+        } else {
+            self.take_page(context, id, &head);
+        }
+        if context.is_awaiting_users() {
+            self.parked.push(ParkedRequest::Head { id, head: Box::new(head), is_end });
+        }
     }
 
     fn take_call(
@@ -76,6 +90,9 @@ impl EtcdClient {
             None => Err(RpcStatus::unimplemented(&head.path)),
         };
         if let Err(status) = begun {
+            if context.is_awaiting_users() {
+                return;
+            }
             if let Some(method) = method {
                 context.shared.counts.calls.refuse(method, status.code, context.now);
             }
@@ -168,6 +185,9 @@ impl EtcdClient {
         request.credentials = http1::authorization(said.as_bytes());
         self.has_logged_in |= context.has_right_password(&request);
         context.login = self.login.clone();
+        if context.await_user_of_page(&request).is_err() {
+            return;
+        }
         let response = context.answer_http(&request);
         let CallWire::Grpc(http2) = &mut self.wire else { return };
         let (status, headers, body) = http1::parts_of_response(&response);

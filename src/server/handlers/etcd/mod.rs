@@ -17,6 +17,7 @@ mod leaderless;
 mod locks;
 mod long_answers;
 mod maintenance;
+mod parked;
 mod pending;
 mod pieces;
 mod pings;
@@ -52,6 +53,7 @@ use call_metrics::CallMeter;
 use gateway::OpenBody;
 use health::HealthCalls;
 use maintenance::MemberUrls;
+use parked::ParkedRequest;
 use pending::PendingCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -88,6 +90,7 @@ pub struct EtcdClient {
     health: HealthCalls,
     /// Requests that wait until it has read more, with their calls.
     deferred: VecDeque<(CallId, Request)>,
+    parked: Vec<ParkedRequest>,
     /// As the connection says. A call may have a token of another user.
     login: Login,
     /// One of its requests has had a valid token or password.
@@ -191,7 +194,8 @@ impl EtcdClient {
         let is_between_requests = matches!(self.wire, CallWire::Json(_)) && self.body.is_none();
         let is_answered =
             self.calls.is_empty() && self.owed.answers == 0 && self.wire.unsent() == 0;
-        (is_between_requests && !is_answered) || self.uploads.blocks_reading()
+        !self.has_parked()
+            && ((is_between_requests && !is_answered) || self.uploads.blocks_reading())
     }
 
     /// Whether a request over HTTP/1 has not ended, and is no stream that may stay open.
@@ -205,7 +209,7 @@ impl EtcdClient {
 
     /// Whether it waits for nothing.
     pub fn is_idle(&self) -> bool {
-        self.calls.is_empty() && self.health.is_empty()
+        self.calls.is_empty() && self.health.is_empty() && !self.has_parked()
     }
 
     /// Whether its users may still see what its watches tell.
@@ -249,7 +253,8 @@ impl EtcdClient {
         let calls = self.calls_bytes + self.health.allocated_bytes();
         let own = wire + calls + self.uploads.allocated_bytes();
         let deferred = self.deferred.iter().map(|(_, request)| request_bytes(request));
-        self.kept.set(own + deferred.sum::<usize>());
+        let parked: usize = self.parked.iter().map(ParkedRequest::bytes).sum();
+        self.kept.set(own + parked + deferred.sum::<usize>());
         self.held.set(self.wire.unsent());
     }
 
@@ -353,6 +358,7 @@ impl Context<'_> {
             calls: BTreeMap::new(),
             health: HealthCalls::default(),
             deferred: VecDeque::new(),
+            parked: Vec::new(),
             login: std::mem::take(&mut self.login).for_etcd(),
             has_logged_in: false,
             owed: Owed::default(),
@@ -394,6 +400,10 @@ impl EtcdClient {
             return Err(Pause::CloseAfterFlush);
         }
         let step = match &self.wire {
+            _ if self.has_parked() => {
+                self.resume_parked(context);
+                Ok(())
+            }
             CallWire::Grpc(_) => self.receive_grpc(context),
             CallWire::Json(_) => self.receive_json(context),
         };
@@ -487,9 +497,14 @@ impl EtcdClient {
                 }
                 self.snapshot_calls += usize::from(outlives_request(method));
                 call.is_heard = true;
-                self.dispatch(context, id, message)
+                call.meter.received(message.len());
+                return self.dispatch_or_park(context, id, message);
             }
         };
+        self.finish_message(context, id, heard);
+    }
+
+    fn finish_message(&mut self, context: &mut Context<'_>, id: CallId, heard: DispatchResult) {
         if heard.is_err() {
             context.shared.etcd.watches.end_call((context.conn, id));
         }

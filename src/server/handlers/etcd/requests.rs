@@ -9,7 +9,7 @@ use crate::kv::{
     Command, EndedLeases, EtcdTxn, Found, LARGE_LEVEL, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest,
     ReadOp, Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
 };
-use crate::node::Routing;
+use crate::node::{Node, Routing};
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
@@ -32,20 +32,33 @@ impl EtcdClient {
         token: Option<&str>,
         credentials: Option<&Credentials>,
     ) -> Result<Option<Login>, RpcStatus> {
-        let users = context.node.users();
+        Self::find_caller(context.node, token, credentials).map_err(|error| {
+            if context.await_users().is_err() {
+                return RpcStatus::NOT_DONE;
+            }
+            let Some(wanted) = credentials else { return RpcStatus::INVALID_TOKEN };
+            if error == WRONG_PASSWORD {
+                context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
+            }
+            if context.may_lack_password(wanted) {
+                RpcStatus::NOT_DONE
+            } else {
+                RpcStatus::AUTH_FAILED
+            }
+        })
+    }
+
+    /// Like `caller`, but a refusal has no effects.
+    pub(super) fn find_caller(
+        node: &Node,
+        token: Option<&str>,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Login>, &'static str> {
         if let Some(wanted) = credentials {
-            return Login::of_password(users, wanted).map(Some).map_err(|error| {
-                if error == WRONG_PASSWORD {
-                    context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
-                }
-                match context.node.has_caught_up_once() {
-                    true => RpcStatus::AUTH_FAILED,
-                    false => RpcStatus::NOT_DONE,
-                }
-            });
+            return Login::of_password(node.users(), wanted).map(Some);
         }
-        match token.map(|token| Login::of_token(token, context.node)) {
-            Some(None) if !users.are_open() => Err(RpcStatus::INVALID_TOKEN),
+        match token.map(|token| Login::of_token(token, node)) {
+            Some(None) if !node.users().are_open() => Err(WRONG_PASSWORD),
             login => Ok(login.flatten()),
         }
     }
@@ -57,9 +70,8 @@ impl EtcdClient {
         id: CallId,
         message: &[u8],
     ) -> DispatchResult {
-        let Some(call) = self.calls.get_mut(&id) else { return Ok(Dispatched::Waits) };
+        let Some(call) = self.calls.get(&id) else { return Ok(Dispatched::Waits) };
         let method = call.method;
-        call.meter.received(message.len());
         match method {
             Method::Range => self.dispatch_range(context, id, message),
             Method::Put => self.dispatch_txn(context, id, &etcd::txn_of_put(message)),
@@ -267,7 +279,8 @@ impl EtcdClient {
         Ok(())
     }
 
-    /// Refuses a call whose user does not pass this check.
+    /// Refuses a call whose user does not pass this check. If that begins a barrier, the message is
+    /// [parked](super::parked) instead, and its client never sees the error.
     pub(super) fn check_user(
         &mut self,
         context: &mut Context<'_>,
@@ -276,6 +289,9 @@ impl EtcdClient {
     ) -> Result<(), RpcStatus> {
         let (machine, login) = (context.node.machine(), self.login_of(id));
         let checked = login.check(context.node.users(), |user| check(user, machine.store()));
+        if matches!(checked, Err(NotAllowed::Denied(_))) && context.await_users().is_err() {
+            return Err(RpcStatus::NOT_DONE);
+        }
         checked.map_err(|refused| {
             let user = login.name();
             let asker = Asker { user, client: None, remote: context.remote, at: context.now };

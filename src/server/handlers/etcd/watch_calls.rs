@@ -80,6 +80,9 @@ impl EtcdClient {
         let bytes = WATCH_BYTES + keys.start().len() + keys.end().map_or(0, <[u8]>::len);
         let kept = context.admission.may_keep(bytes).map_err(|failure| status_of_failure(&failure));
         if let Err(status) = allowed.and(kept) {
+            if context.is_awaiting_users() {
+                return Err(status);
+            }
             // The other watches of the call go on. Clients compare the text.
             return refuse_watch(context, &status.to_string());
         }

@@ -41,8 +41,20 @@ impl Context<'_> {
         self.answer_about(&Question::Http(request), None)
     }
 
-    /// Takes in the next request. It waits for nothing, and takes nothing of what other clients may
-    /// ask: a probe is answered whatever they do.
+    /// Defers a request for a page whose password or user this node would refuse.
+    pub(crate) fn await_user_of_page(&mut self, request: &HttpRequest) -> Step {
+        let Some(wanted) = &request.credentials else { return Ok(()) };
+        let is_open = Route::of(&request.path).is_none()
+            && (request.is_probe() || connection_user(self).is_some());
+        let is_allowed = || {
+            acl::user_of(self.node.users(), wanted)
+                .is_some_and(|(_, user)| acl::check_sets(user, acl::check_status).is_ok())
+        };
+        if is_open || is_allowed() { Ok(()) } else { self.await_users() }
+    }
+
+    /// Takes in the next request. Only a denial waits, and no request takes anything of what other
+    /// clients may ask: a probe is answered whatever they do.
     pub fn receive_http(&mut self) -> Step {
         if self.unsent + self.out.len() >= self.admission.unread_bytes_max() {
             return Err(Pause::Stalled);
@@ -58,6 +70,7 @@ impl Context<'_> {
                 Err(Pause::CloseAfterFlush)
             }
             HttpStep::Request { mut request, consumed } => {
+                self.await_user_of_page(&request)?;
                 self.consume(consumed);
                 self.shared.counts.http_requests += 1;
                 // A probe is answered although there are too many clients, and takes nobody's place.
@@ -90,7 +103,7 @@ fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<Stri
     let wanted = request.credentials.as_ref().ok_or(Status::Unauthorized)?;
     let Some((name, user)) = acl::user_of(context.node.users(), wanted) else {
         context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
-        let knows_users = context.node.has_caught_up_once();
+        let knows_users = !context.may_lack_password(wanted);
         return Err(if knows_users { Status::Unauthorized } else { Status::Unavailable });
     };
     let name = name.to_owned();

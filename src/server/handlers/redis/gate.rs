@@ -56,7 +56,6 @@ fn is_about_node(local: &Local) -> bool {
     match local {
         Local::Ok
         | Local::Error(_)
-        | Local::Ping(_)
         | Local::Echo(_)
         | Local::Info { .. }
         | Local::Help { .. }
@@ -68,8 +67,6 @@ fn is_about_node(local: &Local) -> bool {
         | Local::Auth(_)
         | Local::ReadOnly(_)
         | Local::Time
-        | Local::Config(_)
-        | Local::SlowLog(_)
         | Local::Commands(_)
         | Local::Word(_)
         | Local::Why
@@ -89,19 +86,7 @@ fn is_about_node(local: &Local) -> bool {
             ClientCommand::Kill(_) | ClientCommand::KillAt(_) | ClientCommand::Tracking(Some(_))
         ),
         Local::Subscribe(it) | Local::ShardSubscribe(it) => !it.wanted || !concerns_log(it),
-        Local::SetPassword(_)
-        | Local::Tracking(_)
-        | Local::Unblock { .. }
-        | Local::Scripts(_)
-        | Local::Functions(_)
-        | Local::Queues
-        | Local::Wait { .. }
-        | Local::Configure(_)
-        | Local::ResetStats
-        | Local::Changes { .. }
-        | Local::Publish { .. }
-        | Local::PubSub(_)
-        | Local::ShardPubSub(_) => false,
+        _ => false,
     }
 }
 
@@ -192,10 +177,7 @@ impl RedisHandler {
             if !context.shared.access.knows_passwords(node) {
                 return self.hold(context, words);
             }
-            // A leader may have been deposed without knowing it.
-            let may_lag =
-                node.raft().membership().voter_count() > 1 || !node.has_applied_all_answered();
-            if caught_up.is_none() && may_lag {
+            if caught_up.is_none() && node.may_lag() {
                 if self.sequence.is_empty() {
                     self.catch_up(context);
                 }

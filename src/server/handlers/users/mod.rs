@@ -2,6 +2,7 @@
 //! newest entry that it has applied. So a change concerns open connections too.
 
 pub mod audit_trail;
+mod barriers;
 pub mod denials;
 pub mod leases;
 mod password_history;
@@ -31,6 +32,7 @@ pub struct Access {
     users_version: crate::raft::Index,
     /// The node had caught up with the cluster at that check.
     has_caught_up: bool,
+    pub(crate) barriers: barriers::UserBarriers,
     pub penalties: penalties::Penalties,
     required: Option<required::RequiredPassword>,
 }
@@ -49,8 +51,8 @@ pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or us
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =
     "LOADING this node has just started, and may not know the user yet: not done, try again";
-const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know the \
-    password yet: not done, try again";
+pub(crate) const USERS_IN_DOUBT: &str = "LOADING this node is behind or cut off, and may not know \
+    the password yet: not done, try again";
 pub const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 

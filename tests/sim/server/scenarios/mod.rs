@@ -4,6 +4,7 @@ mod abandoned;
 mod blocking;
 mod clocks;
 mod deliveries;
+mod denials;
 mod expiry;
 mod held_pops;
 mod leases;
