@@ -4,10 +4,12 @@
 
 use super::peers::Peers;
 use super::{Node, Peer};
+use crate::kv::op::Op;
 use crate::kv::{
     Command, Counts, Failure, LEVEL_8, Limits, Request, TimedOp, Transaction, WriteOp,
 };
 use crate::raft::{Membership, NodeId};
+use crate::util::codec::put_u32;
 use std::collections::BTreeMap;
 
 /// The default limit of a value in version 0.1.0, in bytes.
@@ -161,11 +163,37 @@ impl Node {
         self.limits.update(self.raft.membership());
     }
 
-    /// A transaction names the longest reply that it may have. A node that has just started does not
-    /// know the smaller limit of its leader yet, so the leader lowers that figure. Returns whether it
-    /// did.
+    /// A transaction names its longest reply, and an append its longest result. The node that wrote
+    /// those figures may not have met a member with smaller limits yet. Returns whether any was lowered.
     #[cold]
-    pub(super) fn lower_reply_limit(&self, request: &mut Request) -> bool {
+    pub(super) fn lower_limits(&self, request: &mut Request) -> bool {
+        let has_lowered_reply = self.lower_reply_limit(request);
+        self.lower_append_limits(request) || has_lowered_reply
+    }
+
+    /// An append may be nested in a database and a transaction, so its limit is replaced in the bytes.
+    fn lower_append_limits(&self, request: &mut Request) -> bool {
+        let Request::Write { command } = request else { return false };
+        let Ok(Command::Write { op, .. }) = Command::decode(command) else { return false };
+        let (mut smallest, mut lowered) = (Vec::new(), None);
+        let value_bytes_max = self.limits.smallest.limits.value_bytes_max;
+        put_u32(&mut smallest, value_bytes_max);
+        op.ops().for_each_step(|step| {
+            if let Op::Append { key, bytes_max, .. } = step.op
+                && bytes_max > value_bytes_max
+            {
+                // The key is a part of `command`, and in the log's format the limit follows it.
+                let at = key.as_ptr_range().end.addr() - command.as_ptr().addr();
+                let bytes = lowered.get_or_insert_with(|| command.to_vec());
+                bytes[at..at + smallest.len()].copy_from_slice(&smallest);
+            }
+        });
+        let Some(lowered) = lowered else { return false };
+        *command = lowered.into();
+        true
+    }
+
+    fn lower_reply_limit(&self, request: &mut Request) -> bool {
         let answer_bytes_max = self.config.limits.answer_bytes_max() as u32;
         if let Request::Write { command } = request
             && let Ok(Command::Write { request, op }) = Command::decode(command)

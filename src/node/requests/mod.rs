@@ -121,10 +121,10 @@ impl Node {
     pub(in crate::node) fn handle_request(
         &mut self,
         origin: Origin,
-        request: Request,
+        mut request: Request,
         routing: Routing,
     ) -> usize {
-        let checked = self.check(&request);
+        let checked = self.check_or_lower(origin, &mut request, routing);
         if let (Ok(checked), Request::Write { command }) = (&checked, &request)
             && Command::may_be_heavy(command)
         {
@@ -138,6 +138,21 @@ impl Node {
     #[inline]
     pub(crate) fn checked_work(&self) -> u64 {
         self.checked_work
+    }
+
+    /// The limits may have fallen while a request was queued. A binary client has chosen its own.
+    #[inline]
+    fn check_or_lower(
+        &self,
+        origin: Origin,
+        request: &mut Request,
+        routing: Routing,
+    ) -> Result<Checked, Failure> {
+        let mut checked = self.check(request);
+        if checked.is_err() && !follows_redirects(origin, routing) && self.lower_limits(request) {
+            checked = self.check(request);
+        }
+        checked
     }
 
     fn take_in(
@@ -303,7 +318,7 @@ impl Node {
             return;
         }
         let mut checked = self.check(&request);
-        if checked.is_err() && term.is_some() && self.lower_reply_limit(&mut request) {
+        if checked.is_err() && term.is_some() && self.lower_limits(&mut request) {
             checked = self.check(&request);
         }
         let answer_bytes = checked.as_ref().map_or(0, |checked| checked.answer_bytes);
@@ -700,8 +715,9 @@ impl Node {
         if self.may_release_held() {
             let until_ticks =
                 if self.present_leader().is_some() { u64::MAX } else { self.now_ticks };
-            for HeldRequest { origin, request, routing } in self.held.take_overdue(until_ticks) {
-                match self.check(&request) {
+            for HeldRequest { origin, mut request, routing } in self.held.take_overdue(until_ticks)
+            {
+                match self.check_or_lower(origin, &mut request, routing) {
                     Ok(checked) => drop(self.route(origin, request, routing, checked)),
                     Err(failure) => self.answer(origin, Answer::Failed(failure)),
                 }

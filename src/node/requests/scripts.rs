@@ -421,7 +421,7 @@ impl Node {
     }
 
     /// Returns the first request of a lane if it still has to wait.
-    fn release(&mut self, held: HeldRequest, since: u64) -> Option<HeldRequest> {
+    fn release(&mut self, mut held: HeldRequest, since: u64) -> Option<HeldRequest> {
         let HeldRequest { origin, ref request, routing } = held;
         if self.scripts.follows_lane(source_of(origin, routing), request) {
             return Some(held);
@@ -436,7 +436,7 @@ impl Node {
         let checked = if is_in_doubt {
             Err(overloaded("the writes before this one may fill the store".to_owned()))
         } else {
-            self.check(request)
+            self.check_or_lower(origin, &mut held.request, routing)
         };
         match checked {
             Ok(checked) => drop(self.execute_at_leader(held, checked)),
