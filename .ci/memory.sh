@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A short churn of the static release build: no node passes its memory limit, and freed memory is used again.
+# A short churn and every write, with the static release build: no node passes its memory limit, freed memory is
+# used again, and no removal is refused.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -17,3 +18,6 @@ programs=$(build_static)
 # At this limit, the overhead of an aged heap is a larger part than at 256 MiB (docs/sizing.md).
 step "tools/churn.py"
 tools/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --share 0.75
+
+step "tools/writes.py"
+PYTHONDONTWRITEBYTECODE=1 tools/writes.py "$programs/srvraft" --short

@@ -18,8 +18,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -135,8 +135,38 @@ class Node:
             raise Failure(f"a node has ended with {self.process.returncode}:\n{self.log.read_text()[-2000:]}")
         lines = Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
         kib = {line.split(":")[0]: int(line.split()[1]) for line in lines if line.endswith("kB")}
+        if "VmHWM" not in kib:
+            # The process is exiting.
+            self.process.wait()
+            return self.measure()
         self.peak = max(self.peak, (kib["VmHWM"] - kib["RssFile"]) >> 10)
         return self.peak
+
+
+@contextmanager
+def cluster(arguments: argparse.Namespace, *flags: str) -> Iterator[list[Node]]:
+    """Runs three nodes with the arguments `srvraft`, `limit` and `cgroup`."""
+    with ExitStack() as stack:
+        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
+    peers = ",".join(f"raft-{number}=127.0.0.1:{port}" for number, port in enumerate(ports))
+    with ExitStack() as stack:
+        directory, nodes = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
+        for number, port in enumerate(ports):
+            cgroup = arguments.cgroup and arguments.cgroup / f"raftkv-{os.getpid()}-{number}"
+            if cgroup:
+                cgroup.mkdir()
+                stack.callback(cgroup.rmdir)
+                name = "memory.max" if (cgroup / "memory.max").exists() else "memory.limit_in_bytes"
+                (cgroup / name).write_text(str(arguments.limit * MIB))
+            words = [arguments.srvraft, f"raft-{number}", "--listen", f"127.0.0.1:{port}", "--peers", peers]
+            words += ["--data-dir", str(directory / str(number)), "--memory-limit", f"{arguments.limit}MiB"]
+            nodes.append(Node([*words, *flags], port, directory / f"{number}.log", cgroup))
+            stack.callback(nodes[-1].kill)
+        try:
+            yield nodes
+        finally:
+            for node in nodes:
+                node.measure()
 
 
 def connect(nodes: list[Node], idle_clients: int) -> Client:
@@ -237,27 +267,8 @@ def main() -> None:
     arguments = parser.parse_args()
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    with ExitStack() as stack:
-        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
-    peers = ",".join(f"raft-{number}=127.0.0.1:{port}" for number, port in enumerate(ports))
-    with ExitStack() as stack:
-        directory, nodes = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
-        for number, port in enumerate(ports):
-            cgroup = arguments.cgroup and arguments.cgroup / f"raftkv-{os.getpid()}-{number}"
-            if cgroup:
-                cgroup.mkdir()
-                stack.callback(cgroup.rmdir)
-                name = "memory.max" if (cgroup / "memory.max").exists() else "memory.limit_in_bytes"
-                (cgroup / name).write_text(str(arguments.limit * MIB))
-            words = [arguments.srvraft, f"raft-{number}", "--listen", f"127.0.0.1:{port}", "--peers", peers]
-            words += ["--data-dir", str(directory / str(number)), "--memory-limit", f"{arguments.limit}MiB"]
-            nodes.append(Node(words, port, directory / f"{number}.log", cgroup))
-            stack.callback(nodes[-1].kill)
-        try:
-            churn(nodes, arguments)
-        finally:
-            for node in nodes:
-                node.measure()
+    with cluster(arguments) as nodes:
+        churn(nodes, arguments)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-//! Celery, RQ, Sidekiq and BullMQ with real workers, and a queue through twenty failovers.
+//! Celery, RQ, Sidekiq, BullMQ and Laravel with real workers, and a queue through twenty failovers.
 //!
 //! `QUEUES_PYTHON` names an interpreter that has the packages of `queues/requirements.txt`.
 
@@ -43,6 +43,18 @@ fn sidekiq_runs_its_jobs() {
 #[ignore = "needs python3 with bullmq"]
 fn bullmq_runs_its_jobs() {
     passes_at_the_leader_and_at_a_follower("bullmq_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with redis, and php with redis and Laravel's queue"]
+fn laravel_runs_its_jobs() {
+    passes_at_the_leader_and_at_a_follower("laravel_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq, sidekiq, and php with redis and Laravel's queue"]
+fn workers_that_start_on_a_full_store_run_their_jobs() {
+    passes_at_the_leader_and_at_a_follower("full_store.py");
 }
 
 #[test]

@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -40,3 +41,15 @@ def stop(process: subprocess.Popen) -> None:
     """A clean shutdown sends commands of its own."""
     process.terminate()
     assert process.wait(TIMEOUT_SECONDS) == 0, f"the worker exited with {process.returncode}"
+
+
+def run(*command: str) -> None:
+    subprocess.run(command, cwd=Path(__file__).parent, check=True, timeout=TIMEOUT_SECONDS)
+
+
+@contextlib.contextmanager
+def journal() -> Iterator[Callable[[], list[str]]]:
+    """Names a file in JOURNAL for the reports of jobs, and yields a function that reads its lines."""
+    with tempfile.NamedTemporaryFile() as file:
+        os.environ["JOURNAL"] = file.name
+        yield lambda: Path(file.name).read_text().splitlines()

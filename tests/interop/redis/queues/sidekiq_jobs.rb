@@ -1,4 +1,4 @@
-# The jobs of sidekiq_jobs.py. Sidekiq finds the store in REDIS_URL.
+# The jobs of sidekiq_jobs.py and full_store.py. Sidekiq finds the store in REDIS_URL.
 require "sidekiq"
 
 # By default, the first look for scheduled jobs comes after 10 to 15 seconds.
@@ -36,5 +36,14 @@ class Broken
 
   def perform
     raise "on purpose"
+  end
+end
+
+# Reports to a file, because a full store would refuse the write.
+class Numbered
+  include Sidekiq::Worker
+
+  def perform(number)
+    File.write(ENV.fetch("JOURNAL"), "#{number}\n", mode: "a")
   end
 end
