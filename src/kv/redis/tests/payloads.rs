@@ -174,7 +174,10 @@ fn a_short_payload_cannot_build_a_huge_value() {
     assert_eq!(restore(store, &list(2)), "+OK\r\n");
     assert!(restore(store, &list(90)).contains("expands to more than 64 MiB"));
     assert_eq!(ask(store, "llen k"), ":2");
-    assert!(restored_bytes(&list(2)) >= store.stored(b"k").expect("it is there").data.bytes());
+    assert!(
+        restored_bytes(&list(2))
+            >= store.stored(b"k").expect("it is there").data.bytes(crate::kv::LEVEL_9)
+    );
     assert!((792_001..810_000).contains(&restored_bytes(&sealed(&[&[0], &string[..]].concat()))));
 }
 
