@@ -273,7 +273,9 @@ impl RedisHandler {
             false => Support::Possible,
         };
         let db = self.collected.queued_db().unwrap_or(self.info.db);
-        let agreed_level = context.node.raft().membership().level;
+        // A read runs on the applied state, which refuses a level that is only in the log so far.
+        let applied_level = context.node.machine().store().agreed_level();
+        let agreed_level = context.node.raft().membership().level.min(applied_level);
         Scope {
             db,
             version: self.version(),

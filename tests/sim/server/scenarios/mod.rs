@@ -8,6 +8,7 @@ mod denials;
 mod expiry;
 mod held_pops;
 mod leases;
+mod levels;
 mod maintenance;
 mod memory;
 mod messages;

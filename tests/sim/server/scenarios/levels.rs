@@ -1,0 +1,23 @@
+//! Commands that arrive while the feature level changes.
+
+use crate::support::processes::{Cluster, sleep};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+#[test]
+fn a_read_does_not_use_a_level_that_is_not_committed_yet() {
+    let cluster = Cluster::start(3, &["--election", "2s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let [mut admin, mut client] = [leader; 2].map(|it| Resp::connect(&cluster, it));
+    assert!(!admin.ask("RAFT LEVEL 8").starts_with('-'));
+    client.expect(&[("SET a 1", "+OK")]);
+    sleep(Duration::from_secs(5));
+    cluster.set_latency(Duration::from_millis(20));
+    admin.send_line("RAFT LEVEL 10");
+    for _ in 0..20 {
+        sleep(Duration::from_millis(10));
+        client.send_line("BITCOUNT a");
+    }
+    assert_eq!([(); 20].map(|()| client.hear()), [":3"; 20]);
+    assert!(!admin.hear().starts_with('-'));
+}
