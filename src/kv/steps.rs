@@ -1,5 +1,6 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
+mod needs;
 mod undo_budget;
 
 use super::op::{Op, Ops, Step};
@@ -84,7 +85,6 @@ struct StepsDone {
     outcomes: Vec<StepOutcome>,
     /// For the typed operations.
     budget: Budget,
-    answer_bytes_max: usize,
     /// What the finished commands have used.
     used: Bounds,
     bounds: Bounds,
@@ -358,7 +358,6 @@ impl StepsDone {
             count: 0,
             outcomes: Vec::new(),
             budget,
-            answer_bytes_max: transaction.answer_bytes_max as usize,
             used,
             bounds,
             can_undo,
@@ -393,10 +392,12 @@ impl StepsDone {
                 }
                 _ => self.operation(keys, store, &step, place),
             };
-            match ended {
-                Err(Stop::TooLarge) if self.has_dropped_undo() => self.refuse_step(),
-                ended => ended?,
-            }
+            let has_failed = matches!(ended, Err(Stop::TooLarge | Stop::Conflict));
+            debug_assert!(
+                !(has_failed && self.has_dropped_undo()),
+                "no step fails without an undo"
+            );
+            ended?;
             // A script has its own reply. Only the hold of a single pop needs that of its step.
             if self.is_measured && transaction.steps.count() > 1 {
                 self.outcomes.clear();
@@ -485,19 +486,16 @@ impl StepsDone {
             _ => {
                 let outcome = keys.resume(store, step, at, until);
                 self.check_undo(store, steps, 0)?;
-                let outcome = outcome.ok_or(Stop::Paused)?.into_step();
-                self.note_taken(outcome.bytes() - STEP_ANSWER_BYTES);
-                outcome
+                outcome.ok_or(Stop::Paused)?.into_step()
             }
         };
         self.add_outcome(outcome)
     }
 
-    fn add_outcome(&mut self, mut outcome: StepOutcome) -> Result<(), Stop> {
+    fn add_outcome(&mut self, outcome: StepOutcome) -> Result<(), Stop> {
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
             None if self.can_undo => return Err(Stop::TooLarge),
-            None if self.has_dropped_undo() => outcome = undo_budget::shortened(outcome),
             left => self.budget.answer_bytes = left.unwrap_or(0),
         }
         self.outcomes.push(outcome);

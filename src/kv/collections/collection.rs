@@ -16,7 +16,7 @@ use super::long::LongElement;
 use super::order::OrderHash;
 use super::packed;
 use super::record::Encoded;
-use super::totals::{Footprint, RawPair, Totals};
+use super::totals::{Footprint, RawPair, TREE_SHORT_PAIR_BYTES_MAX, Totals};
 use crate::kv::evacuation::Evacuation;
 use std::cell::Cell;
 use std::fmt;
@@ -256,6 +256,23 @@ impl Collection {
     /// figure.
     pub fn snapshot_bytes(&self) -> usize {
         self.totals().snapshot_bytes()
+    }
+
+    /// No element is longer. Every node has the same figure, which is part of the log's format.
+    pub fn element_bytes_max(&self) -> usize {
+        // No record in a leaf decodes to more.
+        let mut longest = if self.layout() == Layout::Stream { 1088 } else { 384 };
+        let mut add = |it: Footprint| longest = longest.max(it.key_len + it.value_len);
+        match &self.0 {
+            _ if self.totals().allocated_bytes == 0 => return TREE_SHORT_PAIR_BYTES_MAX,
+            Form::Packed(bytes) => {
+                packed::block(bytes).elements().for_each(|it| add(it.footprint(FieldNames::NONE)));
+            }
+            Form::Large(large) => large.tree.for_each_leaf(&mut |leaf| {
+                leaf.block().longs.iter().for_each(|long| add(long.footprint()));
+            }),
+        }
+        longest.min(self.totals().bytes)
     }
 
     /// What the whole collection counts in an entry below feature level 10.

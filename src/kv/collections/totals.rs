@@ -10,7 +10,7 @@ const SNAPSHOT_ELEMENT_BYTES: usize = 8;
 // feature level.
 const TREE_BASE_BYTES: usize = 96;
 const TREE_ELEMENT_BYTES: usize = 48;
-const TREE_SHORT_PAIR_BYTES_MAX: usize = 37;
+pub(super) const TREE_SHORT_PAIR_BYTES_MAX: usize = 37;
 const TREE_ALLOCATION_BYTES: usize = 32;
 const FLAT_BASE_BYTES: usize = 10;
 const FLAT_ELEMENT_BYTES: usize = 2;

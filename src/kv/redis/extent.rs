@@ -1,7 +1,8 @@
 //! How much of its first key a command returns, as far as its arguments tell.
 //!
 //! A pipeline pauses while its expected replies are long. Without an extent, ten elements of a large
-//! collection would count as all of them. An extent is only an estimate, and decides no result.
+//! collection would count as all of them. From level 10 on, extents also decide whether a transaction
+//! may drop its undo (`steps/needs.rs`), so a change needs a feature level.
 
 use super::Invocation;
 use super::parts::Part;

@@ -5,7 +5,7 @@
 
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
-use super::{Reading, Row, commands};
+use super::{Reading, Row, commands, extent};
 use crate::kv::collections::Collection;
 use crate::kv::{
     Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS, NEWEST_LEVEL,
@@ -172,10 +172,33 @@ impl<'a> Invocation<'a> {
         matches!(self.row.undo, Undo::Always)
     }
 
-    /// Whether it may lack the memory for what it writes, so that its transaction has to be undone.
-    pub fn builds(&self) -> bool {
-        self.needs_undo()
-            || matches!(self.row.growth, Growth::FirstKey | Growth::Sources | Growth::Estimate(_))
+    /// Whether it makes a value out of whole keys.
+    pub fn builds_from_keys(&self) -> bool {
+        matches!(self.row.growth, Growth::FirstKey | Growth::Sources)
+    }
+
+    /// The length that it gives to its first key, if that follows from its arguments.
+    pub fn built_length(&self) -> Option<usize> {
+        if let Growth::Estimate(bytes) = self.row.growth { Some(bytes(self)) } else { None }
+    }
+
+    /// How many of a key's `len` elements its reply needs at most. `None`: it may need the whole key. A
+    /// pop with a count needs one, because it takes only what fits.
+    pub fn replied_elements(&self, len: usize) -> Option<usize> {
+        /// The default `COUNT` of `XAUTOCLAIM`.
+        const CLAIMED: usize = 100;
+        let signature = &self.row.signature;
+        match self.row.extent {
+            _ if signature.has(Flag::ShortReply) => Some(0),
+            Some(extent) => extent(self, len),
+            None if self.builds_from_keys() => None,
+            None if signature.has(Flag::Write) && !self.needs_undo() => Some(1),
+            None if self.is_slow => extent::count(self, len).filter(|_| self.row.wait.is_some()),
+            None if self.needs_undo() => {
+                Some(extent::count(self, len).unwrap_or(CLAIMED).max(self.argument_count()))
+            }
+            None => Some(self.argument_count().saturating_sub(1)),
+        }
     }
 
     /// The most that the elements in its request take besides their bytes.

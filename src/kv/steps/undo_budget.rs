@@ -2,31 +2,25 @@
 //!
 //! A transaction begins with an undo, so that one whose replies or results do not fit does nothing. The
 //! old versions are counted as they grow. When they exceed the entry's allowance, the transaction drops
-//! them and goes on in place, so removals need no memory. It is given up instead if a step that builds
-//! is still to come: in `ZUNIONSTORE c 2 a b; DEL a b`, a builder that failed alone would lose the data.
+//! them and goes on in place, so removals need no memory. It does that only if all its further replies
+//! and results are sure to fit (`needs.rs`), and is given up otherwise. In `LRANGE a 0 -1; DEL a` or
+//! `ZUNIONSTORE c 2 a b; DEL a b`, a step that failed alone would lose the data.
 //!
 //! Every figure here is the same at every node, and part of the log's format. The size of the old
 //! versions only grows, and the decision uses nothing else of the present step, so pauses do not change
 //! it.
 
+use super::needs::Needs;
 use super::{Place, SliceResult, StepsDone, Stop, moment_of, run};
-use crate::kv::op::Op;
 use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Bounds, Db, Invocation, Run, Writable};
-use crate::kv::{Found, Key, StepOutcome, Steps, Store};
-use crate::util::resp::error_reply;
+use crate::kv::{Budget, Found, Key, STEP_ANSWER_BYTES, StepOutcome, Steps, Store};
 use std::collections::BTreeMap;
 
 /// What one edit copies of a tree whose old version is kept: a leaf of the elements and one of an index.
 const EDIT_BYTES: usize = 4096;
 /// A step may use so much whatever those before it have used.
 const STEP_BYTES_MIN: usize = 64 * 1024;
-const STEP_WORK_MIN: u64 = 1_000_000;
-
-const STEP_REFUSED: &str = "OOM there is no memory for the reply of this command (--memory-limit); it \
-    was not done, but the rest of the transaction was";
-const REPLY_DROPPED: &str =
-    "OOM the command was done, but there is no memory for its reply (--memory-limit)";
 
 #[derive(Default)]
 pub(super) struct UndoBudget {
@@ -34,8 +28,8 @@ pub(super) struct UndoBudget {
     kept_bytes: usize,
     /// What is left to copy of each large collection that a step has edited.
     shared_bytes: BTreeMap<(Db, Key), usize>,
-    /// The replies of the finished writes that cannot choose how much they take, such as single pops.
-    taken_bytes: usize,
+    /// What the steps after the drop may reply, and pops with a count have to leave to them.
+    reserved_bytes: usize,
 }
 
 impl SliceResult {
@@ -43,29 +37,14 @@ impl SliceResult {
     pub(super) fn copied_bytes(&self, command: &Invocation<'_>) -> usize {
         // The entries that a group delivers or claims without naming them lie together.
         let edits_max = if command.needs_undo() { command.argument_count() } else { usize::MAX };
-        let bytes = self.edits.min(edits_max).max(1) * EDIT_BYTES;
+        let bytes = self.edits.min(edits_max) * EDIT_BYTES;
         self.edited.as_ref().map_or(0, |(_, size)| bytes.min(*size))
     }
-}
-
-fn error(text: &str) -> StepOutcome {
-    StepOutcome::Found(Found::reply(error_reply(text)))
-}
-
-/// The outcome of a step that is done, when the replies have used up their memory.
-pub(super) fn shortened(outcome: StepOutcome) -> StepOutcome {
-    if outcome.bytes() > REPLY_DROPPED.len() { error(REPLY_DROPPED) } else { outcome }
 }
 
 impl StepsDone {
     pub(super) fn has_dropped_undo(&self) -> bool {
         !self.can_undo && self.undo_budget.is_some()
-    }
-
-    pub(super) fn note_taken(&mut self, bytes: usize) {
-        if let Some(budget) = &mut self.undo_budget {
-            budget.taken_bytes += bytes;
-        }
     }
 
     /// After each slice of a write, which has copied so many bytes of a tree.
@@ -86,47 +65,34 @@ impl StepsDone {
 
     /// Returns false if the rest of the transaction may still need the undo.
     fn drop_undo(&mut self, store: &mut Store, steps: &Steps<'_>) -> bool {
-        // What a pop has taken is lost if its reply is. So pops that go on at this rate must fit.
-        let taken_bytes = self.undo_budget.as_ref().map_or(0, |budget| budget.taken_bytes);
-        let expected_bytes =
-            (taken_bytes / self.count.max(1) as usize).saturating_mul(steps.count());
-        if expected_bytes > self.bounds.built_bytes.min(self.answer_bytes_max) {
+        let Some((needs, budget)) =
+            Needs::of_rest(store, steps, self.bytes).zip(self.undo_budget.as_mut())
+        else {
+            return false;
+        };
+        if needs.reply_bytes
+            > self.budget.answer_bytes.saturating_sub(self.used.reply_bytes).max(STEP_BYTES_MIN)
+            || needs.built_bytes > self.bounds.built_bytes.saturating_sub(self.used.built_bytes)
+        {
             return false;
         }
-        let mut start = self.bytes;
-        while let Some((step, end)) = steps.at(start) {
-            match step.step().op {
-                Op::Command(command) if command.builds() => return false,
-                Op::Watch { .. } => return false,
-                _ => start = end,
-            }
-        }
         store.commit();
+        budget.reserved_bytes = needs.reply_bytes;
         self.can_undo = false;
-        // The replies get the memory of the old versions.
-        let [before, now] = [self.bounds.reply_bytes, self.bounds.built_bytes]
-            .map(|it| it.min(self.answer_bytes_max));
-        self.budget.answer_bytes += now.saturating_sub(before);
+        self.budget = Budget::of(usize::MAX);
         true
     }
 
-    /// Without an undo, a step that has changed nothing fails alone.
-    pub(super) fn refuse_step(&mut self) {
-        // How far it has got depends on its pauses, so it counts as all work that was left.
-        self.used.work = self.bounds.work;
-        self.outcomes.push(error(STEP_REFUSED));
-    }
-
-    /// What the next command may use before its first change.
-    fn bounds_left(&self, writes: bool) -> Bounds {
-        let kept_bytes =
-            self.undo_budget.as_ref().filter(|_| self.can_undo).map_or(0, |it| it.kept_bytes);
+    /// What the next command may use before its first change. Without an undo, it cannot fail.
+    fn bounds_left(&self) -> Bounds {
+        let Some(budget) = self.undo_budget.as_ref().filter(|_| self.can_undo) else {
+            return Bounds::NONE;
+        };
         let left = |all: usize, used: usize| all.saturating_sub(used).max(STEP_BYTES_MIN);
-        let worked = if writes && !self.can_undo { 0 } else { self.used.work };
         Bounds {
-            work: self.bounds.work.saturating_sub(worked).max(STEP_WORK_MIN),
+            work: self.bounds.work.saturating_sub(self.used.work),
             reply_bytes: left(self.bounds.reply_bytes, self.used.reply_bytes),
-            built_bytes: left(self.bounds.built_bytes, self.used.built_bytes + kept_bytes),
+            built_bytes: left(self.bounds.built_bytes, self.used.built_bytes + budget.kept_bytes),
             ..self.bounds
         }
     }
@@ -145,12 +111,16 @@ impl StepsDone {
         if let Some((budget, (_, name))) = self.undo_budget.as_mut().zip(command.1.passes_lease()) {
             budget.shared_bytes.remove(&(command.0, name.into()));
         }
-        let (moment, bounds) =
-            (moment_of(place.at, self.count), self.bounds_left(signature.has(Flag::Write)));
+        let (moment, bounds) = (moment_of(place.at, self.count), self.bounds_left());
         let mut run = Run::new(command, moment, &Writable(store, place.at.index), bounds);
         if !command.1.needs_undo() {
-            // A pop with a count leaves an eighth for the replies after it.
-            run.fit_into((self.bounds.reply_bytes / 8 * 7).saturating_sub(self.used.reply_bytes));
+            // A pop with a count leaves space for the replies after it.
+            let later_bytes = self.undo_budget.as_ref().map_or(0, |budget| budget.reserved_bytes)
+                + (place.steps.count() - self.count as usize) * STEP_ANSWER_BYTES
+                + STEP_BYTES_MIN;
+            run.fit_into(
+                self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes),
+            );
         }
         run
     }
@@ -185,8 +155,7 @@ impl StepsDone {
         if slice.is_too_large {
             return Err(Stop::TooLarge);
         }
-        let writes = command.1.row.signature.has(Flag::Write);
-        if writes && slice.has_written {
+        if slice.has_written {
             let unfinished_bytes = self.count_copies(command.0, command.1, &slice);
             self.check_undo(store, place.steps, unfinished_bytes)?;
         }
@@ -196,14 +165,7 @@ impl StepsDone {
         if is_judged && self.bounds.exceeded_by(used).is_some() {
             return Err(Stop::TooLarge);
         }
-        let mut outcome = StepOutcome::Found(Found::reply(slice.reply.ok_or(Stop::Paused)?));
-        if writes && !command.1.may_be_given_up() {
-            self.note_taken(slice.used.reply_bytes);
-        }
-        if !self.can_undo && used.reply_bytes > self.bounds.built_bytes {
-            outcome = shortened(outcome);
-        }
-        self.outcomes.push(outcome);
+        self.outcomes.push(StepOutcome::Found(Found::reply(slice.reply.ok_or(Stop::Paused)?)));
         used.built_bytes = used.built_bytes.saturating_sub(slice.rewritten_bytes);
         self.used = used;
         Ok(())

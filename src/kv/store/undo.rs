@@ -2,7 +2,7 @@
 //! returns as a whole in a rollback.
 
 use super::rewrites::Rewritable;
-use super::{Key, OP_WORK, Revisions, Store};
+use super::{Key, KeyRecord, OP_WORK, Revisions, Store};
 use std::collections::BTreeMap;
 use std::mem::take;
 
@@ -26,6 +26,20 @@ impl Store {
     #[inline]
     pub(in crate::kv) fn can_undo(&self) -> bool {
         self.undo.is_some()
+    }
+
+    /// What had this name in any database when the present transaction began.
+    pub(in crate::kv) fn records_before<'a>(
+        &'a self,
+        key: &'a [u8],
+    ) -> impl Iterator<Item = KeyRecord<'a>> {
+        self.databases().flat_map(move |(_, store)| {
+            let flushed =
+                store.reclaimed.tables.iter().map(|it| &it.1).filter(|it| it.is_in_transaction());
+            let present = [&store.strings, &store.collections].into_iter();
+            let original = present.filter(|it| it.is_in_transaction() == store.can_undo());
+            original.chain(flushed).filter_map(move |table| table.get_before_transaction(key))
+        })
     }
 
     /// What the old records of the transaction have grown by since the last call, in all databases.

@@ -572,6 +572,14 @@ impl Table {
         }
     }
 
+    /// The record of a key as the present transaction has found it.
+    pub(super) fn get_before_transaction(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
+        match self.undo.as_ref().and_then(|undo| undo.get(key)) {
+            Some(old) => old.as_ref().map(OwnedRecord::view),
+            None => self.get(key),
+        }
+    }
+
     pub(super) fn is_in_transaction(&self) -> bool {
         self.undo.is_some()
     }

@@ -460,7 +460,14 @@ impl Node {
             Ok(FunctionsChange::Add(_, libraries)) => !libraries.is_empty(),
             change => matches!(change, Ok(FunctionsChange::Load { .. })),
         };
-        if self.raft.is_leader() && self.is_store_full() && !self.is_eviction_on() && adds() {
+        if self.raft.is_leader() && adds() { self.check_space_for_library() } else { Ok(()) }
+    }
+
+    /// Libraries are small, so only the configured limit counts, which a follower can check too.
+    pub(crate) fn check_space_for_library(&self) -> Result<(), Failure> {
+        let is_full =
+            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        if is_full && !self.is_eviction_on() {
             let what = format!("{STORE_IS_FULL}; nothing was done, delete keys");
             return Err(failure(FailureCode::Overloaded, what));
         }

@@ -6,40 +6,46 @@
 
 use mimalloc::sys::mi_option_arena_purge_mult;
 
-#[derive(Debug, Default)]
-pub struct PurgePolicy {
-    keeps_blocks: bool,
+/// The option multiplies the allocator's own delay.
+fn keeps_blocks() -> bool {
+    mimalloc::option_get(mi_option_arena_purge_mult) != 0
 }
+
+fn set_keeps_blocks(keeps: bool) {
+    mimalloc::collect(true);
+    mimalloc::option_set(mi_option_arena_purge_mult, keeps.into());
+}
+
+#[derive(Debug, Default)]
+pub struct PurgePolicy {}
 
 impl PurgePolicy {
     pub fn adapt(&mut self, resident_bytes: usize, limit_bytes: usize) {
-        #[cfg(feature = "simulation")]
-        if crate::host::simulation::current().is_some() {
-            return;
-        }
         // The marks differ, because returning the blocks lowers the resident size.
-        let keeps_blocks = resident_bytes < limit_bytes / 8 * if self.keeps_blocks { 4 } else { 3 };
-        if keeps_blocks != self.keeps_blocks {
-            mimalloc::collect(true);
-            self.keeps_blocks = keeps_blocks;
-            // The option multiplies the allocator's own delay.
-            mimalloc::option_set(mi_option_arena_purge_mult, keeps_blocks.into());
+        let kept = keeps_blocks();
+        let keeps = resident_bytes < limit_bytes / 8 * if kept { 4 } else { 3 };
+        if keeps != kept && !is_simulated() {
+            set_keeps_blocks(keeps);
         }
     }
 
     /// The allocator looks at the time only when it frees another block, which an idle node never does.
     pub fn purge_expired(&self) {
-        if self.keeps_blocks {
+        if keeps_blocks() && !is_simulated() {
             mimalloc::collect(false);
         }
     }
 }
 
-/// Returns all free pages to the kernel now.
+/// Returns all free pages to the kernel, and those that are freed until the next measurement. Large work
+/// counts on that: one turn of it can free more than the limit has to spare.
 pub(crate) fn purge() {
-    #[cfg(feature = "simulation")]
-    if crate::host::simulation::current().is_some() {
-        return;
+    if !is_simulated() {
+        set_keeps_blocks(false);
     }
-    mimalloc::collect(true);
+}
+
+fn is_simulated() -> bool {
+    crate::host::return_if_simulated!(|_host| true);
+    false
 }

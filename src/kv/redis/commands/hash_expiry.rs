@@ -54,6 +54,7 @@ pub const ROWS: &[Row] = &[
         .differs("`NX` and `XX` are those of Valkey."),
     command("hgetdel", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetdel))
         .writes(LEVEL_8, Growth::None, Undo::BelowLevel10, NewExpiry::None)
+        .returns(extent::per_argument)
         .doc("HGETDEL key FIELDS n field [field ...]", "remove fields, their values"),
     command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::SECONDS))
@@ -246,17 +247,8 @@ pub async fn ttl(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
 
 pub async fn persist(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
-    let mut named = None;
-    if cx.agreed_level >= LEVEL_10 {
-        // A reply that does not fit ends the command before its first change.
-        let hash = cx.read(key, Type::Hash).await?;
-        for field in *named.insert(fields(&mut args)?) {
-            cx.build_member(hash.field(field).map_or(0, <[u8]>::len));
-            cx.search(field.len()).await;
-        }
-    }
     let mut hash = cx.edit(key, Type::Hash).await?;
-    let (fields, mut is_changed) = (named.map_or_else(|| fields(&mut args), Ok)?, false);
+    let (fields, mut is_changed) = (fields(&mut args)?, false);
     cx.array(fields.len());
     for field in fields {
         let had_time = hash.persist_field(field);
@@ -414,8 +406,17 @@ async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
 
 async fn hgetdel(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
+    let mut named = None;
+    if cx.agreed_level >= LEVEL_10 {
+        // A reply that does not fit ends the command before its first change.
+        let hash = cx.read(key, Type::Hash).await?;
+        for field in *named.insert(fields(&mut args)?) {
+            cx.build_member(hash.field(field).map_or(0, <[u8]>::len));
+            cx.search(field.len()).await;
+        }
+    }
     let mut hash = cx.edit(key, Type::Hash).await?;
-    let (fields, mut is_changed) = (fields(&mut args)?, false);
+    let (fields, mut is_changed) = (named.map_or_else(|| fields(&mut args), Ok)?, false);
     cx.array(fields.len());
     for field in fields {
         cx.value(hash.field(field)).await;

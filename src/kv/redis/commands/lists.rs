@@ -107,6 +107,7 @@ pub async fn lset(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let rank = rank_of(integer(index)?, &list).ok_or("ERR index out of range")?;
     list.replace_at(rank, &[], value);
+    cx.add_edits(1);
     list.note("lset");
     Ok(cx.ok())
 }
@@ -158,6 +159,7 @@ pub async fn linsert(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.integer(if list.is_empty() { 0 } else { -1 }));
     }
     list.insert_at(rank + offset, &[], value);
+    cx.add_edits(1);
     list.note("linsert");
     Ok(cx.count(list.len()))
 }

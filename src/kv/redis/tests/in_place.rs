@@ -59,9 +59,9 @@ fn size(machine: &Machine, key: &str) -> usize {
 fn a_transaction_removes_more_than_it_could_undo() {
     let mut machine = with_jobs();
     let commands = repeated("zcard z", "; zrem z @; spop s; hdel h #", 3000)
-        + "; zremrangebyrank z 0 4999; zcard z";
+        + "; zremrangebyrank z 0 4999; pfadd p 1; lrange l 0 9";
     let replies = multi(&mut machine, &commands).unwrap();
-    assert!(replies.iter().all(|reply| !reply.starts_with('-')) && replies.len() == 9003);
+    assert!(replies.iter().all(|reply| !reply.starts_with('-')) && replies.len() == 9004);
     assert_eq!(["z", "s", "h"].map(|key| size(&machine, key)), [7000, 12_000, 12_000]);
 }
 
@@ -74,6 +74,7 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
         "zremrangebyrank z 0 4999; sunionstore c s; DEL s".to_owned(),
         "SET a b; lrange l 0 -1; DEL l".to_owned(),
         repeated("SET a b; hgetdel h fields 15000", " #", 15_000) + "; DEL h",
+        "zremrangebyrank z 0 4999; rename l m; lrange m 0 -1; DEL m".to_owned(),
         repeated("scard s", "; spop s", 15_000),
     ] {
         assert_eq!(
@@ -82,6 +83,14 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
             "{commands:.60}"
         );
     }
+}
+
+#[test]
+fn fields_whose_values_do_not_fit_into_the_reply_stay() {
+    let mut machine = with_jobs();
+    let command = single(0, &repeated("hgetdel h fields 15000", " #", 15_000));
+    assert!(apply_at_limit(&mut machine, command).as_reply().unwrap().starts_with(b"-OOM"));
+    assert_eq!(size(&machine, "h"), 15_000);
 }
 
 #[test]

@@ -38,7 +38,7 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const FUNCTION: &[Row] = &[
-    command("function|load", at_least(1), Apart, "write @write @slow @scripting", &[], load)
+    command("function|load", at_least(1), Apart, "write denyoom @write @slow @scripting", &[], load)
         .doc("FUNCTION LOAD [REPLACE] <FUNCTION CODE>", "store a library at all nodes: its name")
         .needs_level(LEVEL_8),
     command("function|delete", exactly(1), Apart, "write @write @slow @scripting", &[], delete)
@@ -54,7 +54,8 @@ const FUNCTION: &[Row] = &[
     command("function|dump", exactly(0), NoScript, "@slow @scripting", &[],
         |_| query(FunctionQuery::Dump))
         .doc("FUNCTION DUMP", "all libraries in Redis's serialization format"),
-    command("function|restore", at_least(1), Apart, "write @write @slow @scripting", &[], restore)
+    command("function|restore", at_least(1), Apart, "write denyoom @write @slow @scripting", &[],
+        restore)
         .doc("FUNCTION RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
             "store what FUNCTION DUMP has returned")
         .needs_level(LEVEL_8),

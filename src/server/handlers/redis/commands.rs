@@ -235,8 +235,12 @@ impl RedisHandler {
             return Some(self.refuse_command(context, words, error));
         }
         // As in Redis, the client learns of a full store before `EXEC`, if this node knows of it.
-        if let Action::Store { request, .. } = action
-            && let Err(failure) = context.node.check_maxmemory(request)
+        let space = match action {
+            Action::Store { request, .. } => context.node.check_maxmemory(request),
+            _ if call.row.has(Flag::DenyOom) => context.node.check_space_for_library(),
+            _ => Ok(()),
+        };
+        if let Err(failure) = space
             && self.written <= context.node.machine().applied()
         {
             self.consume_command(context, words, Some(call.command));
