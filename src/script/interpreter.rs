@@ -250,8 +250,11 @@ impl Interpreter {
         };
         if error == NO_MEMORY {
             clock.end_for_memory();
-            error = clock.error();
-        } else if !has_code {
+            error += &format!(
+                ": a script may take {memory_bytes} bytes now (--memory-limit); nothing was done"
+            );
+        }
+        if !has_code {
             error.insert_str(0, "ERR ");
         }
         if let Some(line) = self.failed_at.get() {

@@ -2,7 +2,7 @@
  *
  * Lua 5.1 hashes 32 bytes of each string at most, and compares a new string with all that have its
  * hash. Jobs that differ only in an id then take quadratic time. Only strings above 64 KiB are still
- * sampled here, which bounds the time of one concatenation. So are multiples of a buffer: the
+ * sampled here, which bounds the time of one concatenation. So are multiples of 8 KiB: the
  * library builds a long string out of many of those.
  *
  * lua.h includes this file as LUA_USER_H (.cargo/config.toml). The word `step` occurs three times in
@@ -10,7 +10,7 @@
 
 #ifdef lstring_c
 #define STEP_0 sampled_step
-#define STEP_1 (l % LUAL_BUFFERSIZE == 0 ? sampled_step : (l >> 16) + 1)
+#define STEP_1 (l % 8192 == 0 ? sampled_step : (l >> 16) + 1)
 #define STEP_2 STEP_1
 #define PASTE_STEP(occurrence) STEP_##occurrence
 #define STEP(occurrence) PASTE_STEP(occurrence)
