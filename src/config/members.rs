@@ -63,6 +63,7 @@ pub(super) struct NodePlace<'a> {
 
 impl NodePlace<'_> {
     /// The initial members by number, and the address of this node.
+    #[cold]
     pub fn of(
         self,
         name: &str,

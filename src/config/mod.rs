@@ -254,6 +254,7 @@ impl Raw {
         Ok(limits)
     }
 
+    #[cold]
     fn check(self, name: String, subdomain: Option<String>) -> Result<Config, UsageError> {
         let (_, id) = split_name(&name).map_err(UsageError)?;
         let limits = self.check_sizes()?;

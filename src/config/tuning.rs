@@ -56,6 +56,7 @@ pub(super) fn passwords_of_flags(
 impl Tuning {
     /// From the same command line and environment as [`super::Config::from_args`]. Reads the files
     /// with passwords.
+    #[cold]
     pub fn from_args(
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,

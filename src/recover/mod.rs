@@ -107,6 +107,7 @@ impl From<WalError> for RecoverError {
 /// # Errors
 ///
 /// After any error except one of the disk, the folder is as a start of the node would leave it.
+#[cold]
 pub fn recover<D: Disk>(
     mut disk: D,
     request: &RecoverRequest,

@@ -96,6 +96,7 @@ impl Identity {
     }
 
     /// The identity in the folder, if there is a log. Fails if it is that of another node or cluster.
+    #[cold]
     fn load<D: Disk>(&self, disk: &mut D, names: &[String]) -> Result<Option<Self>, WalError> {
         if !names.iter().any(|name| name == FILE) {
             if names.iter().any(|name| segment::is_wal_name(name)) {

@@ -148,6 +148,7 @@ fn what_is_lost(
 }
 
 /// The marker to write, if it is new, and the loss to report to the owner.
+#[cold]
 fn account(
     marker: Option<Marker>,
     lost: Option<String>,
@@ -237,6 +238,7 @@ fn remove<D: Disk>(disk: &mut D, name: &str) -> Result<(), WalError> {
 }
 
 /// Opens the log for new batches, as the verdict says, after making its last batch durable.
+#[cold]
 fn resume<D: Disk>(
     mut disk: D,
     config: WalConfig,

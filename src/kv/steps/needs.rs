@@ -60,6 +60,7 @@ struct Survey<'a> {
 impl Needs {
     /// For the steps from the byte `from` of their encoding on. `None`: there is no bound, or a step may
     /// still conflict.
+    #[cold]
     pub fn of_rest(store: &Store, steps: &Steps<'_>, from: usize) -> Option<Needs> {
         let (sizes, rewritten, needs) = Default::default();
         let (mut survey, mut start) = (Survey { store, sizes, rewritten, needs }, 0);
@@ -85,6 +86,7 @@ impl Needs {
 }
 
 impl Survey<'_> {
+    #[cold]
     fn size(&mut self, key: &[u8]) -> &mut KeySize {
         self.sizes.entry(key.into()).or_insert_with(|| {
             let sizes = self.store.records_before(key).map(|record| {
@@ -109,6 +111,7 @@ impl Survey<'_> {
     }
 
     /// Returns whether the step has a bound.
+    #[cold]
     fn add_typed(&mut self, op: &Op<'_>) -> bool {
         if op.returned_key().is_some() || matches!(op, Op::Read(ReadOp::Values(_), _)) {
             op.for_each_key(|used| {
@@ -132,6 +135,7 @@ impl Survey<'_> {
     }
 
     /// Returns whether the step has a bound.
+    #[cold]
     fn add_command(&mut self, command: &Invocation<'_>) -> bool {
         let (keys, arguments) = (command.keys(), command.arguments().collect::<Vec<_>>());
         let is_short = command.replied_elements(u32::MAX as usize) == Some(0);

@@ -18,6 +18,7 @@ impl Store {
     }
 
     /// Returns false, and does nothing, if the keys have to move one by one. The databases must differ.
+    #[cold]
     pub(in crate::kv) fn exchange_tables(&mut self, mut dbs: [Db; 2], at: Index) -> bool {
         dbs.sort_unstable();
         let both = || dbs.iter().filter_map(|db| self.database(*db));

@@ -44,6 +44,7 @@ impl TlsCredentials {
     /// # Errors
     ///
     /// Says which of the files is wrong, or that they do not fit each other.
+    #[cold]
     pub fn new(pem: &Pem<'_>) -> Result<Self, String> {
         let provider = Arc::new(provider());
         let cas = certificates("the CA", pem.ca)?;

@@ -11,6 +11,7 @@ use crate::server::handlers::etcd::call_metrics::{CODE_NAMES, MethodMetrics};
 use crate::server::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::server::peers::Traffic;
 
+#[cold]
 pub fn put(view: &View<'_>, out: &mut Exposition) {
     put_server(view, out);
     put_storage(view, out);

@@ -34,6 +34,7 @@ impl View<'_> {
     }
 
     /// `role_label` stands before the role of each member.
+    #[cold]
     fn sections_with(&self, role_label: &str) -> Sections {
         let is_cluster = self.handlers.redis.is_cluster_at(self.port);
         vec![

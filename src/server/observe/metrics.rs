@@ -11,6 +11,7 @@ use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory;
 use crate::server::handlers::Handler;
 
+#[cold]
 pub fn exposed(view: &View<'_>) -> Vec<u8> {
     let mut out = Exposition::default();
     put_process(view, &mut out);

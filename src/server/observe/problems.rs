@@ -120,6 +120,7 @@ impl Problem {
 
 impl View<'_> {
     /// Everything that is wrong as this node sees it, the worst first.
+    #[cold]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = self.reasons();
         problems.extend(self.missing_members());

@@ -56,6 +56,7 @@ impl Why {
 }
 
 impl View<'_> {
+    #[cold]
     pub fn why(&self) -> Why {
         let raft = self.node.raft();
         let (problems, reasons) = (self.problems(), self.reasons());

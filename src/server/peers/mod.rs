@@ -123,6 +123,7 @@ impl Peers {
     /// # Errors
     ///
     /// The files with the cluster's secret or the node's certificate cannot be used.
+    #[cold]
     pub fn new(
         config: &Config,
         identity: Identity,

@@ -81,6 +81,7 @@ impl<'a> Viewer<'a> {
         Viewer { user, machine, store, waiting, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
     }
 
+    #[cold]
     pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {
         let query = Query(query);
         match route {
