@@ -14,6 +14,7 @@ use super::{
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
+use std::rc::Rc;
 use undo_budget::UndoBudget;
 
 /// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
@@ -283,7 +284,7 @@ struct SliceResult {
     is_too_large: bool,
     has_written: bool,
     edits: usize,
-    edited: Option<(Key, usize)>,
+    edited: Option<Rc<(Key, usize)>>,
 }
 
 /// Begins or continues a command.

@@ -188,7 +188,7 @@ pub(crate) struct Run {
     /// It has ended beyond its bounds, and has changed nothing.
     pub is_too_large: bool,
     /// While its entry can be undone: the first large collection that it edits, with its size.
-    pub edited: Option<(Key, usize)>,
+    pub edited: Option<Rc<(Key, usize)>>,
 }
 
 impl Run {
@@ -362,7 +362,8 @@ impl Run {
                 && let Some(Stored { data: Data::Collection(collection), .. }) = &lent
                 && collection.snapshot_bytes() > UNDO_VALUE_BYTES_MAX
             {
-                self.edited.get_or_insert_with(|| (key.clone(), collection.snapshot_bytes()));
+                self.edited
+                    .get_or_insert_with(|| Rc::new((key.clone(), collection.snapshot_bytes())));
             }
             return Ok(lent);
         }

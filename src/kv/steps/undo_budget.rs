@@ -14,13 +14,15 @@ use super::needs::Needs;
 use super::{Place, SliceResult, StepsDone, Stop, moment_of, run};
 use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Bounds, Db, Invocation, Run, Writable};
-use crate::kv::{Budget, Found, Key, STEP_ANSWER_BYTES, StepOutcome, Steps, Store};
+use crate::kv::{Budget, Found, Key, StepOutcome, Steps, Store};
 use std::collections::BTreeMap;
 
 /// What one edit copies of a tree whose old version is kept: a leaf of the elements and one of an index.
 const EDIT_BYTES: usize = 4096;
 /// A step may use so much whatever those before it have used.
 const STEP_BYTES_MIN: usize = 64 * 1024;
+/// What a pop with a count leaves for the reply of each later step.
+const LATER_REPLY_BYTES: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct UndoBudget {
@@ -38,7 +40,7 @@ impl SliceResult {
         // The entries that a group delivers or claims without naming them lie together.
         let edits_max = if command.needs_undo() { command.argument_count() } else { usize::MAX };
         let bytes = self.edits.min(edits_max) * EDIT_BYTES;
-        self.edited.as_ref().map_or(0, |(_, size)| bytes.min(*size))
+        self.edited.as_deref().map_or(0, |(_, size)| bytes.min(*size))
     }
 }
 
@@ -115,9 +117,11 @@ impl StepsDone {
         let mut run = Run::new(command, moment, &Writable(store, place.at.index), bounds);
         if !command.1.needs_undo() {
             // A pop with a count leaves space for the replies after it.
-            let later_bytes = self.undo_budget.as_ref().map_or(0, |budget| budget.reserved_bytes)
-                + (place.steps.count() - self.count as usize) * STEP_ANSWER_BYTES
-                + STEP_BYTES_MIN;
+            let later_steps = place.steps.count() - self.count as usize;
+            let usual_bytes = (later_steps * LATER_REPLY_BYTES).min(self.bounds.reply_bytes / 2);
+            let reserved_bytes =
+                self.undo_budget.as_ref().map_or(0, |budget| budget.reserved_bytes);
+            let later_bytes = usual_bytes.max(reserved_bytes) + STEP_BYTES_MIN;
             run.fit_into(
                 self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes),
             );
@@ -127,7 +131,8 @@ impl StepsDone {
 
     /// What the command has copied of a tree that earlier steps had not.
     fn count_copies(&mut self, db: Db, command: &Invocation<'_>, slice: &SliceResult) -> usize {
-        let Some((budget, (key, size))) = self.undo_budget.as_mut().zip(slice.edited.clone())
+        let Some((budget, (key, size))) =
+            self.undo_budget.as_mut().zip(slice.edited.as_deref().cloned())
         else {
             return 0;
         };

@@ -258,18 +258,17 @@ fn a_script_ends_in_time_and_does_nothing_then() {
     }
 }
 
-/// Of a string of 40 bytes, Lua hashes every other one.
+/// Of a string of exactly 8 KiB, Lua hashes the last byte and every 257th before it.
 #[test]
 fn arguments_with_one_hash_count_towards_the_time_of_their_script() {
     let cluster = Cluster::start(1, &[&QUICK[..], &SHORT_SCRIPTS].concat());
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
-    let spread = |number| format!("{number:020}").chars().flat_map(|it| [it, '-']).collect();
-    let colliding: Vec<String> = (0..30_000).map(spread).collect();
+    let colliding: Vec<String> = (0..3000).map(|number| format!("{number:08191}-")).collect();
     let words: Vec<&str> = ["0"].into_iter().chain(colliding.iter().map(String::as_str)).collect();
     let said = eval(&mut client, "return #ARGV", &words);
     assert!(said.starts_with("-ERR the script takes too long"), "{said}");
-    assert_eq!(eval(&mut client, "return #ARGV", &words[..100]), ":99");
+    assert_eq!(eval(&mut client, "return #ARGV", &words[..10]), ":9");
 }
 
 #[test]

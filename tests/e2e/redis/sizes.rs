@@ -609,7 +609,7 @@ fn a_transaction_whose_scripts_lack_memory_together_does_nothing() {
     let (_cluster, mut client) = single(&["--memory-limit", "128MiB"]);
     let script = "EVAL return(redis.call('setrange',KEYS[1],1000000,'x')) 1";
     let refused = transaction(&mut client, (0..100).map(|key| format!("{script} {key}")));
-    assert!(refused.starts_with("-OOM") && refused.ends_with("not done"), "{refused:.300}");
+    assert!(refused.starts_with("-OOM") && refused.contains("nothing was done"), "{refused:.300}");
     client.expect(&[("DBSIZE", ":0")]);
 }
 

@@ -105,6 +105,9 @@ fn a_pop_with_a_count_delivers_what_fits_and_leaves_the_rest() {
         assert_eq!(reply.iter().filter(|byte| **byte == b'$').count(), words * popped);
         assert!((3 * MIB / 2..2 * MIB + 300).contains(&reply.len()), "{pop}: {}", reply.len());
     }
+    let before = size(&machine, "l");
+    let replies = multi(&mut machine, &repeated("llen l", "; rpop l 100", 1000)).unwrap();
+    assert_eq!(replies.concat().matches('$').count(), before - size(&machine, "l"));
 }
 
 #[test]

@@ -235,10 +235,14 @@ impl RedisHandler {
             return Some(self.refuse_command(context, words, error));
         }
         // As in Redis, the client learns of a full store before `EXEC`, if this node knows of it.
-        let space = match action {
-            Action::Store { request, .. } => context.node.check_maxmemory(request),
-            _ if call.row.has(Flag::DenyOom) => context.node.check_space_for_library(),
-            _ => Ok(()),
+        let space = if let Action::Store { request, .. } = action {
+            context.node.check_maxmemory(request)
+        } else if call.row.has(Flag::DenyOom)
+            && matches!(action, Action::Local(Local::Functions(_)))
+        {
+            context.node.check_space_for_library()
+        } else {
+            Ok(())
         };
         if let Err(failure) = space
             && self.written <= context.node.machine().applied()

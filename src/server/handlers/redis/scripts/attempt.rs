@@ -34,6 +34,8 @@ const COLLECTION_BYTES: usize = 1024;
 /// The results of a script that has taken more memory are not kept for the next one, which waits until
 /// the entry is applied.
 pub(super) const UNAPPLIED_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How often the steps or the reply of a script are copied on their way to the disk and the client.
+const ENTRY_FORMS: usize = 6;
 /// The time of a script below feature level 8. Older members would elect another leader during a long
 /// one.
 const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
@@ -305,6 +307,10 @@ impl Attempt {
         if built_bytes.max(peak_bytes) > UNAPPLIED_BYTES_MAX {
             self.effects.written = Vec::new();
             self.effects.is_predictable = false;
+        }
+        // The forms of an entry replace each other within one turn, and the freed ones must not add up.
+        let all_forms_bytes = peak_bytes + ENTRY_FORMS * (built_bytes + self.end.reply.len());
+        if all_forms_bytes > (node.free_memory_bytes() / 2).max(UNAPPLIED_BYTES_MAX) {
             purge();
         }
     }

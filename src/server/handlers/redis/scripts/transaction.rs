@@ -39,7 +39,7 @@ pub fn find_scripts<'a>(parts: &[Part<'a>], scripts: &Scripts) -> Option<FoundSc
 }
 
 fn not_done(error: String) -> String {
-    format!("{}; the transaction was not done", error.trim_end_matches("; nothing was done"))
+    format!("{error}; the transaction was not done")
 }
 
 impl Run<'_> {
