@@ -133,10 +133,14 @@ impl Execution {
         Execution { is_measured, is_remembered, ..Execution::within(bounds) }
     }
 
-    /// For typed steps, whose outcomes share long values with the store. Only the limit in the
-    /// transaction itself bounds them.
-    pub fn with_any_answer(mut self) -> Self {
-        self.bounds.reply_bytes = usize::MAX;
+    /// For typed steps, whose outcomes share long values with the store. So their replies have one copy
+    /// less.
+    pub fn with_shared_values(mut self) -> Self {
+        self.bounds.reply_bytes = if self.bounds.is_allowance {
+            self.bounds.reply_bytes.saturating_mul(2)
+        } else {
+            usize::MAX
+        };
         self
     }
 

@@ -214,8 +214,9 @@ impl Node {
             // The caller follows new settings between two turns, and they hold from the next entry on.
             upto = if SettingChange::is_entry(command) { index } else { upto };
             let changes_leases = Command::changes_leases(command) || Load::is_one(command);
-            let is_long =
-                executed.as_ref().is_some_and(|it| long_outcomes::is_long(command, &it.outcome));
+            let is_long = executed
+                .as_ref()
+                .is_some_and(|it| long_outcomes::is_left_out(&entry.payload, &it.outcome, level));
             let has_waiters = self.has_waiters();
             let needs_payload = changes_leases || is_long || has_waiters || self.forwards.len() > 0;
             let payload = if needs_payload { entry.payload.clone() } else { Payload::Noop };

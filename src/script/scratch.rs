@@ -304,9 +304,8 @@ impl<'a> Scratch<'a> {
         is_read: bool,
     ) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
-        // The interpreter gets a copy of the reply.
-        let free_bytes = self.clock.memory.measured_bytes();
-        let mut bounds = Bounds { built_bytes: free_bytes, ..Bounds::allowance(free_bytes / 2) };
+        // The interpreter gets a copy of the reply, and a key gets one of a string that was built.
+        let mut bounds = Bounds::allowance(self.clock.memory.measured_bytes() / 2);
         if !is_read {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
             bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);

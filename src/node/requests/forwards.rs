@@ -245,11 +245,10 @@ impl Node {
             matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
             self.forwards.answers_when_applied
-                || (is_left_out
-                    && (forwarded.request.needs_collections()
-                        || self.scripts.is_call(&forwarded.request)))
+                || (is_left_out && forwarded.request.needs_collections())
                 || matches!(&forwarded.request, Request::Write { command }
                 if Command::changes_users(command)
+                    || (is_left_out && !Command::needs_versions(command))
                     || Command::changes_leases(command)
                     || SettingChange::is_entry(command)
                     || QueuesChange::changes_patterns(command))

@@ -2,8 +2,11 @@
 //! a large count. The leader only says that the write is done. The client's node applies the same entry,
 //! and so it makes the same outcome itself. The long reply of a script is in that entry.
 
-use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Outcome, Refusal, Request};
-use crate::raft::Index;
+use crate::kv::{
+    Answer, COLLECTIONS_LEVEL, Command, Envelope, Executed, FeatureLevel, LEVEL_10, Outcome,
+    Refusal, Request,
+};
+use crate::raft::{Index, Payload};
 
 /// The longest such outcome that a leader sends, in bytes.
 pub(crate) const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
@@ -13,6 +16,20 @@ pub(crate) const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 pub(in crate::node) fn is_long(command: &[u8], outcome: &Outcome) -> bool {
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
         && Command::level(command) >= COLLECTIONS_LEVEL
+}
+
+/// Like `is_long`. From level 10 on, it includes the old values of a typed write whose entry the
+/// client's node can recognise.
+#[inline]
+pub(in crate::node) fn is_left_out(
+    payload: &Payload,
+    outcome: &Outcome,
+    level: FeatureLevel,
+) -> bool {
+    let is_traced = || matches!(payload, Payload::Command(bytes) if Envelope::is_one(bytes));
+    outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
+        && (is_long(Envelope::command_in(payload), outcome)
+            || (level >= LEVEL_10 && outcome.as_reply().is_none() && is_traced()))
 }
 
 /// How much of an answer with this length the leader sends.
