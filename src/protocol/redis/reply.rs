@@ -10,7 +10,7 @@ use crate::kv::{
     StepOutcome, UserError, Value,
 };
 use crate::protocol::redis::resp::{
-    Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
+    CRLF, Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
 };
 use crate::raft::Index;
 use std::fmt;
@@ -163,7 +163,7 @@ impl Shape {
 /// Appends the reply to a request to the store.
 pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
     match answer {
-        Answer::Value { value: Some(value), .. } => put_bulk(out, value),
+        Answer::Value { value: Some(value), .. } => put_stored(out, value),
         Answer::Value { value: None, .. } => put_null(out, reply.version),
         Answer::Written { outcome, .. } => put_outcome(out, reply, outcome),
         Answer::Digest { digest, keys, index, .. } => match reply.shape {
@@ -230,6 +230,21 @@ fn put_step(out: &mut Vec<u8>, reply: Reply, step: &StepOutcome) {
     }
 }
 
+/// A rope is copied block by block, because reading it as one slice would take a second copy.
+#[inline]
+fn put_stored(out: &mut Vec<u8>, value: &Value) {
+    if value.is_rope() { put_rope(out, value) } else { put_bulk(out, value) }
+}
+
+#[cold]
+fn put_rope(out: &mut Vec<u8>, value: &Value) {
+    let head = format!("${}\r\n", value.len());
+    out.reserve(head.len() + value.len() + CRLF.len());
+    out.extend_from_slice(head.as_bytes());
+    value.copy_to(out);
+    out.extend_from_slice(CRLF);
+}
+
 fn put_null_array(out: &mut Vec<u8>, version: Version) {
     match version {
         Version::Resp2 => out.extend_from_slice(b"*-1\r\n"),
@@ -251,7 +266,7 @@ fn put_digest(out: &mut Vec<u8>, version: Version, digest: u64, keys: u64, index
 
 fn put_value(out: &mut Vec<u8>, reply: Reply, value: &Option<Value>) {
     match value {
-        Some(value) => put_bulk(out, value),
+        Some(value) => put_stored(out, value),
         None => put_null(out, reply.version),
     }
 }
@@ -352,7 +367,7 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
         Outcome::Deleted(done) | Outcome::Swapped(done) => put_integer(out, i64::from(*done)),
         Outcome::Counter(value) => put_integer(out, *value),
         Outcome::Changed { done, old } => match (reply.shape, done, old) {
-            (Shape::Old, _, Some(old)) => put_bulk(out, old),
+            (Shape::Old, _, Some(old)) => put_stored(out, old),
             (Shape::Old, _, None) => put_null(out, reply.version),
             (Shape::OkOrNull, true, _) => put_simple(out, "OK"),
             (Shape::OkOrNull, false, _) => put_null(out, reply.version),

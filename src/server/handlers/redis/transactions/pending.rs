@@ -79,6 +79,10 @@ impl PendingExec {
 
     pub fn reply(&self, answer: &Answer, form: Reply) -> Vec<u8> {
         let mut reply = Vec::new();
+        // A long reply that grew would be in memory twice.
+        if let Answer::Written { outcome, .. } = answer {
+            reply.reserve(outcome.value_bytes() + self.ready_bytes);
+        }
         exec_to_resp(answer, &self.parts, form, &mut reply);
         reply
     }
