@@ -160,14 +160,22 @@ impl StepsDone {
         if slice.is_too_large {
             return Err(Stop::TooLarge);
         }
+        let mut used = self.used.plus(slice.used);
+        // A command that may fail after its first change keeps the undo to its end. Otherwise its pauses
+        // would decide whether it fails first, or drops the undo first.
+        if self.can_undo && command.1.needs_undo() {
+            let built_bytes = used.built_bytes + slice.copied_bytes(command.1);
+            if self.bounds.exceeded_by(Bounds { built_bytes, ..used }).is_some() {
+                return Err(Stop::TooLarge);
+            } else if slice.reply.is_none() {
+                return Err(Stop::Paused);
+            }
+        }
         if slice.has_written {
             let unfinished_bytes = self.count_copies(command.0, command.1, &slice);
             self.check_undo(store, place.steps, unfinished_bytes)?;
         }
-        // Any other command may still drop the undo, so it is judged only at its end.
-        let is_judged = self.can_undo && (slice.reply.is_some() || command.1.needs_undo());
-        let mut used = self.used.plus(slice.used);
-        if is_judged && self.bounds.exceeded_by(used).is_some() {
+        if self.can_undo && slice.reply.is_some() && self.bounds.exceeded_by(used).is_some() {
             return Err(Stop::TooLarge);
         }
         self.outcomes.push(StepOutcome::Found(Found::reply(slice.reply.ok_or(Stop::Paused)?)));

@@ -54,7 +54,7 @@ pub const ROWS: &[Row] = &[
         .differs("`NX` and `XX` are those of Valkey."),
     command("hgetdel", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetdel))
         .writes(LEVEL_8, Growth::None, Undo::BelowLevel10, NewExpiry::None)
-        .returns(extent::per_argument)
+        .returns(|command, _| Some(command.argument_count().saturating_sub(3)))
         .doc("HGETDEL key FIELDS n field [field ...]", "remove fields, their values"),
     command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::SECONDS))
