@@ -5,7 +5,7 @@
 pub const DIFFERENT: &[(&str, &str)] = &[
     ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
     ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `FREQ`, `IDLETIME`, `REFCOUNT` |"),
-    ("SET a 1; MEMORY USAGE a", "`USAGE` is an estimate"),
+    ("SET a 1; MEMORY USAGE a", "`USAGE` is what the key counts towards `maxmemory`"),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
     ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
