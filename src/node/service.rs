@@ -13,7 +13,8 @@ pub(crate) enum Service {
     /// It has not caught up since its start, or the cluster still lacks the password of its flags.
     Starting,
     Serving,
-    /// It has applied nothing for the time of a request, although it lacks committed entries.
+    /// It has applied nothing for the time of a request, because it lacks committed entries, or the disk
+    /// space for its log.
     Stalled,
 }
 
@@ -35,6 +36,8 @@ pub(super) struct ServiceState {
     /// The applied index at the last tick, and for how many ticks the node has been stuck there.
     applied: Index,
     stuck_ticks: u64,
+    /// The last turn has found no space for the log. Such a turn applies nothing.
+    pub awaits_disk: bool,
     /// See [`Node::start_published_ms`].
     published_ms: u64,
 }
@@ -57,6 +60,7 @@ impl ServiceState {
             presumed: None,
             applied: 0,
             stuck_ticks: 0,
+            awaits_disk: false,
             published_ms: 0,
         }
     }
@@ -76,6 +80,10 @@ impl Node {
     /// Whether the cluster serves, as far as this node knows, but this node does not.
     pub(crate) fn is_loading(&self) -> bool {
         self.service() != Service::Serving && self.raft.leader().is_some()
+    }
+
+    pub(crate) fn awaits_disk_space(&self) -> bool {
+        self.service.awaits_disk
     }
 
     /// Whether the time is also over of the requests that came just before the node had stalled.
@@ -156,7 +164,9 @@ impl Node {
         let (state, applied) = (&mut self.service, self.machine.applied());
         let has_advanced = std::mem::replace(&mut state.applied, applied) != applied;
         let lacks_entries = self.raft.log().durable_index() < self.raft.known_commit();
-        if has_advanced || !lacks_entries || self.machine.is_applying() {
+        if state.awaits_disk {
+            state.stuck_ticks += 1;
+        } else if has_advanced || !lacks_entries || self.machine.is_applying() {
             state.stuck_ticks = 0;
         } else if self.raft.leader().is_some() && !self.raft.is_leader_excused() {
             state.stuck_ticks += 1;

@@ -87,6 +87,7 @@ impl Node {
     /// wait for this node's state machine.
     pub fn persisted(&mut self, ready: Ready) -> Vec<(NodeId, PeerMessage)> {
         self.raft.persisted();
+        self.service.awaits_disk = false;
         self.notice_lost_leadership();
         let messages = ready.messages.into_iter();
         messages.map(|(to, message)| (to, PeerMessage::Raft(message))).collect()
@@ -159,6 +160,7 @@ impl Node {
     /// nothing goes on: the leader serves a follower's clients, and clients learn which requests cannot
     /// be done.
     pub fn held(&mut self) -> Outgoing {
+        self.service.awaits_disk = true;
         self.raft.drop_messages();
         self.abort_reads();
         self.notice_lost_leadership();

@@ -4,7 +4,7 @@
 //! | event | explains |
 //! |---|---|
 //! | a fault of the client's node, of a leader, or of half of the nodes | all three |
-//! | a full disk there | the same; while a majority serves, at most three request timeouts of silence |
+//! | a full disk there | the same, but at most three request timeouts of silence |
 //! | a fault of another follower | nothing |
 //! | the removal of a node that was not stopped first | all three, at that node |
 //! | a full store | `OOM` |
@@ -124,20 +124,19 @@ impl Cluster {
         }
         let mut events = self.events(during);
         let has = |event| events.iter().any(|it| it.0 == event);
-        let full_disks = (0..self.nodes.len()).filter(|it| has(Event::FullDisk(*it))).count();
-        let others_serve = 2 * full_disks < self.initial_members;
+        let has_full_disk = (0..self.nodes.len()).any(|it| has(Event::FullDisk(it)));
         match harm {
             Harm::Refusal(text) if DENIALS.iter().any(|it| text.contains(it)) => return false,
             Harm::Refusal(_) if has(Event::Oversized(connection)) => return true,
             Harm::Refusal(text) if FULL_STORE.iter().any(|it| text.contains(it)) => {
                 // etcd has one error for both.
-                return has(Event::FullStore) || (full_disks > 0 && !text.contains("OOM"));
+                return has(Event::FullStore) || (has_full_disk && !text.contains("OOM"));
             }
             Harm::Closed if has(Event::Reset(connection)) || has(Event::PlannedStop(node)) => {
                 return true;
             }
             _ if has(Event::Removed(node)) => return true,
-            Harm::Silence if others_serve && length > 3 * request_timeout => {
+            Harm::Silence if length > 3 * request_timeout => {
                 events.retain(|it| !matches!(it.0, Event::FullDisk(_)));
             }
             _ => {}

@@ -17,6 +17,8 @@ use std::time::Instant;
 
 const LOADING: &str = "LOADING this node is catching up with the cluster; nothing was done, \
     try again or ask another node";
+const DISK_IS_FULL: &str = "LOADING this node has no disk space for its log; nothing was done, \
+    make space or ask another node";
 
 fn credentials_of(action: &Action) -> Option<&Credentials> {
     match action {
@@ -120,6 +122,9 @@ impl RedisHandler {
             && let Err(pause) = self.hold(context, words)
         {
             return Some(Err(pause));
+        }
+        if context.node.awaits_disk_space() {
+            return Some(context.last_words(self, DISK_IS_FULL));
         }
         let raft = context.node.raft();
         if raft.leader().is_some() || subscribes_to_log(action) {

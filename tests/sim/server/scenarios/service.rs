@@ -125,6 +125,36 @@ fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stal
 }
 
 #[test]
+fn a_leader_without_space_for_its_log_leaves_no_client_waiting() {
+    for size in [1, 3] {
+        let cluster = Cluster::start(size, &["--request-timeout", "1s"]);
+        let leader = cluster.await_voters(&Vec::from_iter(0..size));
+        let [mut writer, mut reader] = [leader; 2].map(|it| Resp::connect(&cluster, it));
+        reader.expect(&[("SET a 1", "+OK")]);
+        cluster.machine(leader).disk.borrow().set_full(true);
+        // A full disk refuses growth, so only deletes use up the reserve of the log.
+        let ballast = format!("DEL {}", "b".repeat(16 << 10));
+        (0..256).for_each(|_| writer.send_line(&ballast));
+        cluster.await_log(leader, "its disk is full, and it acknowledges nothing");
+        let full_at = unix_time();
+        reader.send_line("GET a");
+        cluster.await_log(leader, "closes its clients");
+        let waited = unix_time() - full_at;
+        assert!(waited < Duration::from_millis(1200), "{waited:?} with {size} nodes");
+        let refusal = "-LOADING this node has no disk space";
+        assert_refused(&mut Resp::connect(&cluster, leader), "GET a", refusal);
+        await_condition("the clients to be closed", || {
+            let clients = Resp::connect(&cluster, leader).ask("INFO clients");
+            clients.contains("connected_clients:1\r")
+        });
+        cluster.machine(leader).disk.borrow().set_full(false);
+        await_condition("the node to serve", || {
+            Resp::connect(&cluster, leader).ask("GET a") == "1"
+        });
+    }
+}
+
+#[test]
 fn a_follower_takes_the_leaders_snapshot_as_soon_as_its_disk_has_space_again() {
     let mut cluster = Cluster::start(3, &["--snapshot-log-bytes", "16KiB"]);
     let leader = cluster.await_voters(&[0, 1, 2]);
