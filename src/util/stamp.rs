@@ -18,59 +18,10 @@ pub fn utc(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + since.min(LATEST)).to_string()
 }
 
-/// The Unix time of an RFC 3339 time, in milliseconds. It must name its zone: `Z`, `UTC`, or an offset
-/// such as `+02:00`, `+0200` or `+02`.
-#[cfg(feature = "server")]
-pub(crate) fn parse_time(text: &str) -> Option<u64> {
-    let (local, offset_minutes) = match text.strip_suffix('Z').or(text.strip_suffix("UTC")) {
-        Some(local) => (local, 0),
-        None => {
-            let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
-            let digits = offset[1..].replacen(':', "", 1);
-            let (hours, minutes) =
-                digits.split_at_checked(2).filter(|it| matches!(it.1.len(), 0 | 2))?;
-            let number =
-                |text: &str, end| text.parse::<u8>().ok().map(i64::from).filter(|it| *it < end);
-            let minutes =
-                number(hours, 24)? * 60 + if minutes.is_empty() { 0 } else { number(minutes, 60)? };
-            (local, if offset.starts_with('-') { -minutes } else { minutes })
-        }
-    };
-    let local = local.trim_end();
-    let time = humantime::parse_rfc3339_weak(&format!("{local}Z")).ok()?;
-    let local_ms = u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()?;
-    local_ms.checked_add_signed(-offset_minutes * 60_000)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::time::Duration;
-
-    #[test]
-    fn a_time_needs_its_zone() {
-        for text in [
-            "2023-12-31T23:59:59.007Z",
-            "2024-01-01T01:59:59.007+02:00",
-            "2023-12-31 18:29:59.007-05:30",
-            "2023-12-31 23:59:59.007+00",
-            "2024-01-01 01:59:59.007 +0200",
-            "2023-12-31 23:59:59.007 UTC",
-        ] {
-            assert_eq!(parse_time(text), Some(1_704_067_199_007), "{text}");
-        }
-        for text in [
-            "2023-12-31T23:59:59",
-            "2023-12-31",
-            "2023-12-01",
-            "23:59:59Z",
-            "2023-12-31T23:59:59+25:00",
-            "",
-            "ééé",
-        ] {
-            assert_eq!(parse_time(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn a_time_is_shown_as_rfc_3339_has_it() {

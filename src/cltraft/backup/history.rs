@@ -150,7 +150,7 @@ fn gap(history: &dyn History, missing: Index, wanted: Index) -> String {
     format!("the log has a gap at entry {missing}: --before {missing} works{after}")
 }
 
-/// The first entry that is known to be of this time or a later one, or else the one after the last.
+/// The first entry that is known to be of this time or a later one.
 fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
     let oldest = history.states()[0];
     let known = history.known_before(time_ms).filter(|index| *index >= oldest);
@@ -183,14 +183,8 @@ fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
     if time_ms > unix_ms() {
         return Err(uncovered("that time has not come yet"));
     }
-    if !search.is_covered || history.damage().is_some() {
-        return Err(uncovered(&format!("--before {next} gives its newest state")));
-    }
-    complain(&format!(
-        "the log has no write from {} on, so this is its newest state",
-        shown(time_ms)
-    ));
-    Ok(next)
+    // A log that nobody has written to looks just like one whose node or archiver has stopped.
+    Err(uncovered(&format!("it ends before that time. --before {next} gives its newest state")))
 }
 
 /// The newest snapshot before the entry `end` that can be read.
@@ -221,8 +215,9 @@ fn rebuild(
     before: Option<Before>,
 ) -> Result<(Position, Machine), String> {
     let after_last = history.last_index() + 1;
+    let before = before.map(|it| it.among(history.states()[0] + 1..=after_last));
     let end = match before {
-        Some(Before::Index(index)) => index,
+        Some(Before::Index(index) | Before::IndexOrTime { index, .. }) => index,
         Some(Before::Time(time_ms)) => index_at(history, time_ms)?,
         None if history.damage().is_some() => {
             return Err(format!(
@@ -257,6 +252,9 @@ fn rebuild(
     }
     let written =
         time_ms.map_or(String::new(), |ms| format!(", and was last written at {}", shown(ms)));
+    if let Some(Before::Time(time_ms)) = before {
+        complain(&format!("{} is just before entry {end}", shown(time_ms)));
+    }
     complain(&format!(
         "the state before entry {end} has {} keys{written}",
         machine.store().total_keys()

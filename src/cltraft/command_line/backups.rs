@@ -1,10 +1,11 @@
 //! The command lines of `cltraft backup`, `archive`, `restore`, `rewind` and `export`.
 
+use super::times;
 use super::typed::Given;
 use crate::kv::RdbFormat;
 use crate::raft::Index;
-use crate::util::stamp::parse_time;
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,6 +15,8 @@ const DEFAULT_CLUSTER: &str = "raftkv";
 /// The highest `--keep`.
 const BACKUPS_MAX: u64 = 10_000;
 const DEFAULT_KEEP_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A number without `@` is no Unix time unless it is this near to the present: ten years.
+const PLAUSIBLE_AGE_MS: u64 = 3653 * 24 * 3600 * 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileName {
@@ -87,11 +90,43 @@ pub(crate) struct RewindTarget {
     pub force: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
+/// A place in a log, as it was typed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Before {
     Index(Index),
     /// Milliseconds of Unix time.
     Time(u64),
+    /// A number that may be either. [`Before::among`] decides.
+    IndexOrTime {
+        index: Index,
+        time_ms: u64,
+    },
+}
+
+impl Before {
+    /// Reads the value of an option such as `--before`. The error begins with the text.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let now = times::now();
+        let time_ms = times::parse(text, &now).map_err(|why| format!("'{text}' {why}"));
+        let Ok(index) = text.parse() else { return time_ms.map(Before::Time) };
+        let now_ms = now.timestamp().as_millisecond() as u64;
+        Ok(match time_ms {
+            Ok(time_ms) if time_ms.abs_diff(now_ms) < PLAUSIBLE_AGE_MS => {
+                Before::IndexOrTime { index, time_ms }
+            }
+            _ => Before::Index(index),
+        })
+    }
+
+    /// A number is an index if the log has that entry, and only otherwise a Unix time. The result is
+    /// never [`Before::IndexOrTime`].
+    pub fn among(self, indexes: RangeInclusive<Index>) -> Self {
+        match self {
+            Before::IndexOrTime { index, .. } if indexes.contains(&index) => Before::Index(index),
+            Before::IndexOrTime { time_ms, .. } => Before::Time(time_ms),
+            certain => certain,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -143,11 +178,7 @@ impl RestoreOptions {
 }
 
 fn before(given: &Given) -> Result<Option<Before>, String> {
-    let Some(when) = given.text("before") else { return Ok(None) };
-    let known = when.parse().ok().map(Before::Index).or(parse_time(when).map(Before::Time));
-    let usage = "--before needs the index of an entry, or a time with its zone, such as \
-                 2027-01-31T14:05:00Z or 2027-01-31T15:05:00+01:00";
-    known.map(Some).ok_or_else(|| usage.to_owned())
+    given.text("before").map(Before::parse).transpose().map_err(|why| format!("--before {why}"))
 }
 
 fn path_of(word: &[u8]) -> PathBuf {
@@ -243,5 +274,22 @@ fn old_keys(given: &Given) -> Result<OldKeys, String> {
         [] => Ok(OldKeys::Refuse),
         ["replace"] => Ok(OldKeys::Replace),
         _ => Ok(OldKeys::Merge),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_a_time_only_if_the_log_has_no_such_entry() {
+        let now = crate::util::stamp::unix_time().as_secs();
+        let among = |text: String, indexes| Before::parse(&text).unwrap().among(indexes);
+        assert_eq!(among("4711".to_owned(), 1..=9), Before::Index(4711));
+        assert_eq!(among("1000000000005".to_owned(), 1..=9), Before::Index(1_000_000_000_005));
+        assert_eq!(among(format!("{now}"), 1..=9), Before::Time(now * 1000));
+        assert_eq!(among(format!("{now}007"), 1..=9), Before::Time(now * 1000 + 7));
+        assert_eq!(among(format!("{now}"), 1..=now), Before::Index(now));
+        assert_eq!(among(format!("@{now}"), 1..=now), Before::Time(now * 1000));
     }
 }

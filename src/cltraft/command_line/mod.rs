@@ -19,6 +19,7 @@ mod source_url;
 mod spec;
 pub mod suggest;
 pub mod table;
+mod times;
 pub mod tls;
 mod typed;
 pub mod units;

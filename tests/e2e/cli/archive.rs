@@ -137,7 +137,7 @@ fn a_gap_a_damaged_piece_a_foreign_piece_and_an_unclear_time_change_nothing() {
         assert!(exit == Some(status) && said.contains(why), "{options:?}: {exit:?} {said}");
     };
     client.expect(&[("SET a present", "+OK")]);
-    refuses(&["--before", "2027-01-31T14:05:00"], 2, "with its zone");
+    refuses(&["--before", "31.01.2027"], 2, "is no time");
     refuses(&["--before", "2001-01-01T00:00:00Z"], 3, "does not cover");
     refuses(&["--before", "2999-01-01T00:00:00Z"], 3, "does not cover");
 
@@ -244,7 +244,10 @@ fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
     archive.succeeds(&cluster, "check", &[]);
     let after_the_last_write = moment_between_writes();
     client.expect(&[("FLUSHALL", "+OK")]);
-    archive.succeeds(&cluster, "restore", &["--before", &after_the_last_write]);
+    let (status, said) = archive.run(&cluster, "restore", &["--before", &after_the_last_write]);
+    assert!(status == Some(3) && said.contains("it ends before that time"), "{said}");
+    client.expect(&[("DBSIZE", ":0")]);
+    archive.succeeds(&cluster, "restore", &[]);
     client.expect(&[("STRLEN large", ":5000001"), ("STRLEN long", ":100000")]);
 }
 

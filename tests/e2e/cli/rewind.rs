@@ -58,7 +58,12 @@ fn a_flush_is_undone_from_the_directory_of_a_follower_by_its_index_or_its_time()
 
     cluster.kill(follower);
     let before = files_in(&folder);
-    for when in [index, time] {
+    let date = |format| {
+        let (_, printed, _) =
+            run(Command::new("date").env("LC_ALL", "C").args(["-d", time, format]));
+        printed.trim().to_owned()
+    };
+    for when in [index, time, &date("+%s.%N"), &date("+%s%3N"), &date("+%a %b %e %T.%N %Y")] {
         succeeds(&cluster, &["rewind", dir, file, "--before", when, "--force"]);
         succeeds(&cluster, &["restore", "--replace", file]);
         let mut client = Resp::connect(&cluster, leader);
@@ -73,7 +78,8 @@ fn a_flush_is_undone_from_the_directory_of_a_follower_by_its_index_or_its_time()
         ("1000000", 3),
         ("2001-01-01T00:00:00Z", 3),
         ("2999-01-01T00:00:00Z", 3),
-        ("2027-01-31T14:05:00", 2),
+        ("now", 3),
+        ("31.01.2027", 2),
     ] {
         let (exit, said) = cltraft(&cluster, &["rewind", dir, file, "--before", when, "--force"]);
         assert_eq!(exit, Some(status), "{when}: {said}");

@@ -169,7 +169,7 @@ pub const RESTORE: CommandRow = CommandRow {
         option("keep-existing", "", "restore only the keys that the cluster lacks"),
         option("db", "N", "restore only this database"),
         option("match", "PATTERN", "restore only the keys that fit this pattern, as in KEYS"),
-        option("before", "WHEN", "the index of an entry, or a time with its zone"),
+        option("before", "WHEN", "the index of an entry, or a time such as 14:05 or '5m ago'"),
         option("with-users", "", "restore users and passwords, even if the cluster has its own"),
         option(
             "data-dir",
@@ -370,7 +370,7 @@ pub(super) const REWIND: CommandRow = CommandRow {
         ("DIR FILE --before WHEN", "write a backup of the state before an entry or a time"),
     ],
     options: &[
-        option("before", "WHEN", "the index of an entry, or a time with its zone"),
+        option("before", "WHEN", "the index of an entry, or a time such as 14:05 or '5m ago'"),
         option("force", "", "replace FILE if it exists"),
     ],
     about: "\
