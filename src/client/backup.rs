@@ -78,8 +78,13 @@ pub(crate) struct LogPiece {
 
 #[cfg(feature = "server")]
 impl Client {
-    /// Committed entries from `first` on; with 0, none. `None`: the log no longer has them. The leader
-    /// publishes `complete_ms` as a metric.
+    /// The cluster no longer expects an archive when this returns.
+    pub(crate) fn end_archive(&mut self) -> Result<(), ClientError> {
+        self.log_piece(0, crate::node::ARCHIVE_ENDED).map(drop)
+    }
+
+    /// Committed entries from `first` on; with 0, none. `None`: the log no longer has them. An archiver
+    /// has stored all writes up to `complete_ms`. Any other reader passes 0.
     pub(crate) fn log_piece(
         &mut self,
         first: Index,

@@ -255,6 +255,7 @@ impl Machine {
     pub fn begin_cluster(&mut self, index: Index, membership: Rc<Membership>) {
         assert!(index > self.applied_revision(), "what has an index or a revision keeps it");
         self.loads.revision_offset = 0;
+        self.settings = self.settings.without_archive();
         self.set_membership(index, membership);
         self.store.begin_revisions(index);
         self.applied = index;

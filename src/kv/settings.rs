@@ -1,5 +1,6 @@
-//! The settings of the cluster that `CONFIG SET` has changed. They are a part of the state from feature
-//! level 10 on. No entry's result depends on them, so the digest leaves them out.
+//! The settings of the cluster that `CONFIG SET` has changed, and whether the cluster has an archive.
+//! They are a part of the state from feature level 10 on. No entry's result depends on them, so the
+//! digest leaves them out.
 //!
 //! ```text
 //! an entry: opcode 1, then changes. A snapshot: length 4, then changes
@@ -21,14 +22,17 @@ pub(crate) enum ClusterSetting {
     ScriptTime = 2,
     /// The bits of `notify-keyspace-events`.
     Notifications = 3,
+    /// The leader sets it: 0 while an archive advances, or else the time since which that has not.
+    Archive = 4,
 }
 
 impl ClusterSetting {
-    const ALL: [Self; 4] = [Self::MaxMemory, Self::Policy, Self::ScriptTime, Self::Notifications];
+    const ALL: [Self; 5] =
+        [Self::MaxMemory, Self::Policy, Self::ScriptTime, Self::Notifications, Self::Archive];
 
     fn value_max(self) -> u64 {
         match self {
-            Self::MaxMemory => i64::MAX as u64,
+            Self::MaxMemory | Self::Archive => i64::MAX as u64,
             Self::Policy => EvictionPolicy::ALL.len() as u64 - 1,
             Self::ScriptTime => u32::MAX.into(),
             Self::Notifications => u16::MAX.into(),
@@ -111,6 +115,12 @@ impl Settings {
 
     pub fn overrides(&self) -> impl Iterator<Item = Override> {
         self.0.into_iter().flatten()
+    }
+
+    /// Only those of `CONFIG SET`.
+    pub fn without_archive(mut self) -> Self {
+        self.0[ClusterSetting::Archive as usize] = None;
+        self
     }
 
     pub(super) fn apply(&mut self, changes: &[SettingChange]) {

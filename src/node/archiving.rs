@@ -6,20 +6,34 @@
 //!
 //! The archiver pulls, and the node keeps nothing for it. An archiver that falls behind the log on disk
 //! takes a snapshot instead, so a slow one costs the cluster no memory and no disk space.
+//!
+//! Each request reports up to when the archive is complete, and the leader watches those reports. It
+//! writes into the log only that an archive begins, stops, advances again or ends. So every node shows a
+//! stopped archive, and every later leader expects the reports.
 
 use super::requests::overloaded;
 use super::{BackupTicket, Node, Origin};
-use crate::kv::{Answer, BackupPart, Command, LEVEL_9};
+use crate::kv::{
+    Answer, BackupPart, ClusterSetting, Command, LEVEL_9, LEVEL_10, Override, SettingChange,
+};
 use crate::payload::put_payload;
-use crate::raft::{Entry, Index, Term, number};
+use crate::raft::{Entry, Index, Payload, Term, number};
 use crate::util::codec::{put_sized, put_u64};
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 /// In a request for a piece of a backup, this term names the log. No snapshot has it.
 pub(crate) const LOG_TERM: Term = 0;
 /// An answer has entries up to about this many bytes, and at least one.
 pub(crate) const LOG_PIECE_BYTES: usize = 1 << 20;
 const DATE_INTERVAL_MS: u64 = 100;
+/// An archive that lacks the writes of this long has stopped. A restart of its archiver takes less.
+pub(crate) const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(45);
+/// In place of a report's time: an operator has ended the archive.
+pub(crate) const ARCHIVE_ENDED: u64 = u64::MAX;
+/// The server adds this bit to the report of an archiver of 0.5.0. Such an archiver causes no entry,
+/// because its release could not restore one.
+pub(crate) const OLDER_ARCHIVER: u64 = 1 << 63;
 
 #[derive(Debug, Default)]
 pub(super) struct Archiving {
@@ -29,6 +43,17 @@ pub(super) struct Archiving {
     complete_ms: u64,
     /// Requests for entries that were gone.
     gaps: u64,
+    /// Only at a leader that expects reports.
+    watch: Option<ArchiveWatch>,
+    /// This leader's last entry about the archive.
+    proposed: Index,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ArchiveWatch {
+    /// Earlier reports went to another leader.
+    since_ms: u64,
+    may_log: bool,
 }
 
 impl Node {
@@ -48,6 +73,92 @@ impl Node {
         self.archiving.gaps
     }
 
+    fn logged_archive(&self) -> Option<u64> {
+        self.machine.settings().get(ClusterSetting::Archive)
+    }
+
+    /// If the archive has stopped: it lacks at least the writes from this time on.
+    pub(crate) fn archive_stopped_ms(&self) -> Option<u64> {
+        match self.logged_archive() {
+            Some(0) | None => self.archive_late_ms(),
+            stopped => stopped,
+        }
+    }
+
+    fn archive_late_ms(&self) -> Option<u64> {
+        let known_ms = self.archiving.complete_ms.max(self.archiving.watch?.since_ms);
+        (self.now_ms().saturating_sub(known_ms) > ARCHIVE_LAG_MAX.as_millis() as u64)
+            .then_some(known_ms)
+    }
+
+    /// Once a tick.
+    pub(super) fn watch_archive(&mut self) {
+        if !self.raft.is_leader() {
+            self.archiving.watch = None;
+            self.archiving.proposed = 0;
+            return;
+        }
+        let (logged, now_ms) = (self.logged_archive(), self.now_ms());
+        if !self.has_applied_archive() || (logged.is_none() && self.archiving.watch.is_none()) {
+            return;
+        }
+        let watch =
+            self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms, may_log: true });
+        // The time may have been set back.
+        watch.since_ms = watch.since_ms.min(now_ms);
+        let may_log = watch.may_log || logged.is_some();
+        // With half of the limit, an archive that is just at the limit causes no series of entries.
+        let advances =
+            now_ms.abs_diff(self.archiving.complete_ms) < ARCHIVE_LAG_MAX.as_millis() as u64 / 2;
+        let value = self.archive_stopped_ms().filter(|_| !advances).unwrap_or(0);
+        if may_log && logged != Some(value) {
+            self.propose_archive(SettingChange::Set, value);
+        }
+    }
+
+    /// Whether the state has every entry about the archive.
+    fn has_applied_archive(&self) -> bool {
+        let applied = self.machine.applied();
+        applied >= self.archiving.proposed
+            && self.raft.log().term_at(applied) == Some(self.raft.term())
+    }
+
+    /// If the entry cannot be proposed now, its cause remains, and leads here again.
+    fn propose_archive(&mut self, change: fn(Override) -> SettingChange, value: u64) {
+        let change = change(Override { setting: ClusterSetting::Archive, value, node: 0, flag: 0 });
+        if self.raft.membership().level >= LEVEL_10
+            && let Ok(position) =
+                self.raft.propose(Payload::Command(SettingChange::to_entry(&[change]).into()))
+        {
+            self.newer.proposed(position.index, LEVEL_10);
+            self.archiving.proposed = position.index;
+        }
+    }
+
+    fn note_report(&mut self, report: u64) {
+        let (complete_ms, now_ms) = (report & !OLDER_ARCHIVER, self.now_ms());
+        if complete_ms == 0 {
+            return;
+        }
+        // A later time is from before the cluster's time was set back.
+        let times = [self.archiving.complete_ms, complete_ms].into_iter();
+        self.archiving.complete_ms = times.filter(|ms| *ms <= now_ms).max().unwrap_or(now_ms);
+        let watch =
+            self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms, may_log: false });
+        watch.may_log |= report & OLDER_ARCHIVER == 0;
+    }
+
+    /// Returns whether the end is committed. Until then the client asks again.
+    fn end_archive(&mut self) -> bool {
+        self.archiving.watch = None;
+        self.archiving.complete_ms = 0;
+        let (logged, is_applied) = (self.logged_archive(), self.has_applied_archive());
+        if let Some(value) = logged.filter(|_| is_applied) {
+            self.propose_archive(SettingChange::Remove, value);
+        }
+        is_applied && logged.is_none()
+    }
+
     /// The time that the envelope of this command has to carry, if any.
     #[inline]
     pub(super) fn date_for(&mut self, command: &[u8], now_ms: u64) -> Option<u64> {
@@ -64,12 +175,7 @@ impl Node {
 
     /// Answers a request for the log, unless that has to read the disk. Only a leader that has caught up
     /// answers, because an archiver takes an answer without entries for proof that it lacks none.
-    pub(super) fn answer_archiver(
-        &mut self,
-        origin: Origin,
-        first: Index,
-        complete_ms: u64,
-    ) -> bool {
+    pub(super) fn answer_archiver(&mut self, origin: Origin, first: Index, report: u64) -> bool {
         if !self.raft.is_leader() {
             self.fail_not_leader(origin);
             return true;
@@ -79,10 +185,13 @@ impl Node {
             self.answer(origin, Answer::Failed(overloaded(what)));
             return true;
         }
-        // A later time is from before the cluster's time was set back.
-        let times = [self.archiving.complete_ms, complete_ms].into_iter();
-        self.archiving.complete_ms =
-            times.filter(|ms| *ms <= self.now_ms()).max().unwrap_or(self.now_ms());
+        if report != ARCHIVE_ENDED {
+            self.note_report(report);
+        } else if !self.end_archive() {
+            let what = "the end of the archive is not committed yet".to_owned();
+            self.answer(origin, Answer::Failed(overloaded(what)));
+            return true;
+        }
         let wanted = if first == 0 { 0..0 } else { first..self.machine.applied() + 1 };
         if !wanted.is_empty() && self.raft.log().get(first).is_none() {
             return false;
@@ -98,9 +207,14 @@ impl Node {
     }
 
     /// Answers an archiver with what the disk had. "Begun" tells it to begin with a snapshot.
-    pub(crate) fn log_read_for_archiver(&mut self, ticket: BackupTicket, entries: &[Entry]) {
+    pub(crate) fn log_read_for_archiver(
+        &mut self,
+        ticket: BackupTicket,
+        report: u64,
+        entries: &[Entry],
+    ) {
         let answer = if entries.is_empty() {
-            self.archiving.gaps += 1;
+            self.archiving.gaps += u64::from(report & !OLDER_ARCHIVER != 0);
             let (index, leader) = (self.machine.applied(), number(self.raft.id()));
             Answer::Backup { part: BackupPart::Begun, index, leader }
         } else {
@@ -123,5 +237,74 @@ impl Node {
         }
         let (index, leader) = (self.machine.applied(), number(self.raft.id()));
         Answer::Backup { part: BackupPart::Piece(bytes.into()), index, leader }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Routing, testing};
+    use super::*;
+    use crate::kv::{BackupRequest, Request};
+
+    const BEGIN_MS: u64 = 1_800_000_000_000;
+    const LATE_MS: u64 = ARCHIVE_LAG_MAX.as_millis() as u64 + 1000;
+
+    fn pass_to(node: &mut Node, time_ms: u64) {
+        node.set_time(time_ms);
+        for _ in 0..3 {
+            node.tick();
+            testing::turn(node);
+        }
+    }
+
+    fn report(node: &mut Node, offset: u64) {
+        let request = Request::Backup(BackupRequest::Piece { index: 0, term: LOG_TERM, offset });
+        node.request(1, request, Routing::Redirect);
+        pass_to(node, node.now_ms());
+    }
+
+    fn leader() -> Node {
+        let mut node = testing::leader();
+        pass_to(&mut node, BEGIN_MS);
+        node
+    }
+
+    #[test]
+    fn a_stopped_archive_is_in_the_state_until_it_advances_or_is_ended() {
+        let mut node = leader();
+        report(&mut node, BEGIN_MS);
+        assert_eq!((node.logged_archive(), node.archive_stopped_ms()), (Some(0), None));
+        // A new leader has only the state.
+        node.archiving = Archiving::default();
+        pass_to(&mut node, BEGIN_MS + 1);
+        pass_to(&mut node, BEGIN_MS + LATE_MS);
+        node.archiving = Archiving::default();
+        assert_eq!(node.archive_stopped_ms(), Some(BEGIN_MS + 1));
+        // An archiver that asks and stores nothing does not help.
+        report(&mut node, BEGIN_MS);
+        assert_eq!(node.archive_stopped_ms(), Some(BEGIN_MS + 1));
+        report(&mut node, BEGIN_MS + LATE_MS);
+        assert_eq!(node.archive_stopped_ms(), None);
+        pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
+        assert_eq!(node.logged_archive(), Some(BEGIN_MS + LATE_MS));
+        assert!(!node.end_archive());
+        pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
+        report(&mut node, ARCHIVE_ENDED);
+        pass_to(&mut node, BEGIN_MS + 4 * LATE_MS);
+        assert_eq!((node.logged_archive(), node.archive_stopped_ms()), (None, None));
+    }
+
+    #[test]
+    fn another_reader_is_no_archiver_and_an_older_archiver_causes_no_entry() {
+        let mut node = leader();
+        report(&mut node, 0);
+        pass_to(&mut node, BEGIN_MS + LATE_MS);
+        assert_eq!(node.archive_stopped_ms(), None);
+        report(&mut node, (BEGIN_MS + LATE_MS) | OLDER_ARCHIVER);
+        pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
+        assert_eq!(
+            (node.logged_archive(), node.archive_stopped_ms()),
+            (None, Some(BEGIN_MS + LATE_MS))
+        );
     }
 }

@@ -107,7 +107,7 @@ impl Node {
             ClusterSetting::MaxMemory => reported.maxmemory.map(|it| it.value as u64),
             ClusterSetting::Policy => reported.policy.map(|it| it.value as u64),
             ClusterSetting::ScriptTime => reported.script_time_ms.map(|it| it.value),
-            ClusterSetting::Notifications => None,
+            ClusterSetting::Notifications | ClusterSetting::Archive => None,
         })
     }
 

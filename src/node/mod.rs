@@ -53,6 +53,8 @@ mod turn;
 mod undo_copies;
 mod users;
 
+#[cfg(feature = "server")]
+pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX, OLDER_ARCHIVER};
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub(crate) use cache::{CacheReport, CacheSettings, Configured};
@@ -489,6 +491,7 @@ impl Node {
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
         self.tick_cache();
+        self.watch_archive();
         self.tick_service();
     }
 

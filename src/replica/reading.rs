@@ -92,7 +92,7 @@ impl<D: Disk> Replica<D> {
                         log::warn!("the archive gets a snapshot instead of the log: {error}");
                         Vec::new()
                     });
-                self.node.log_read_for_archiver(ticket, &entries);
+                self.node.log_read_for_archiver(ticket, offset, &entries);
                 continue;
             }
             let mut files = self.wal.snapshots().iter();

@@ -20,9 +20,13 @@ impl<D: Disk> Server<D> {
         if redis.logged_settings == *node.machine().settings() {
             return;
         }
+        let before = redis.logged_settings.without_archive();
         redis.follow_logged(*node.machine().settings(), &self.config);
         node.follow_cache_settings(self.config.store_bytes_max, self.config.memory_limit);
         node.spread_commit();
+        if before == redis.logged_settings.without_archive() {
+            return;
+        }
         info!(
             "after CONFIG SET, maxmemory is {}, maxmemory-policy is {} \
              and notify-keyspace-events is '{}'",

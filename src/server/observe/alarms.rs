@@ -151,6 +151,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::ClockBehind
         | ProblemKind::LoadIncomplete
         | ProblemKind::JobsParked
+        | ProblemKind::ArchiveStopped
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -180,6 +181,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::Certificate => "has a valid certificate again",
         ProblemKind::LoadIncomplete => "has no incomplete restore or import any more",
         ProblemKind::JobsParked => "has no parked jobs any more",
+        ProblemKind::ArchiveStopped => "advances again, or was ended",
         _ => "is well again",
     }
 }

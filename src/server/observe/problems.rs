@@ -42,10 +42,11 @@ pub enum ProblemKind {
     Certificate,
     LoadIncomplete,
     JobsParked,
+    ArchiveStopped,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 22] = [
+    pub const ALL: [ProblemKind; 23] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -68,6 +69,7 @@ impl ProblemKind {
         ProblemKind::Certificate,
         ProblemKind::LoadIncomplete,
         ProblemKind::JobsParked,
+        ProblemKind::ArchiveStopped,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -95,6 +97,7 @@ impl ProblemKind {
             ProblemKind::Certificate => "certificate",
             ProblemKind::LoadIncomplete => "load_incomplete",
             ProblemKind::JobsParked => "jobs_parked",
+            ProblemKind::ArchiveStopped => "archive_stopped",
         }
     }
 }
@@ -128,6 +131,7 @@ impl View<'_> {
         problems.extend(self.disk_problems());
         problems.extend(self.other_problems());
         problems.extend(self.wrong_clocks());
+        problems.extend(self.stopped_archive());
         problems
     }
 
@@ -277,6 +281,19 @@ impl View<'_> {
             add(ProblemKind::Certificate, what);
         }
         problems
+    }
+
+    /// It is no node's problem, so `cltraft status` shows it once, however many nodes report it.
+    fn stopped_archive(&self) -> Option<Problem> {
+        let lasts_ms = self.node.now_ms().saturating_sub(self.node.archive_stopped_ms()?);
+        let lasts = Duration::from_millis(lasts_ms);
+        let what = format!(
+            "has stopped, and lacks at least the writes of the last {}. The log of `cltraft archive` \
+             says why. If it has ended on purpose, run `cltraft archive --end`",
+            seconds(lasts)
+        );
+        let (kind, node) = (ProblemKind::ArchiveStopped, "archive".to_owned());
+        Some(Problem { kind, level: Level::Degraded, node, what, lasts })
     }
 
     fn wrong_clocks(&self) -> impl Iterator<Item = Problem> {

@@ -6,7 +6,7 @@
 //! read. An archiver asks for pieces of the log in between, and gets those unchanged.
 
 use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode, LEVEL_9};
-use crate::node::LOG_TERM;
+use crate::node::{LOG_TERM, OLDER_ARCHIVER};
 use crate::raft::{Index, NodeId, Term};
 use crate::server::admission::memory::{Charge, Total};
 
@@ -54,9 +54,11 @@ impl OlderBackup {
     pub fn request(&mut self, request: BackupRequest) -> Result<BackupRequest, Answer> {
         match (request, &mut self.transfer) {
             (
-                BackupRequest::Piece { term: LOG_TERM, .. },
+                BackupRequest::Piece { index, term: LOG_TERM, offset },
                 None | Some(Transfer { is_reading: false, .. }),
-            ) => Ok(request),
+            ) => {
+                Ok(BackupRequest::Piece { index, term: LOG_TERM, offset: offset | OLDER_ARCHIVER })
+            }
             (BackupRequest::Begin, _) | (BackupRequest::Find { .. }, None) => {
                 self.transfer = None;
                 self.held.set(0);

@@ -87,6 +87,7 @@ pub(crate) fn flag_of(setting: ClusterSetting, config: &Config, node: &Node) -> 
         ClusterSetting::Policy => node.policy_of_flag() as u64,
         // A longer `--script-timeout` holds in any case.
         ClusterSetting::ScriptTime => 0,
+        ClusterSetting::Archive => 0,
         ClusterSetting::Notifications => config.notify_keyspace_events.0.into(),
     }
 }
