@@ -133,7 +133,8 @@ pub fn main() -> ExitCode {
         Action::Archive(plan) => {
             lines::stderr().set_patience(SLOW_READER_TIMEOUT);
             let signals = Signals::install().map(Arc::new).map_err(no_signals);
-            exit_of(signals.and_then(|signals| archive::run(&plan, config, &signals)), false).into()
+            let run = |signals| archive::run(&plan, config, &|| client_config(&options), &signals);
+            exit_of(signals.and_then(run), false).into()
         }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),

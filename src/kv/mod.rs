@@ -147,6 +147,8 @@ pub(crate) use settings::{ClusterSetting, Override, SettingChange, Settings};
 pub(crate) use snapshot::Downgrade;
 #[cfg(feature = "server")]
 pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};
+#[cfg(feature = "server")]
+pub(crate) use snapshot::members_of_snapshot;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
 pub(crate) use steps::moment_of;

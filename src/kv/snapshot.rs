@@ -413,6 +413,16 @@ enum Incomplete {
     Malformed(Malformed),
 }
 
+/// The members in the first bytes of a snapshot. `None`: that needs more of them.
+#[cfg(feature = "server")]
+pub(crate) fn members_of_snapshot(bytes: &[u8]) -> Result<Option<Membership>, Malformed> {
+    match read_head(&mut Reader::new(bytes)) {
+        Ok(head) => Ok(Some(Membership::clone(&head.membership))),
+        Err(Incomplete::NeedMore) => Ok(None),
+        Err(Incomplete::Malformed(why)) => Err(why),
+    }
+}
+
 fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
     let missing = |_: Malformed| Incomplete::NeedMore;
     let version = reader.u8("version").map_err(missing)?;

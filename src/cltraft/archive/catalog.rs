@@ -1,59 +1,92 @@
-//! What an archive holds, according to the names of its objects.
+//! What an archive holds of one cluster, according to the names of its objects.
 
 use super::format::{LogName, ObjectName, PartName, StateName};
+use super::target::{Stored, Target};
 use crate::raft::Index;
+use std::ops::{ControlFlow, Range};
 
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
+    pub cluster: u64,
     /// By their first entry. They may overlap, because two archivers may run for a moment.
-    pub logs: Vec<LogName>,
+    pub logs: Vec<Stored<LogName>>,
+    /// Pieces that begin before this entry may be missing from `logs`: a week has 300,000.
+    pub listed_from: Index,
     /// Sorted, and including those of snapshots that were not finished.
-    pub parts: Vec<PartName>,
+    pub parts: Vec<Stored<PartName>>,
 }
 
 impl Catalog {
-    /// Fails if the names are those of several clusters.
-    pub fn of(names: &[String]) -> Result<Self, String> {
-        let mut catalog = Catalog::default();
-        for name in names.iter().filter_map(|name| ObjectName::parse(name)) {
-            match name {
-                ObjectName::Log(log) => catalog.logs.push(log),
-                ObjectName::Part(part) => catalog.parts.push(part),
+    /// The pieces whose first entry is in this range.
+    pub fn list_logs(
+        &self,
+        target: &dyn Target,
+        firsts: Range<Index>,
+    ) -> Result<Vec<Stored<LogName>>, String> {
+        let (end, mut logs) = (LogName::bound(self.cluster, firsts.end), Vec::new());
+        target.list(&LogName::bound(self.cluster, firsts.start), &mut |page| {
+            for Stored { name, bytes } in page {
+                if name > end {
+                    return ControlFlow::Break(());
+                }
+                if let Some(ObjectName::Log(name)) = ObjectName::parse(&name) {
+                    logs.push(Stored { name, bytes });
+                }
             }
-        }
-        catalog.logs.sort_unstable();
-        catalog.parts.sort_unstable();
-        let first = catalog.cluster();
-        let other = catalog.clusters().find(|it| Some(*it) != first);
-        match first.zip(other) {
-            Some((one, other)) => Err(format!(
-                "has pieces of two clusters: move away the names that begin with {one:016x}, or those \
-                 with {other:016x}"
-            )),
-            None => Ok(catalog),
-        }
+            ControlFlow::Continue(())
+        })?;
+        logs.sort_unstable();
+        Ok(logs)
     }
 
-    fn clusters(&self) -> impl Iterator<Item = u64> {
-        self.parts.iter().map(|it| it.state.cluster).chain(self.logs.iter().map(|it| it.cluster))
+    /// Lists the pieces that begin at this entry or later.
+    pub fn list_from(&mut self, target: &dyn Target, first: Index) -> Result<(), String> {
+        if first < self.listed_from {
+            let earlier = self.list_logs(target, first..self.listed_from)?;
+            self.logs.splice(..0, earlier);
+            self.listed_from = first;
+        }
+        Ok(())
     }
 
-    pub fn cluster(&self) -> Option<u64> {
-        self.clusters().next()
+    /// Lists the piece with this entry, and the later ones. A name tells where its piece ends, but a
+    /// listing cannot go backwards. So this steps back from one snapshot to the one before.
+    pub fn list_back_to(&mut self, target: &dyn Target, index: Index) -> Result<(), String> {
+        while self.listed_from > 0 && self.logs.first().is_none_or(|it| it.name.first > index) {
+            let end = self.listed_from.min(index);
+            let from = self.states().map(|it| it.state.index).rfind(|it| *it < end);
+            self.list_from(target, from.unwrap_or(0))?;
+        }
+        Ok(())
+    }
+
+    /// Lists the log after the newest snapshot.
+    pub fn list_newest(&mut self, target: &dyn Target) -> Result<(), String> {
+        self.list_back_to(target, self.newest_state().map_or(0, |it| it.index + 1))
     }
 
     /// The last parts of the finished snapshots, oldest first.
     pub fn states(&self) -> impl DoubleEndedIterator<Item = PartName> {
-        self.parts.iter().copied().filter(|it| it.is_last)
+        self.parts.iter().map(|it| it.name).filter(|it| it.is_last)
     }
 
     pub fn newest_state(&self) -> Option<StateName> {
         self.states().next_back().map(|it| it.state)
     }
 
+    pub fn parts_of(&self, state: StateName) -> &[Stored<PartName>] {
+        let from = &self.parts[self.parts.partition_point(|it| it.name.state < state)..];
+        &from[..from.partition_point(|it| it.name.state == state)]
+    }
+
+    /// The piece with this entry, and the later ones. Empty if no piece has it.
+    pub fn logs_from(&self, index: Index) -> &[Stored<LogName>] {
+        let begun = &self.logs[..self.logs.partition_point(|it| it.name.first <= index)];
+        begun.iter().rposition(|it| it.name.last >= index).map_or(&[], |at| &self.logs[at..])
+    }
+
     pub fn log_with(&self, index: Index) -> Option<LogName> {
-        let begun = &self.logs[..self.logs.partition_point(|it| it.first <= index)];
-        begun.iter().rfind(|it| it.last >= index).copied()
+        self.logs_from(index).first().map(|it| it.name)
     }
 
     /// The last entry to which the log leads from this one without a gap.
@@ -67,50 +100,24 @@ impl Catalog {
     /// The last entry and the time of each piece of the log and of each finished snapshot.
     pub fn ends(&self) -> impl Iterator<Item = (Index, u64)> {
         let states = self.states().map(|it| (it.state.index, it.state.time_ms));
-        states.chain(self.logs.iter().map(|it| (it.last, it.time_ms)))
+        states.chain(self.logs.iter().map(|it| (it.name.last, it.name.time_ms)))
     }
 
-    /// The objects that no state from this time on needs, in the order of their removal: a snapshot
-    /// loses its last part first, and goes before its log. So an interruption leaves no gap.
-    pub fn obsolete(&self, since_ms: u64) -> Vec<String> {
-        let base = self.states().rfind(|it| it.state.time_ms <= since_ms).map(|it| it.state);
-        let newest = self.newest_state();
-        let is_abandoned = |it: &PartName| {
-            Some(it.state) < newest && !self.states().any(|last| last.state == it.state)
-        };
-        let mut parts: Vec<_> =
-            self.parts.iter().filter(|it| Some(it.state) < base || is_abandoned(it)).collect();
-        parts.sort_by_key(|it| (it.state, !it.is_last));
-        let logs = self.logs.iter().filter(|it| base.is_some_and(|base| it.last <= base.index));
-        parts.into_iter().map(PartName::to_string).chain(logs.map(LogName::to_string)).collect()
+    pub fn last_index(&self) -> Index {
+        self.ends().map(|(index, _)| index).max().unwrap_or(0)
+    }
+
+    /// The parts of snapshots that lack their last one.
+    pub fn unfinished(&self) -> impl Iterator<Item = Stored<PartName>> {
+        let states = self.parts.chunk_by(|one, other| one.name.state == other.name.state);
+        states.filter(|parts| !parts.iter().any(|it| it.name.is_last)).flatten().copied()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        bytes_of(&self.logs) + bytes_of(&self.parts)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn log(first: Index, last: Index) -> String {
-        LogName { first, last, time_ms: 10 * last, cluster: 1 }.to_string()
-    }
-
-    fn part(index: Index, number: u64, is_last: bool) -> String {
-        let state = StateName { index, time_ms: 10 * index, cluster: 1 };
-        PartName { state, number, is_last }.to_string()
-    }
-
-    #[test]
-    fn pruning_keeps_the_snapshot_before_the_oldest_wanted_time_and_the_log_after_it() {
-        let (old, kept) =
-            ([part(2, 1, true), part(2, 0, false)], [part(6, 0, true), part(9, 0, true)]);
-        let unfinished = [part(7, 0, false), part(12, 0, false)];
-        let logs = [log(3, 4), log(5, 7), log(6, 6), log(8, 12), log(14, 15)];
-        let catalog = Catalog::of(&[&old[..], &kept, &unfinished, &logs].concat()).unwrap();
-        assert_eq!(catalog.reach_from(2), 12);
-        assert_eq!(catalog.obsolete(59), [part(7, 0, false)]);
-        assert_eq!(
-            catalog.obsolete(89),
-            [&old[..], &[part(7, 0, false), log(3, 4), log(6, 6)]].concat()
-        );
-    }
+pub(super) fn bytes_of<N>(objects: &[Stored<N>]) -> u64 {
+    objects.iter().map(|it| it.bytes).fold(0, u64::saturating_add)
 }

@@ -1,18 +1,19 @@
-//! `cltraft archive`: asks the leader for its committed entries, and stores them as pieces of the log.
+//! The archiver: asks the leader for its committed entries, and stores them as pieces of the log.
 //!
 //! All progress is in the archive's names, so a restart goes on where they end. If the leader no longer
 //! has the next entry, the log goes on at the present, and a new snapshot makes that part usable.
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, bytes_of};
 use super::format::{LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
-use super::states::{CopiedState, copy_state, prune};
-use super::target::{self, Target};
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, is_about_access};
+use super::keeper::Keeper;
+use super::lineage;
+use super::run::ClientSource;
+use super::states::{CopiedState, Size, copy_state};
+use super::target::PutError;
+use crate::client::{Client, ClientError, ErrorCause, is_about_access};
 use crate::cltraft::command_line::backups::ArchivePlan;
 use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, nothing_done};
-use crate::cltraft::signals::Signals;
-use crate::cltraft::{Exit, complain, until};
+use crate::cltraft::complain;
 use crate::raft::{Entry, Index};
 use crate::util::codec::Reader;
 use std::sync::Arc;
@@ -21,15 +22,19 @@ use std::time::{Duration, Instant};
 
 /// The pause between two requests once the archiver has all entries, and after an error.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const ERROR_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// Entries wait this long for others to share their object. S3 charges by the request.
 const STORE_INTERVAL: Duration = Duration::from_secs(2);
 /// A restore replays the log after one snapshot. The next snapshot is due after this many pieces, or
 /// after these bytes if they are also twice the last snapshot.
 const PIECES_PER_STATE: u64 = 10_000;
 const BYTES_PER_STATE: u64 = 256 << 20;
+/// An archive that has a limit of size shrinks by about this fraction of it at a time.
+const STEPS_PER_CAPACITY: u64 = 8;
 /// The longest time between two prunings, and between two attempts to copy a snapshot.
 const UPKEEP_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// The longest time between two attempts to replace an archive that fills its volume.
+const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The leader's answer.
 pub(super) struct Fetched {
@@ -58,7 +63,7 @@ pub(super) fn fetch(
     Ok(Some(Fetched { cluster, time_ms, applied: piece.applied, entries: reader.rest().to_vec() }))
 }
 
-enum Interruption {
+pub(super) enum Interruption {
     /// The next attempt may succeed.
     Passing(String),
     /// Going on would mix two histories in one archive.
@@ -68,6 +73,12 @@ enum Interruption {
 impl From<String> for Interruption {
     fn from(why: String) -> Self {
         Interruption::Passing(why)
+    }
+}
+
+impl From<PutError> for Interruption {
+    fn from(error: PutError) -> Self {
+        Interruption::Passing(error.into())
     }
 }
 
@@ -84,21 +95,51 @@ struct Unstored {
 /// The newest snapshot from which the archived log leads to the present, and the log since.
 struct Base {
     state: StateName,
-    state_bytes: u64,
-    log_bytes: u64,
+    state_size: Size,
+    log_size: Size,
     pieces: u64,
+}
+
+impl Base {
+    fn new(state: StateName, state_size: Size) -> Self {
+        Base { state, state_size, log_size: Size::default(), pieces: 0 }
+    }
+
+    /// Names tell only the stored bytes, so the plain ones are the least that they can be.
+    fn of(catalog: &Catalog) -> Option<Self> {
+        let last = catalog.states().next_back()?;
+        let stored_bytes = bytes_of(catalog.parts_of(last.state));
+        let plain_bytes = stored_bytes.max(last.number.saturating_mul(OBJECT_BYTES as u64));
+        let logs = catalog.logs_from(last.state.index + 1);
+        Some(Base {
+            state: last.state,
+            state_size: Size { plain_bytes, stored_bytes },
+            log_size: Size { plain_bytes: bytes_of(logs), stored_bytes: bytes_of(logs) },
+            pieces: logs.len() as u64,
+        })
+    }
+
+    /// Whether the next snapshot is due, so that old moments can make space for new ones. It has to fit
+    /// beside this one, and snapshots should not crowd out the log.
+    fn outgrows(&self, capacity: u64) -> bool {
+        let (step, state) = (capacity / STEPS_PER_CAPACITY, self.state_size.stored_bytes);
+        let spare = capacity.saturating_sub(state.saturating_mul(2));
+        self.log_size.stored_bytes > step.max(state).min(spare / 2).max(step / 2)
+    }
 }
 
 /// The result of the second thread. It has no snapshot if it has only pruned.
 type Upkeep = JoinHandle<Result<Option<CopiedState>, String>>;
 
-struct Archiver<'a> {
+pub(super) struct Archiver<'a> {
     plan: &'a ArchivePlan,
-    config: ClientConfig,
+    clients: &'a ClientSource<'a>,
     client: Client,
-    target: Box<dyn Target>,
+    keeper: Arc<Keeper>,
     cluster: Option<u64>,
-    /// The cluster's time in the last answer.
+    /// Another cluster has answered, which may have been recovered from the archive's.
+    successor: Option<u64>,
+    /// The cluster's time in the last answer; 0 before the first.
     time_ms: u64,
     /// The time of the last answer that left nothing to fetch.
     caught_up_ms: u64,
@@ -119,79 +160,37 @@ struct Archiver<'a> {
     /// makes the leader take a snapshot.
     next_copy: Instant,
     copy_pause: Duration,
-}
-
-pub(in crate::cltraft) fn run(
-    plan: &ArchivePlan,
-    config: ClientConfig,
-    signals: &Arc<Signals>,
-) -> Result<Exit, CliError> {
-    let client = until(signals, Client::new(config.clone()));
-    let mut archiver = Archiver::open(plan, config, client).map_err(nothing_done)?;
-    let mut told = None;
-    loop {
-        let step = archiver.step();
-        let pause = match step {
-            Err(Interruption::Final(why)) => {
-                let place = plan.target.display();
-                return Err(nothing_done(format!(
-                    "{place} {why}: archive to a new directory or prefix"
-                )));
-            }
-            _ if signals.wait(Duration::ZERO).is_break() => break,
-            Ok(pause) => {
-                if told.take().is_some() {
-                    complain("archiving goes on");
-                }
-                pause
-            }
-            Err(Interruption::Passing(why)) => {
-                if told.as_ref() != Some(&why) {
-                    complain(&format!("{why}; it is tried again"));
-                }
-                told = Some(why);
-                archiver.is_in_doubt = true;
-                ERROR_PAUSE
-            }
-        };
-        if signals.wait(pause).is_break() {
-            break;
-        }
-    }
-    archiver
-        .store()
-        .map_err(|why| CliError::Input(format!("{why}; the last entries are not archived")))?;
-    Ok(Exit::Done)
+    /// The same for a snapshot that has to replace all else, for which the log is waiting.
+    next_renewal: Instant,
 }
 
 impl<'a> Archiver<'a> {
-    fn open(plan: &'a ArchivePlan, config: ClientConfig, client: Client) -> Result<Self, String> {
-        let mut target = target::create(&plan.target)?;
-        let catalog = Catalog::of(&target.list()?);
-        let catalog = catalog.map_err(|what| format!("{} {what}", plan.target.display()))?;
-        let last = catalog.states().next_back();
-        let reach = last.map(|it| catalog.reach_from(it.state.index));
+    pub fn open(
+        plan: &'a ArchivePlan,
+        keeper: Arc<Keeper>,
+        clients: &'a ClientSource<'a>,
+    ) -> Result<Self, String> {
+        let newest_cluster = keeper.list()?.catalogs.pop();
+        let cluster = newest_cluster.as_ref().map(|it| it.cluster);
+        let mut catalog = newest_cluster.unwrap_or_default();
+        catalog.list_newest(&*keeper.target)?;
+        let reach = catalog.newest_state().map(|it| catalog.reach_from(it.index));
         let newest = match reach.and_then(|index| catalog.log_with(index)) {
-            Some(log) => log.decode(&target.get(&log.to_string())?).map_err(|why| {
+            Some(log) => log.decode(&keeper.target.get(&log.to_string())?).map_err(|why| {
                 format!("{why}; remove it, and the archiver fetches its entries again")
             })?,
             None => Vec::new(),
         };
-        let base = last.map(|last| Base {
-            state: last.state,
-            state_bytes: last.number * OBJECT_BYTES as u64,
-            log_bytes: 0,
-            pieces: catalog.logs.iter().filter(|it| it.last > last.state.index).count() as u64,
-        });
         let (next, now) = (reach.map_or(0, |index| index + 1), Instant::now());
         let newest = newest.into_iter().find(|entry| entry.index + 1 == next);
         let stored_ms = catalog.ends().filter(|(index, _)| *index < next).map(|(_, ms)| ms).max();
         Ok(Archiver {
             plan,
-            config,
-            client,
-            target,
-            cluster: catalog.cluster(),
+            client: clients.client(),
+            clients,
+            keeper,
+            cluster,
+            successor: None,
             time_ms: 0,
             caught_up_ms: 0,
             // An archive that never gets its first snapshot must count as late, too.
@@ -200,26 +199,66 @@ impl<'a> Archiver<'a> {
             newest,
             is_in_doubt: true,
             unbroken_from: 0,
-            base,
+            base: Base::of(&catalog),
             upkeep: None,
             copied: None,
             next_pruning: now,
             next_copy: now,
+            next_renewal: now,
             copy_pause: ERROR_PAUSE,
         })
     }
 
+    /// How far the archive was behind at the last answer. `None`: it lacks a snapshot.
+    pub fn lag(&self) -> Option<Duration> {
+        self.base.as_ref()?;
+        Some(Duration::from_millis(self.time_ms.saturating_sub(self.complete_ms)))
+    }
+
     /// Returns the pause before the next step.
-    fn step(&mut self) -> Result<Duration, Interruption> {
+    pub fn step(&mut self) -> Result<Duration, Interruption> {
+        let mut step = self.advance();
+        if let Some(successor) = self.successor.take() {
+            step = self.follow_successor(successor).map(|()| Duration::ZERO);
+        }
+        if step.is_err() {
+            self.is_in_doubt = true;
+            self.client = self.clients.client();
+        }
+        step
+    }
+
+    fn follow_successor(&mut self, successor: u64) -> Result<(), Interruption> {
+        // The lost nodes may have been the only others that had these entries.
+        self.store()?;
+        self.await_upkeep();
+        self.finish_state()?;
+        if !lineage::link(&self.keeper, &mut self.client)? {
+            let cluster = self.cluster.unwrap_or_default();
+            let why = format!("is the archive of the cluster {cluster:016x}, not {successor:016x}");
+            return Err(Interruption::Final(why));
+        }
+        complain(&format!(
+            "the cluster was recovered as {successor:016x}, and the archive follows it"
+        ));
+        *self = Archiver::open(self.plan, Arc::clone(&self.keeper), self.clients)?;
+        Ok(())
+    }
+
+    fn advance(&mut self) -> Result<Duration, Interruption> {
         let Unstored { bytes, since, .. } = &self.unstored;
-        let is_due =
-            bytes.len() >= OBJECT_BYTES || since.is_some_and(|it| it.elapsed() >= STORE_INTERVAL);
+        let step_bytes = self.keeper.capacity().map_or(u64::MAX, |it| it / STEPS_PER_CAPACITY);
+        let is_due = bytes.len() as u64 > step_bytes.min(OBJECT_BYTES as u64)
+            || since.is_some_and(|it| it.elapsed() >= STORE_INTERVAL);
         let stored = if is_due { self.store() } else { Ok(()) };
-        if let Err(why) = stored.and_then(|()| self.finish_state()) {
-            // The target may be full, and pruning needs the cluster's time.
+        if let Err(error) = stored.and_then(|()| self.finish_state()) {
+            // The cluster learns that the archive is late, and pruning needs the cluster's time.
             self.ask(0)?;
-            self.do_upkeep(false);
-            return Err(why.into());
+            let PutError::Full(why) = error else {
+                self.do_upkeep(false);
+                return Err(error.into());
+            };
+            self.begin_anew().map_err(|also| format!("{why}, and {also}"))?;
         }
         if self.is_in_doubt {
             self.compare_newest()?;
@@ -237,16 +276,14 @@ impl<'a> Archiver<'a> {
     }
 
     fn ask(&mut self, first: Index) -> Result<Option<Fetched>, Interruption> {
-        let Some(fetched) = fetch(&mut self.client, first, self.complete_ms)? else {
+        // A cluster expects an archive from the first report on, so another cluster must get none.
+        let complete_ms = if self.time_ms == 0 { 0 } else { self.complete_ms };
+        let Some(fetched) = fetch(&mut self.client, first, complete_ms)? else {
             return Ok(None);
         };
-        let cluster = *self.cluster.get_or_insert(fetched.cluster);
-        if cluster != fetched.cluster {
-            let why = format!(
-                "is the archive of the cluster {cluster:016x}, not {:016x}",
-                fetched.cluster
-            );
-            return Err(Interruption::Final(why));
+        if *self.cluster.get_or_insert(fetched.cluster) != fetched.cluster {
+            self.successor = Some(fetched.cluster);
+            return Err("another cluster answers".to_owned().into());
         }
         if fetched.applied + 1 < self.unstored.next {
             let (applied, last) = (fetched.applied, self.unstored.next - 1);
@@ -259,6 +296,7 @@ impl<'a> Archiver<'a> {
     }
 
     fn compare_newest(&mut self) -> Result<(), Interruption> {
+        self.ask(0)?;
         if let Some(newest) = self.newest.clone()
             && let Some(fetched) = self.ask(newest.index)?
         {
@@ -308,20 +346,19 @@ impl<'a> Archiver<'a> {
                 "the leader no longer has entry {missing}: the archive has a gap up to its next snapshot"
             ));
         }
-        self.unstored = Unstored { first: applied + 1, next: applied + 1, ..Unstored::default() };
-        self.unbroken_from = applied + 1;
-        self.newest = None;
-        self.base = None;
+        self.continue_at(applied + 1);
         Ok(())
     }
 
-    fn store(&mut self) -> Result<(), String> {
+    pub fn store(&mut self) -> Result<(), PutError> {
         let Unstored { first, next, ref bytes, .. } = self.unstored;
         let Some(cluster) = self.cluster.filter(|_| first < next) else { return Ok(()) };
         let name = LogName { first, last: next - 1, time_ms: self.time_ms, cluster };
-        self.target.put(&name.to_string(), &name.encode(bytes))?;
+        let object = name.encode(bytes);
+        self.keeper.put(&name.to_string(), &object)?;
         if let Some(base) = &mut self.base {
-            base.log_bytes += bytes.len() as u64;
+            base.log_size.plain_bytes += bytes.len() as u64;
+            base.log_size.stored_bytes += object.len() as u64;
             base.pieces += 1;
         }
         self.unstored = Unstored { first: next, next, ..Unstored::default() };
@@ -330,23 +367,80 @@ impl<'a> Archiver<'a> {
     }
 
     /// A snapshot gets its last part only after the log before it, so that it never begins a gap.
-    fn finish_state(&mut self) -> Result<(), String> {
+    fn finish_state(&mut self) -> Result<(), PutError> {
         if self.copied.as_ref().is_none_or(|it| it.last.state.index >= self.unstored.next) {
             return Ok(());
         }
         self.store()?;
-        let Some(CopiedState { last, ref last_bytes, state_bytes }) = self.copied else {
-            return Ok(());
-        };
-        self.target.put(&last.to_string(), last_bytes)?;
-        let (state, size) = (last.state, format_bytes(state_bytes));
-        complain(&format!("archived a snapshot of {size} at index {}", state.index));
+        match self.put_last_part() {
+            // The log may still fit, and goes on as long as it does.
+            Err(PutError::Full(why)) => {
+                self.copied = None;
+                self.note_failed_copy(&why);
+                self.keeper.drop_unfinished().map_err(PutError::Other)
+            }
+            result => result,
+        }
+    }
+
+    fn put_last_part(&mut self) -> Result<(), PutError> {
+        let Some(CopiedState { last, ref last_object, size }) = self.copied else { return Ok(()) };
+        self.keeper.put(&last.to_string(), last_object)?;
+        self.keeper.note_new_state();
+        let (plain, stored) = (format_bytes(size.plain_bytes), format_bytes(size.stored_bytes));
+        let index = last.state.index;
+        complain(&format!("archived a snapshot of {plain} at index {index}, in {stored}"));
         self.copied = None;
         self.copy_pause = ERROR_PAUSE;
-        if state.index + 1 >= self.unbroken_from {
-            self.base = Some(Base { state, state_bytes, log_bytes: 0, pieces: 0 });
+        if index + 1 >= self.unbroken_from {
+            self.base = Some(Base::new(last.state, size));
         }
         Ok(())
+    }
+
+    /// The only snapshot and its log fill the volume, so a new snapshot replaces them both. It takes
+    /// the space of the log's end, whose writes it has, but only once it is known to fit.
+    fn begin_anew(&mut self) -> Result<(), String> {
+        self.await_upkeep();
+        let Some(cluster) = self.cluster.filter(|_| Instant::now() >= self.next_renewal) else {
+            return Err("no new snapshot has fitted".to_owned());
+        };
+        self.delay_next_copy();
+        self.next_renewal = Instant::now() + self.copy_pause.min(RENEWAL_PAUSE_MAX);
+        if self.copied.is_none() {
+            self.keeper.drop_unfinished()?;
+        }
+        let wanted_bytes = match &self.copied {
+            Some(copied) => copied.last_object.len() as u64,
+            None => copy_state(&mut self.client, cluster, &mut |_, _| Ok(()))?.size.stored_bytes,
+        };
+        // A quota does not show in the free bytes, but a write of this length has just failed.
+        let failed_bytes = self.unstored.bytes.len().max(OBJECT_BYTES) as u64;
+        let free_bytes = self.keeper.target.free_bytes().unwrap_or(0).min(failed_bytes);
+        // The state may grow until it is copied.
+        let logs = self
+            .keeper
+            .newest_logs((wanted_bytes + wanted_bytes / 16).saturating_sub(free_bytes))?;
+        self.continue_at(0);
+        logs.iter().try_for_each(|name| self.keeper.target.remove(name))?;
+        if self.copied.is_none() {
+            let mut put = |name: &str, object: &[u8]| Ok(self.keeper.put(name, object)?);
+            self.copied = Some(copy_state(&mut self.client, cluster, &mut put)?);
+        }
+        self.continue_at(self.copied.as_ref().map_or(0, |it| it.last.state.index + 1));
+        self.put_last_part()?;
+        self.next_copy = Instant::now();
+        self.next_renewal = self.next_copy;
+        complain("for lack of space, the archive now begins at that snapshot");
+        self.keeper.prune(u64::MAX)
+    }
+
+    /// Gives up the fetched entries, so the log needs a new snapshot. 0 stands for the present.
+    fn continue_at(&mut self, next: Index) {
+        self.unstored = Unstored { first: next, next, ..Unstored::default() };
+        self.unbroken_from = next;
+        self.newest = None;
+        self.base = None;
     }
 
     fn note_complete(&mut self) {
@@ -362,8 +456,10 @@ impl<'a> Archiver<'a> {
         // Deleted data leave the archive only when a later snapshot is old enough.
         let age = Duration::from_millis(self.time_ms.abs_diff(base.state.time_ms));
         let is_old = age >= self.plan.keep_for / 2 && self.unstored.next > base.state.index + 1;
-        let is_long = base.log_bytes >= BYTES_PER_STATE.max(2 * base.state_bytes);
-        is_old || is_long || base.pieces >= PIECES_PER_STATE
+        let is_long =
+            base.log_size.plain_bytes >= BYTES_PER_STATE.max(2 * base.state_size.plain_bytes);
+        let is_large = self.keeper.capacity().is_some_and(|it| base.outgrows(it));
+        is_old || is_long || is_large || base.pieces >= PIECES_PER_STATE
     }
 
     fn do_upkeep(&mut self, may_copy: bool) {
@@ -378,30 +474,44 @@ impl<'a> Archiver<'a> {
         if !copies {
             self.next_pruning = now + (self.plan.keep_for / 4).min(UPKEEP_INTERVAL_MAX);
         }
-        let (place, config) = (self.plan.target.clone(), self.config.clone());
+        let (keeper, config) = (Arc::clone(&self.keeper), self.clients.config());
         let since_ms = self.time_ms.saturating_sub(self.plan.keep_for.as_millis() as u64);
         self.upkeep = Some(thread::spawn(move || {
-            let mut target = target::open(&place)?;
-            if copies {
-                copy_state(&mut Client::new(config), &mut *target, cluster).map(Some)
-            } else {
-                if let Err(why) = prune(&mut *target, since_ms) {
+            if !copies {
+                if let Err(why) = keeper.prune(since_ms) {
                     complain(&format!("old pieces stay for now: {why}"));
                 }
-                Ok(None)
+                return Ok(None);
             }
+            let mut put = |name: &str, object: &[u8]| Ok(keeper.put(name, object)?);
+            copy_state(&mut Client::new(config), cluster, &mut put).map(Some).inspect_err(|_| {
+                // The log needs the space. If this fails too, a later pruning removes the parts.
+                let _ = keeper.drop_unfinished();
+            })
         }));
+    }
+
+    fn await_upkeep(&mut self) {
+        if let Some(running) = self.upkeep.take() {
+            self.end_upkeep(running);
+        }
+    }
+
+    fn delay_next_copy(&mut self) {
+        self.next_copy = Instant::now() + self.copy_pause;
+        self.copy_pause = (2 * self.copy_pause).min(UPKEEP_INTERVAL_MAX);
     }
 
     fn end_upkeep(&mut self, finished: Upkeep) {
         match finished.join().unwrap_or_else(|_| Err("its thread has failed".to_owned())) {
             Ok(None) => {}
             Ok(copied) => self.copied = copied,
-            Err(why) => {
-                complain(&format!("no snapshot was archived: {why}; it is tried again"));
-                self.next_copy = Instant::now() + self.copy_pause;
-                self.copy_pause = (2 * self.copy_pause).min(UPKEEP_INTERVAL_MAX);
-            }
+            Err(why) => self.note_failed_copy(&why),
         }
+    }
+
+    fn note_failed_copy(&mut self, why: &str) {
+        complain(&format!("no snapshot was archived: {why}; it is tried again"));
+        self.delay_next_copy();
     }
 }

@@ -2,20 +2,28 @@
 //!
 //! An archive is a set of immutable objects whose names say what they hold (`format.rs`), in a directory
 //! or in S3 (`target.rs`). It has no index that could disagree with them. `follow.rs` copies the log,
-//! `states.rs` copies snapshots and removes what is old, and `reading.rs` serves restores.
+//! `states.rs` copies snapshots, and `keeper.rs` removes what is too old or too much. `reading.rs`
+//! serves restores, and lists only the part of the log that they need (`holdings.rs`).
 
 mod catalog;
+mod check;
 mod follow;
 mod format;
-mod http;
+mod holdings;
+mod keeper;
+mod lineage;
+mod read_ahead;
+mod readiness;
 mod reading;
+mod run;
 mod s3;
 mod states;
 mod target;
 
-pub(super) use follow::run;
-pub(super) use reading::{Archive, check};
-pub(super) use target::is_url;
+pub(super) use check::check;
+pub(super) use reading::Archive;
+pub(super) use run::run;
+pub(super) use target::is_place;
 
 use super::commands::CliError;
 

@@ -1,33 +1,56 @@
-//! Reads an archive: for a restore, and for `cltraft check`.
+//! Reads the snapshots and the log of one cluster in an archive.
 
 use super::catalog::Catalog;
 use super::format::PartName;
-use super::target::{self, Target};
+use super::holdings::{Depth, Holdings};
+use super::read_ahead::ReadAhead;
+use super::target::{self, Stored, Target};
 use crate::cltraft::backup::file::{self, Contents};
-use crate::cltraft::backup::history::{History, despite_removals, shown};
+use crate::cltraft::backup::history::{History, shown};
+use crate::cltraft::command_line::backups::Before;
 use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, To, nothing_done};
+use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
-use crate::cltraft::{Exit, complain};
-use crate::json::Object;
-use crate::kv::{Envelope, Machine, SnapshotSummary, check_members};
+use crate::kv::{Machine, check_members};
 use crate::payload::take_level_mark;
 use crate::raft::{Entry, Index, Membership, Position};
+use std::cell::{Ref, RefCell};
 use std::io::{self, Cursor, Read};
 use std::ops::RangeInclusive;
 use std::path::Path;
+use std::sync::Arc;
 
 pub(in crate::cltraft) struct Archive {
-    target: Box<dyn Target>,
-    catalog: Catalog,
+    objects: ReadAhead,
+    /// It has the log after the newest snapshot, and grows backwards when more is needed.
+    catalog: RefCell<Catalog>,
 }
 
 /// Joins the parts of a snapshot.
-struct PartReader<'a> {
-    target: &'a mut dyn Target,
+pub(super) struct PartReader<'a> {
+    objects: &'a mut ReadAhead,
+    parts: &'a [Stored<PartName>],
     last: PartName,
     unread: RangeInclusive<u64>,
+    is_bare: bool,
     part: Cursor<Vec<u8>>,
+}
+
+impl<'a> PartReader<'a> {
+    pub fn new(objects: &'a mut ReadAhead, catalog: &'a Catalog, last: PartName) -> Self {
+        let (parts, unread) = (catalog.parts_of(last.state), 0..=last.number);
+        PartReader { objects, parts, last, unread, is_bare: false, part: Cursor::default() }
+    }
+
+    fn fetch(&mut self, number: u64) -> Result<Vec<u8>, String> {
+        let name = PartName { number, is_last: number == self.last.number, ..self.last };
+        let next = &self.parts[self.parts.partition_point(|it| it.name <= name)..];
+        let object = self.objects.get(&name, next)?;
+        if number == 0 {
+            self.is_bare = PartName::is_bare(&object);
+        }
+        if self.is_bare { Ok(object) } else { name.decode(&object) }
+    }
 }
 
 impl Read for PartReader<'_> {
@@ -39,29 +62,72 @@ impl Read for PartReader<'_> {
             else {
                 return Ok(bytes);
             };
-            let name = PartName { number, is_last: number == self.last.number, ..self.last };
-            self.part = Cursor::new(self.target.get(&name.to_string()).map_err(io::Error::other)?);
+            self.part = Cursor::new(self.fetch(number).map_err(io::Error::other)?);
         }
     }
 }
 
+/// The catalogs that have a whole snapshot, earliest first. There is at least one.
+pub(super) fn usable_catalogs(
+    place: &Path,
+    target: &dyn Target,
+    depth: Depth,
+) -> Result<Vec<Catalog>, String> {
+    let (mut catalogs, wanted) =
+        (Holdings::list(target, depth)?.catalogs, target::split_cluster(place).1);
+    catalogs.retain(|it| it.newest_state().is_some() && wanted.is_none_or(|id| id == it.cluster));
+    if catalogs.is_empty() {
+        let place = place.display();
+        return Err(format!(
+            "{place} has neither the log of a node nor an archive with a whole snapshot"
+        ));
+    }
+    Ok(catalogs)
+}
+
+/// Whether the cluster's first snapshot precedes this moment.
+fn begins_before(catalog: &Catalog, moment: Before) -> bool {
+    catalog.states().next().is_some_and(|first| match moment {
+        Before::Index(index) => first.state.index < index,
+        Before::Time(time_ms) | Before::IndexOrTime { time_ms, .. } => {
+            first.state.time_ms <= time_ms
+        }
+    })
+}
+
 impl Archive {
-    pub fn open(place: &Path) -> Result<Self, String> {
-        let mut target = target::open(place)?;
-        let catalog = Catalog::of(&target.list()?);
-        let catalog = catalog.map_err(|what| format!("{} {what}", place.display()))?;
-        if catalog.newest_state().is_none() {
-            let place = place.display();
-            return Err(format!(
-                "{place} has neither the log of a node nor an archive with a whole snapshot"
+    /// After a `recover`, it reads the newest cluster that has this moment.
+    pub fn open(place: &Path, moment: Option<Before>) -> Result<Self, String> {
+        let target = target::open(target::split_cluster(place).0)?;
+        let mut catalogs = usable_catalogs(place, &*target, Depth::Snapshots)?;
+        let fits = |it: &Catalog| moment.is_none_or(|moment| begins_before(it, moment));
+        let mut catalog = catalogs.remove(catalogs.iter().rposition(fits).unwrap_or(0));
+        for other in &catalogs {
+            let from = shown(other.states().next().map_or(0, |it| it.state.time_ms));
+            complain(&format!(
+                "the cluster was recovered: this reads {:016x}, and {}@{:016x} has the one from {from}",
+                catalog.cluster,
+                place.display(),
+                other.cluster
             ));
         }
-        Ok(Archive { target, catalog })
+        catalog.list_newest(&*target)?;
+        Ok(Archive::of(target, catalog))
     }
 
-    fn read_state<C: Contents>(&mut self, last: PartName) -> Result<(Position, C), String> {
-        let (target, part) = (&mut *self.target, Cursor::default());
-        let mut parts = PartReader { target, last, unread: 0..=last.number, part };
+    pub(super) fn of(target: Arc<dyn Target>, catalog: Catalog) -> Self {
+        Archive { objects: ReadAhead::new(target), catalog: RefCell::new(catalog) }
+    }
+
+    pub(super) fn catalog(&self) -> Ref<'_, Catalog> {
+        self.catalog.borrow()
+    }
+
+    pub(super) fn read_state<C: Contents>(
+        &mut self,
+        last: PartName,
+    ) -> Result<(Position, C), String> {
+        let mut parts = PartReader::new(&mut self.objects, self.catalog.get_mut(), last);
         let mut progress = ProgressLine::on_stderr();
         let read =
             file::read::<C>(&mut parts, &mut |done, total| progress.bar(done, total, format_bytes));
@@ -73,15 +139,44 @@ impl Archive {
         }
         Ok((Position { index: header.index, term: header.term }, state))
     }
+
+    /// The entries of the piece at this place in the catalog.
+    pub(super) fn read_piece(&mut self, at: usize) -> Result<Vec<Entry>, String> {
+        let logs = &self.catalog.get_mut().logs;
+        logs[at].name.decode(&self.objects.get(&logs[at].name, &logs[at + 1..])?)
+    }
+
+    /// The catalog, with the log from the last snapshot before the first one that is later than this.
+    fn catalog_around(&self, time_ms: u64) -> Ref<'_, Catalog> {
+        let mut catalog = self.catalog.borrow_mut();
+        let early = catalog.states().take_while(|it| it.state.time_ms <= time_ms).last();
+        // Without these names, a search begins at that snapshot, and reports the error itself.
+        let _ =
+            catalog.list_back_to(&*self.objects.target, early.map_or(0, |it| it.state.index + 1));
+        drop(catalog);
+        self.catalog()
+    }
+
+    /// The present catalog, if an object of the known one is gone.
+    fn pruned_catalog(&self) -> Option<Catalog> {
+        let (known, target) = (self.catalog(), &*self.objects.target);
+        let mut catalogs = Holdings::list(target, Depth::Snapshots).ok()?.catalogs.into_iter();
+        let mut listed = catalogs.find(|it| it.cluster == known.cluster)?;
+        listed.newest_state()?;
+        listed.list_from(target, known.listed_from).ok()?;
+        let has_states = known.states().all(|state| listed.states().any(|it| it == state));
+        let has_logs = known.logs.iter().all(|log| listed.logs.binary_search(log).is_ok());
+        (!has_states || !has_logs).then_some(listed)
+    }
 }
 
 impl History for Archive {
     fn states(&self) -> Vec<Index> {
-        self.catalog.states().map(|it| it.state.index).collect()
+        self.catalog().states().map(|it| it.state.index).collect()
     }
 
     fn load(&mut self, index: Index) -> Result<(Position, Machine), String> {
-        let last = self.catalog.states().rfind(|it| it.state.index == index);
+        let last = self.catalog().states().rfind(|it| it.state.index == index);
         let last = last.expect("the caller has this index from `states`");
         let (position, mut machine) = self.read_state::<Machine>(last)?;
         // An older archiver was shown a lower level than the one at which the nodes applied the log.
@@ -95,114 +190,37 @@ impl History for Archive {
     }
 
     fn entries(&mut self, first: Index) -> Result<Vec<Entry>, String> {
-        let Some(log) = self.catalog.log_with(first) else { return Ok(Vec::new()) };
-        let mut entries = log.decode(&self.target.get(&log.to_string())?)?;
+        let catalog = self.catalog.get_mut();
+        catalog.list_back_to(&*self.objects.target, first)?;
+        let (pieces, left) = (catalog.logs.len(), catalog.logs_from(first).len());
+        let mut entries = if left == 0 { Vec::new() } else { self.read_piece(pieces - left)? };
         entries.retain(|entry| entry.index >= first);
         Ok(entries)
     }
 
     fn forget_removed(&mut self) -> bool {
-        let listed = self.target.list().and_then(|names| Catalog::of(&names));
-        let oldest = |catalog: &Catalog| {
-            let states = catalog.states().next().map(|it| it.state.index);
-            states.map(|index| (index, catalog.logs.first().map_or(Index::MAX, |it| it.first)))
-        };
-        let pruned = listed.ok().filter(|listed| oldest(listed) > oldest(&self.catalog));
-        pruned.map(|catalog| self.catalog = catalog).is_some()
+        self.pruned_catalog().map(|catalog| self.catalog.replace(catalog)).is_some()
     }
 
     fn last_index(&self) -> Index {
-        self.catalog.ends().map(|(index, _)| index).max().unwrap_or(0)
+        self.catalog().last_index()
     }
 
     fn known_before(&self, time_ms: u64) -> Option<Index> {
         // If a later piece has an earlier time, the time was set back, and only the entries can tell.
-        let logs = || self.catalog.logs.iter();
+        let catalog = self.catalog_around(time_ms);
+        let logs = || catalog.logs.iter().map(|it| it.name);
         let last_early = logs().filter(|it| it.time_ms <= time_ms).map(|it| it.last).max();
         let first_late = logs().filter(|it| it.time_ms > time_ms).map(|it| it.last).min();
         let end = first_late.filter(|it| Some(*it) < last_early).unwrap_or(Index::MAX);
-        let early = self.catalog.ends().filter(|(index, ms)| *ms <= time_ms && *index < end);
+        let early = catalog.ends().filter(|(index, ms)| *ms <= time_ms && *index < end);
         early.map(|(index, _)| index).max()
     }
 
     fn known_after(&self, time_ms: u64) -> Index {
-        let logs = || self.catalog.logs.iter();
+        let catalog = self.catalog_around(time_ms);
+        let logs = || catalog.logs.iter().map(|it| it.name);
         let last_early = logs().filter(|it| it.time_ms <= time_ms).map(|it| it.last).max();
         logs().map(|it| it.last).filter(|last| Some(*last) > last_early).min().unwrap_or(Index::MAX)
     }
-}
-
-/// States that follow each other without a gap, as their first and last index and time.
-struct Span {
-    indexes: RangeInclusive<Index>,
-    from: String,
-    until: String,
-}
-
-/// The last entry of each piece of the log, and the time of its last write. The time in a piece's name
-/// is that of its archiving, which may be much later.
-type LastWrites = Vec<(Index, u64)>;
-
-fn spans_of(catalog: &Catalog, writes: &LastWrites) -> Vec<Span> {
-    let mut spans: Vec<Span> = Vec::new();
-    for PartName { state, .. } in catalog.states() {
-        if spans.last().is_none_or(|span| !span.indexes.contains(&state.index)) {
-            let indexes = state.index..=catalog.reach_from(state.index);
-            let writes = writes.iter().filter(|(index, _)| indexes.contains(index));
-            let until = shown(writes.map(|(_, ms)| *ms).fold(state.time_ms, u64::max));
-            spans.push(Span { indexes, from: shown(state.time_ms), until });
-        }
-    }
-    spans
-}
-
-fn read_all(archive: &mut Archive) -> Result<LastWrites, String> {
-    for last in archive.catalog.states().collect::<Vec<_>>() {
-        archive.read_state::<SnapshotSummary>(last)?;
-    }
-    let (mut progress, pieces) = (ProgressLine::on_stderr(), archive.catalog.logs.len());
-    let read = (0..).zip(&archive.catalog.logs).map(|(done, log)| {
-        progress.bar_or_log(done, pieces as u64, |count| format!("{count} pieces"));
-        let entries = log.decode(&archive.target.get(&log.to_string())?)?;
-        let times = entries.iter().filter_map(|entry| Envelope::time_of(&entry.payload));
-        Ok((log.last, times.max().unwrap_or(0)))
-    });
-    let writes = read.collect();
-    progress.end();
-    writes
-}
-
-/// Reads every object, with the memory of one. A gap makes the status 1.
-pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
-    let mut archive = Archive::open(place).map_err(nothing_done)?;
-    let writes = despite_removals(&mut archive, read_all).map_err(nothing_done)?;
-    let (states, pieces) =
-        (archive.catalog.states().collect::<Vec<_>>(), archive.catalog.logs.len());
-    let (spans, cluster) =
-        (spans_of(&archive.catalog, &writes), format!("{:016x}", states[0].state.cluster));
-    let text = || {
-        let head = format!(
-            "{}: cluster {cluster}, {} snapshots, {pieces} pieces of log\n",
-            place.display(),
-            states.len()
-        );
-        spans.iter().fold(head, |text, Span { indexes, from, until }| {
-            let (first, last) = (indexes.start(), indexes.end());
-            format!("{text}restores to the indexes {first} to {last}, from {from} to {until}\n")
-        })
-    };
-    let json = || {
-        let spans = spans.iter().map(|Span { indexes, from, until }| {
-            let span = Object::default().with("first_index", *indexes.start());
-            span.with("last_index", *indexes.end()).with("from", from).with("until", until)
-        });
-        let object = Object::default().with("cluster", &cluster).with("snapshots", states.len());
-        object.with("pieces", pieces).with_all("spans", spans)
-    };
-    to.say(text, json)?;
-    let gaps = spans.iter().filter(|span| *span.indexes.end() < archive.last_index());
-    let gaps = gaps.inspect(|span| {
-        complain(&format!("the archive has a gap after entry {}", span.indexes.end()))
-    });
-    Ok(if gaps.count() > 0 { Exit::No } else { Exit::Done })
 }

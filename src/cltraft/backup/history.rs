@@ -2,7 +2,7 @@
 //! archive has.
 
 use super::time_search::{Reached, TimeSearch};
-use crate::cltraft::archive::{Archive, is_url};
+use crate::cltraft::archive::{Archive, is_place};
 use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
@@ -89,14 +89,19 @@ pub(in crate::cltraft) fn despite_removals<H: History + ?Sized, T>(
 /// The place of a history, if that is what the name is instead of a backup file.
 pub(super) fn place_of(file: &FileName) -> Option<&Path> {
     match file {
-        FileName::Path(path) if is_url(path) || path.is_dir() => Some(path),
+        FileName::Path(path) if is_place(path) => Some(path),
         _ => None,
     }
 }
 
 pub(super) fn open(place: &Path) -> Result<Box<dyn History>, String> {
+    open_at(place, None)
+}
+
+/// The moment chooses among the clusters of an archive that has followed a `recover`.
+fn open_at(place: &Path, moment: Option<Before>) -> Result<Box<dyn History>, String> {
     if !StoredHistory::is_in(place) {
-        return Ok(Box::new(Archive::open(place)?));
+        return Ok(Box::new(Archive::open(place, moment)?));
     }
     let history = StoredHistory::read(place).map_err(|it| it.to_string())?;
     if let Some(damage) = &history.damage {
@@ -207,7 +212,7 @@ pub(super) fn state_before(
     place: &Path,
     before: Option<Before>,
 ) -> Result<(Position, Machine), String> {
-    despite_removals(&mut *open(place)?, |history| rebuild(history, before))
+    despite_removals(&mut *open_at(place, before)?, |history| rebuild(history, before))
 }
 
 fn rebuild(

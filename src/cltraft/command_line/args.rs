@@ -57,7 +57,7 @@ pub(crate) enum Action {
     Import(ImportPlan),
     Export(ExportPlan),
     Rewind(super::backups::RewindPlan),
-    Archive(super::backups::ArchivePlan),
+    Archive(super::backups::ArchiveCommand),
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -308,7 +308,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
         ("rewind", words) => super::backups::rewind(words, given).map(Action::Rewind),
-        ("archive", [target]) => super::backups::archive(target, given).map(Action::Archive),
+        ("archive", words) => super::backups::archive(words, given).map(Action::Archive),
         ("export", []) => export(given).map(Action::Export),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {

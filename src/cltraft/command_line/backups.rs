@@ -130,11 +130,21 @@ impl Before {
 }
 
 #[derive(Debug)]
+pub(crate) enum ArchiveCommand {
+    Follow(ArchivePlan),
+    /// Tells the cluster that its archive has ended on purpose.
+    End,
+}
+
+#[derive(Debug)]
 pub(crate) struct ArchivePlan {
     /// A directory or a URL.
     pub target: PathBuf,
     /// How far back a restore can go.
     pub keep_for: Duration,
+    pub bytes_max: Option<u64>,
+    /// Where it answers probes.
+    pub listen: Option<std::net::SocketAddr>,
 }
 
 /// The options of `restore` for which the frozen `CliCommand` has no fields.
@@ -185,12 +195,24 @@ fn path_of(word: &[u8]) -> PathBuf {
     OsString::from_vec(word.to_vec()).into()
 }
 
-pub(super) fn archive(target: &[u8], given: &Given) -> Result<ArchivePlan, String> {
+pub(super) fn archive(words: &[Vec<u8>], given: &Given) -> Result<ArchiveCommand, String> {
+    let has_options = ["keep-for", "max-size", "listen"].iter().any(|name| given.has(name));
+    let target = match (words, given.has("end")) {
+        ([target], false) => path_of(target),
+        ([], true) if !has_options => return Ok(ArchiveCommand::End),
+        _ => return Err("needs either one target, or --end alone".to_owned()),
+    };
+    let size = given.text("max-size").map(crate::config::parse_size).transpose();
+    let bytes_max = size.map_err(|why| format!("--max-size: {why}"))?.map(|it| it as u64);
+    if bytes_max.is_some_and(|it| it < 1 << 20) {
+        return Err("needs a --max-size of at least 1MiB".to_owned());
+    }
+    let listen = super::servers::listen(given.text("listen"), &|_| None)?.map(|it| it.address);
     let keep_for = given.duration("keep-for")?.unwrap_or(DEFAULT_KEEP_FOR);
     if keep_for < Duration::from_secs(1) {
         return Err("needs a --keep-for of at least 1s".to_owned());
     }
-    Ok(ArchivePlan { target: path_of(target), keep_for })
+    Ok(ArchiveCommand::Follow(ArchivePlan { target, keep_for, bytes_max, listen }))
 }
 
 pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {

@@ -28,15 +28,49 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const LINE_BYTES_MAX: usize = 2 * HEAD_BYTES_MAX;
 const READ_BYTES: usize = 1024;
 
+/// What a program answers to probes.
+pub(crate) trait Probed: Send + Sync {
+    fn line(&self, now: Instant) -> String;
+    /// Why it should be restarted.
+    fn stuck(&self, now: Instant) -> Option<String>;
+    /// Why it is not ready.
+    fn stale(&self, now: Instant) -> Option<String>;
+    fn metrics(&self, _now: Instant) -> Vec<u8> {
+        Vec::new()
+    }
+}
+
+impl Probed for Health {
+    fn line(&self, now: Instant) -> String {
+        self.line(now)
+    }
+
+    fn stuck(&self, now: Instant) -> Option<String> {
+        self.stuck(now)
+    }
+
+    fn stale(&self, now: Instant) -> Option<String> {
+        self.stale(now)
+    }
+
+    fn metrics(&self, now: Instant) -> Vec<u8> {
+        self.metrics(now)
+    }
+}
+
 /// Listens and answers until the process ends. Returns the address.
 pub fn start(address: SocketAddr, health: Arc<Health>) -> io::Result<SocketAddr> {
+    answer_for(address, health)
+}
+
+pub(crate) fn answer_for(address: SocketAddr, health: Arc<dyn Probed>) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(address)?;
     let local = listener.local_addr()?;
     thread::Builder::new().name("probe".to_owned()).spawn(move || accept(&listener, &health))?;
     Ok(local)
 }
 
-fn accept(listener: &TcpListener, health: &Arc<Health>) {
+fn accept(listener: &TcpListener, health: &Arc<dyn Probed>) {
     let open = Arc::new(AtomicUsize::new(0));
     loop {
         let stream = match listener.accept() {
@@ -54,7 +88,7 @@ fn accept(listener: &TcpListener, health: &Arc<Health>) {
         let (health, serving) = (Arc::clone(health), Arc::clone(&open));
         let serve = move || {
             // A client that has gone needs no answer.
-            let _ = serve(stream, &health);
+            let _ = serve(stream, &*health);
             serving.fetch_sub(1, Ordering::Relaxed);
         };
         if thread::Builder::new().name("probe connection".to_owned()).spawn(serve).is_err() {
@@ -63,7 +97,7 @@ fn accept(listener: &TcpListener, health: &Arc<Health>) {
     }
 }
 
-fn serve(mut stream: TcpStream, health: &Health) -> io::Result<()> {
+fn serve(mut stream: TcpStream, health: &dyn Probed) -> io::Result<()> {
     let answer = match listen_to(&mut stream)? {
         ProbeRequest::Http(request) => respond(&request, health),
         ProbeRequest::Wrong(status) => {
@@ -130,7 +164,7 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn respond(request: &http1::HttpRequest, health: &Health) -> Vec<u8> {
+fn respond(request: &http1::HttpRequest, health: &dyn Probed) -> Vec<u8> {
     let now = Instant::now();
     let judged = |problem: Option<String>, well: &str| match problem {
         None => (Status::Ok, PLAIN_TEXT, format!("{well}\n").into_bytes()),

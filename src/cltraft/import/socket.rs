@@ -1,4 +1,4 @@
-//! A blocking connection to the source of an import or to S3, with or without TLS.
+//! A blocking connection to the source of an import, with or without TLS.
 
 use crate::cltraft::command_line::import::Endpoint;
 use crate::net::tls::{StoreTls, TlsStream};

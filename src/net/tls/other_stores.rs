@@ -14,7 +14,7 @@ use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls::{ClientConnection, RootCertStore};
-use std::net::TcpStream;
+use std::io::{Read, Write};
 use std::sync::Arc;
 use webpki::{EndEntityCert, anchor_from_trusted_cert};
 
@@ -77,7 +77,7 @@ impl StoreTls {
         Ok(StoreTls(Arc::new(config)))
     }
 
-    pub fn connect(&self, socket: TcpStream, name: &str) -> Result<TlsStream<TcpStream>, String> {
+    pub fn connect<S: Read + Write>(&self, socket: S, name: &str) -> Result<TlsStream<S>, String> {
         let session = ClientConnection::new(self.0.clone(), server_name(name)?);
         Ok(TlsStream::new(socket, session.map_err(in_words)?.into()))
     }

@@ -12,14 +12,14 @@ use std::time::SystemTime;
 
 const SHORT_LOG: [&str; 4] = ["--snapshot-log-bytes", "64KiB", "--segment-bytes", "64KiB"];
 
-fn single_node(flags: &[&str]) -> (Cluster, Resp) {
+pub fn single_node(flags: &[&str]) -> (Cluster, Resp) {
     let cluster = Cluster::start(1, &[&STEADY[..], flags].concat());
     cluster.await_leader();
     let client = Resp::connect(&cluster, 0);
     (cluster, client)
 }
 
-fn objects(archive: &Archive, kind: &str) -> Vec<PathBuf> {
+pub fn objects(archive: &Archive, kind: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(&archive.place).unwrap().map(|entry| entry.unwrap().path());
     let mut paths: Vec<_> =
         paths.filter(|it| it.file_name().unwrap().to_str().unwrap().contains(kind)).collect();
@@ -27,8 +27,13 @@ fn objects(archive: &Archive, kind: &str) -> Vec<PathBuf> {
     paths
 }
 
+/// It does not shrink below three quarters.
+pub fn random_text(bytes: usize) -> String {
+    std::iter::repeat_with(fastrand::alphanumeric).take(bytes).collect()
+}
+
 /// A time that lies between the writes before and those after, even if these have no stamp.
-fn moment_between_writes() -> String {
+pub fn moment_between_writes() -> String {
     let begun = unix_ms();
     await_condition("a later time", || unix_ms() > begun + 150);
     utc(SystemTime::now())
@@ -168,7 +173,7 @@ fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_prune
     archive.await_complete(&cluster);
     archiver.terminate();
     let first = objects(&archive, "-state-");
-    let long = format!("SET long {}", "x".repeat(100_000));
+    let long = format!("SET long {}", random_text(100_000));
     (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
     let archiver = archive.follow(&cluster, &[]);
     archive.await_complete(&cluster);
@@ -182,7 +187,7 @@ fn an_archiver_that_has_missed_entries_takes_a_snapshot_and_old_pieces_are_prune
     archive.succeeds(&cluster, "check", &[]);
     client.expect(&[("FLUSHALL", "+OK")]);
     await_condition("the deleted value has left the archive", || {
-        objects(&archive, "-").iter().all(|it| it.metadata().is_ok_and(|it| it.len() < 100_000))
+        objects(&archive, "-").iter().all(|it| it.metadata().is_ok_and(|it| it.len() < 50_000))
     });
 }
 
@@ -291,4 +296,19 @@ fn an_archive_of_version_1_is_restored() {
     ]);
     archive.succeeds(&cluster, "restore", &["--replace"]);
     client.expect(&[("KEYS *", "[after]")]);
+}
+
+/// This fixture never changes either. Its cluster was recovered after `SET lost 1`.
+#[test]
+fn an_archive_of_version_2_with_two_clusters_is_restored() {
+    let place =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures/stored-archive-2");
+    let mut archive = Archive { place: place.display().to_string(), variables: Vec::new() };
+    let (cluster, mut client) = single_node(&[]);
+    archive.succeeds(&cluster, "check", &[]);
+    archive.succeeds(&cluster, "restore", &[]);
+    client.expect(&[("MGET kept lost new", "[1 (nil2) 1]"), ("LRANGE list 0 -1", "[a b]")]);
+    archive.place += "@20d7bcd3afcd2928";
+    archive.succeeds(&cluster, "restore", &["--replace"]);
+    client.expect(&[("MGET kept lost new", "[1 1 (nil2)]")]);
 }

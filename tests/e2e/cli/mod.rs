@@ -1,9 +1,11 @@
 //! The programs that people run: `cltraft` and `run.sh`.
 
 mod archive;
+mod archive_life;
 mod backup;
 mod backup_of_collections;
 mod bench;
+mod buckets;
 mod cltraft;
 mod examples;
 mod first_minutes;

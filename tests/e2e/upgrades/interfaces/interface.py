@@ -213,7 +213,11 @@ class Session:
         elif kind == "stop":
             process = self.background.pop()
             process.terminate()
-            return [("exit", str(process.wait(TIMEOUT_SECONDS)))]
+            status = process.wait(TIMEOUT_SECONDS)
+            if "cltraft archive" in str(process.args):
+                # From 0.6.0 on, `status` would soon warn that the archive has stopped. Older releases refuse this.
+                self.shell("cltraft archive --end")
+            return [("exit", str(status))]
         else:
             deadline = time.monotonic() + TIMEOUT_SECONDS
             while self.shell(command)[0] != 0:

@@ -1,0 +1,181 @@
+//! Archives in buckets that behave as real ones do.
+
+mod mock;
+mod week;
+
+use super::archive::single_node;
+use crate::support::certificates::Certificates;
+use crate::support::processes::archiver::Archive;
+use crate::support::processes::free_ports;
+use md5::{Digest, Md5};
+use mock::{Answer, Bucket, Request};
+use raftkv::util::stamp::utc;
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::{Duration, SystemTime};
+
+const KEYS: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "made-up"), ("AWS_SECRET_ACCESS_KEY", "made-up")];
+
+/// Archives a write before `meanwhile` and one after it, and restores both.
+fn assert_works(archive: &Archive, meanwhile: impl FnOnce()) {
+    let (cluster, mut client) = single_node(&[]);
+    client.expect(&[("SET a 1", "+OK")]);
+    let archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    meanwhile();
+    client.expect(&[("SET b 2", "+OK")]);
+    archive.await_complete(&cluster);
+    archiver.terminate();
+    client.expect(&[("FLUSHALL", "+OK")]);
+    archive.succeeds(&cluster, "restore", &[]);
+    client.expect(&[("MGET a b", "[1 2]")]);
+}
+
+fn is_signed_by(request: &Request, key: &str) -> bool {
+    request.field("X-Amz-Credential").starts_with(&format!("{key}/"))
+}
+
+#[test]
+fn a_bucket_with_object_lock_in_another_region_that_redirects_and_throttles_takes_an_archive() {
+    let requests = AtomicUsize::new(0);
+    let bucket = Bucket::start(None, move |request| {
+        let checksum = raftkv::util::base64::encode(&Md5::digest(&request.body));
+        if !request.field("X-Amz-Credential").contains("/eu-west-1/") {
+            Some(Answer::error(301, "PermanentRedirect").with("x-amz-bucket-region", "eu-west-1"))
+        } else if let Some(path) = request.target.strip_prefix("/backups") {
+            Some(
+                Answer::error(307, "TemporaryRedirect")
+                    .with("Location", &format!("/moved/backups{path}")),
+            )
+        } else if request.method == "PUT" && request.field("content-md5") != checksum {
+            Some(Answer::error(400, "InvalidRequest"))
+        } else {
+            match requests.fetch_add(1, SeqCst) % 8 {
+                0 => Some(Answer::error(429, "TooManyRequests").with("Retry-After", "0")),
+                4 => Some(Answer::error(503, "SlowDown")),
+                _ => None,
+            }
+        }
+    });
+    assert_works(&bucket.archive(&KEYS), || ());
+}
+
+#[test]
+fn a_proxy_tunnels_tls_and_is_left_out_where_the_environment_says_so() {
+    let certificates = Certificates::new();
+    let proxy = Bucket::start(Some(certificates.of(Some("raft-0"))), |_| None);
+    let closed = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let (endpoint, ca) = (format!("https://{closed}"), certificates.file("ca.pem"));
+    let through = [KEYS[0], KEYS[1], ("AWS_ENDPOINT_URL", &endpoint), ("HTTPS_PROXY", &proxy.url)];
+    assert_works(
+        &proxy.archive(&[&through[..], &[("AWS_CA_BUNDLE", ca.to_str().unwrap())]].concat()),
+        || (),
+    );
+    let (cluster, _) = single_node(&[]);
+    let (status, said) = proxy.archive(&through).run(&cluster, "check", &[]);
+    assert!(status == Some(3) && said.contains("certificate"), "{said}");
+
+    let bucket = Bucket::start(None, |_| None);
+    bucket.objects.lock().unwrap().clone_from(&proxy.objects.lock().unwrap());
+    let plain = format!("http://{closed}");
+    for variables in [
+        [("AWS_ENDPOINT_URL", &plain[..]), ("http_proxy", &bucket.url)],
+        [("HTTP_PROXY", &plain), ("NO_PROXY", "localhost,127.0.0.1")],
+        [("HTTPS_PROXY", &plain), ("NO_PROXY", "")],
+    ] {
+        bucket.archive(&[KEYS, variables].concat()).succeeds(&cluster, "check", &[]);
+    }
+}
+
+/// Its number is that of the one key and the one token that are valid.
+#[derive(Clone, Default)]
+struct Generation(Arc<AtomicUsize>);
+
+impl Generation {
+    fn name(&self, what: &str) -> String {
+        format!("{what}{}", self.0.load(SeqCst))
+    }
+
+    fn refusal(&self, request: &Request) -> Option<Answer> {
+        let has_token = request.field("X-Amz-Security-Token") == "session";
+        (!is_signed_by(request, &self.name("key")) || !has_token)
+            .then(|| Answer::error(400, "ExpiredToken"))
+    }
+}
+
+#[test]
+fn keys_in_a_profile_are_read_again_when_they_are_rotated() {
+    let (directory, generation) = (Certificates::new(), Generation::default());
+    let valid = generation.clone();
+    let bucket = Bucket::start(None, move |request| valid.refusal(request));
+    let file = directory.file(".aws/credentials");
+    let rotate = || {
+        generation.0.fetch_add(1, SeqCst);
+        let key = format!("aws_access_key_id = {}", generation.name("key"));
+        let text =
+            format!("[backup]\n{key}\naws_secret_access_key = s\naws_session_token = session\n");
+        fs::write(&file, text).unwrap();
+    };
+    fs::create_dir(directory.file(".aws")).unwrap();
+    rotate();
+    let home = ("HOME", directory.folder.to_str().unwrap());
+    assert_works(&bucket.archive(&[home, ("AWS_PROFILE", "backup")]), rotate);
+
+    let (cluster, _) = single_node(&[]);
+    let json = r#"{"AccessKeyId": "key2", "SecretAccessKey": "s", "SessionToken": "session"}"#;
+    let config = format!("[profile helper]\ncredential_process = echo '{json}'\n");
+    fs::write(directory.file(".aws/config"), config).unwrap();
+    bucket.archive(&[home, ("AWS_PROFILE", "helper")]).succeeds(&cluster, "check", &[]);
+    for (profile, why) in [("default", "S3 needs AWS_ACCESS_KEY_ID"), ("other", "no profile other")]
+    {
+        let (status, said) =
+            bucket.archive(&[home, ("AWS_PROFILE", profile)]).run(&cluster, "check", &[]);
+        assert!(status == Some(3) && said.contains(why), "{said}");
+    }
+}
+
+#[test]
+fn the_role_of_a_service_account_is_assumed_again_with_its_newest_token() {
+    let (directory, generation) = (Certificates::new(), Generation::default());
+    let valid = generation.clone();
+    let bucket = Bucket::start(None, move |request| {
+        let (key, token) = (valid.name("key"), valid.name("token"));
+        let end = utc(SystemTime::now() + Duration::from_secs(3600));
+        let form = String::from_utf8_lossy(&request.body);
+        if request.method == "POST" && form.contains(&token) && form.contains("RoleArn=arn%3Arole")
+        {
+            return Some(Answer::of(format!(
+                "<AssumeRoleWithWebIdentityResponse xmlns='sts'><Credentials><AccessKeyId>{key}\
+                 </AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken>\
+                 <Expiration>{end}</Expiration></Credentials></AssumeRoleWithWebIdentityResponse>"
+            )));
+        }
+        if request.target == "/agent" && request.field("authorization") == token {
+            let json = format!(
+                r#"{{"AccessKeyId": "{key}", "SecretAccessKey": "s", "Token": "session"}}"#
+            );
+            return Some(Answer::of(json));
+        }
+        valid.refusal(request)
+    });
+    let file = directory.file("token");
+    let rotate = || {
+        generation.0.fetch_add(1, SeqCst);
+        fs::write(&file, generation.name("token") + "\n").unwrap();
+    };
+    rotate();
+    let file = file.to_str().unwrap();
+    assert_works(
+        &bucket.archive(&[("AWS_ROLE_ARN", "arn:role"), ("AWS_WEB_IDENTITY_TOKEN_FILE", file)]),
+        rotate,
+    );
+
+    let agent = format!("{}/agent", bucket.url);
+    let variables = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &agent[..]),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
+    ];
+    bucket.archive(&variables).succeeds(&single_node(&[]).0, "check", &[]);
+}
