@@ -111,12 +111,15 @@ prometheus:
 archive:
   enabled: false
   keepFor: 168h
-  size: 20Gi
+  size: 20Gi # of the claim. When it is full, the oldest moments go.
+  maxSize: "" # such as 100Gi: a limit in S3, or one below the claim's size
   className: ""
   directory: main # in the claim. An archive belongs to one cluster, so a new cluster needs another directory.
   s3:
     url: "" # s3://BUCKET/PREFIX, instead of the claim
     existingSecret: "" # with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and perhaps AWS_SESSION_TOKEN
+    serviceAccountName: "" # instead of that Secret: an account of yours that has a role
+    proxy: "" # such as http://proxy.example:3128
     region: ""
     endpoint: "" # for a store other than Amazon's, such as https://s3.example
     existingCaSecret: "" # with ca.crt, if a private CA has signed the store's certificate

@@ -14,8 +14,6 @@ spec:
   replicas: 1
   strategy:
     type: Recreate
-  # The process has no port to probe. One that refuses its target exits before it counts as available.
-  minReadySeconds: 10
   selector:
     matchLabels:
       app: {{ $name }}-archive
@@ -32,6 +30,10 @@ spec:
       {{- . | nindent 6 }}
       {{- end }}
       enableServiceLinks: false
+      {{- with $s3.serviceAccountName }}
+      # The cloud's webhook adds the token and the variables of this account's role.
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
@@ -41,11 +43,28 @@ spec:
           {{- with .Values.image.pullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}
-          command: [cltraft, archive, {{ quote $target }}, --keep-for, {{ $archive.keepFor | default "168h" | quote }}]
+          command:
+            - cltraft
+            - archive
+            - {{ quote $target }}
+            - --keep-for={{ $archive.keepFor | default "168h" }}
+            - --listen=0.0.0.0:7000
+            {{- with $archive.maxSize }}
+            - --max-size={{ include "raftkv.mebibytes" . }}MiB
+            {{- end }}
+          ports:
+            - name: probes
+              containerPort: 7000
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: probes
+            periodSeconds: 5
+            timeoutSeconds: 3
           {{- include "raftkv.clientEnv" . | nindent 10 }}
-            {{- if $s3.url }}
+            {{- if and $s3.url (or $s3.existingSecret (not $s3.serviceAccountName)) }}
             - secretRef:
-                name: {{ required "archive.s3.url needs archive.s3.existingSecret, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" $s3.existingSecret }}
+                name: {{ required "archive.s3.url needs archive.s3.existingSecret, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or archive.s3.serviceAccountName" $s3.existingSecret }}
             {{- end }}
           env:
             - name: MISUBDOMINIODNS
@@ -71,6 +90,10 @@ spec:
             {{- if $s3.existingCaSecret }}
             - name: AWS_CA_BUNDLE
               value: /s3-ca/ca.crt
+            {{- end }}
+            {{- with $s3.proxy }}
+            - name: HTTPS_PROXY
+              value: {{ quote . }}
             {{- end }}
           {{- with include "raftkv.passwordProbe" . }}
           {{- . | nindent 10 }}

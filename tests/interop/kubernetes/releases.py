@@ -128,7 +128,7 @@ class Archive(unittest.TestCase):
         annotations = objects["PersistentVolumeClaim/raft-archive"]["metadata"]["annotations"]
         self.assertEqual(annotations["helm.sh/resource-policy"], "keep")
         container = main_container(objects, "Deployment/raft-archive")
-        self.assertEqual(container["command"], ["cltraft", "archive", "/archives/2", "--keep-for", "168h"])
+        self.assertEqual(container["command"][:4], ["cltraft", "archive", "/archives/2", "--keep-for=168h"])
         self.assertIn({"name": "archives", "mountPath": "/archives/2", "subPath": "2"}, container["volumeMounts"])
 
     def test_s3_needs_a_secret_and_no_claim(self):
@@ -140,6 +140,21 @@ class Archive(unittest.TestCase):
         self.assertEqual(variables(container)["AWS_ENDPOINT_URL"], chart.S3["endpoint"])
         with self.assertRaisesRegex(RuntimeError, "needs archive.s3.existingSecret"):
             render({"archive": {"enabled": True, "s3": {"url": "s3://bucket"}}})
+
+    def test_s3_with_a_role_a_proxy_and_a_size(self):
+        s3 = {"url": "s3://bucket", "serviceAccountName": "backups", "proxy": "http://proxy.example:3128"}
+        objects = render({"archive": {"enabled": True, "maxSize": "2Gi", "s3": s3}})
+        self.assertEqual(pods(objects)["Deployment/raft-archive"]["spec"]["serviceAccountName"], "backups")
+        container = main_container(objects, "Deployment/raft-archive")
+        self.assertIn("--max-size=2048MiB", container["command"])
+        self.assertEqual(variables(container)["HTTPS_PROXY"], s3["proxy"])
+
+    def test_the_pod_is_ready_while_the_archive_advances(self):
+        container = main_container(render({"archive": {"enabled": True}}), "Deployment/raft-archive")
+        self.assertEqual(container["readinessProbe"]["httpGet"], {"path": "/readyz", "port": "probes"})
+        (port,) = container["ports"]
+        self.assertEqual(port["name"], "probes")
+        self.assertIn(f"--listen=0.0.0.0:{port['containerPort']}", container["command"])
 
     def test_s3_with_a_private_ca(self):
         objects = render({"archive": {"enabled": True, "s3": chart.S3 | {"existingCaSecret": "ca"}}})
