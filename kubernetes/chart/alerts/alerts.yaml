@@ -159,9 +159,13 @@ spec:
           annotations:
             summary: The last good backup is older than 26 hours
             description: "`kubectl logs -l app=raft-backup` says why."
-        # Only the leader hears from the archiver, and a restarted node has not heard from it yet.
+        # Only the leader hears from the archiver, and a restarted node has not heard from it yet. From level 10 on,
+        # the cluster knows whether its archive was ended on purpose.
         - alert: RaftkvArchiveBehind
-          expr: time() - max by (namespace, job) (max_over_time(raftkv_archive_complete_timestamp_seconds[1d])) > 120
+          expr: >-
+            time() - max by (namespace, job) (max_over_time(raftkv_archive_complete_timestamp_seconds[1d])) > 120
+            unless (max by (namespace, job) (raftkv_problems{problem="archive_stopped"}) == 0
+            and min by (namespace, job) (raftkv_feature_level) >= 10)
           for: 5m
           labels:
             severity: warning

@@ -308,6 +308,21 @@ tests:
             exp_annotations:
               summary: The continuous backup lacks the writes of the last 10m 0s
               description: The log of `cltraft archive` says why.
+  - name: a stopped archive is ended on purpose
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_archive_complete_timestamp_seconds{job="j",instance="a:6100"}', values: 0+60x10 600x10 stale}
+      - {series: 'raftkv_problems{job="j",instance="a:6100",problem="archive_stopped"}', values: 0x10 1x10 0x10}
+      - {series: 'raftkv_feature_level{job="j",instance="a:6100"}', values: 10x30}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RaftkvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: The continuous backup lacks the writes of the last 10m 0s
+              description: The log of `cltraft archive` says why.
+      - {eval_time: 25m, alertname: RaftkvArchiveBehind}
   - name: jobs are parked
     interval: 1m
     input_series:
