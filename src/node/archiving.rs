@@ -244,7 +244,8 @@ impl Node {
 mod tests {
     use super::super::{Routing, testing};
     use super::*;
-    use crate::kv::{BackupRequest, Request};
+    use crate::kv::{BackupRequest, Machine, Request};
+    use crate::raft::{RaftConfig, Restored};
 
     const BEGIN_MS: u64 = 1_800_000_000_000;
     const LATE_MS: u64 = ARCHIVE_LAG_MAX.as_millis() as u64 + 1000;
@@ -264,8 +265,12 @@ mod tests {
     }
 
     fn leader() -> Node {
-        let mut node = testing::leader();
-        pass_to(&mut node, BEGIN_MS);
+        // It bootstraps its cluster, which so has the newest level.
+        let mut config = testing::config(RaftConfig::new(1, [], 1));
+        config.initial = [(0, config.name.clone())].into();
+        let mut node = Node::new(config, Restored::default(), Machine::default());
+        (0..300).for_each(|_| pass_to(&mut node, BEGIN_MS));
+        assert!(node.raft().is_leader() && node.raft().membership().level >= LEVEL_10);
         node
     }
 

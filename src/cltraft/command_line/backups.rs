@@ -197,10 +197,10 @@ fn path_of(word: &[u8]) -> PathBuf {
 
 pub(super) fn archive(words: &[Vec<u8>], given: &Given) -> Result<ArchiveCommand, String> {
     let has_options = ["keep-for", "max-size", "listen"].iter().any(|name| given.has(name));
-    let target = match (words, given.has("end")) {
+    let target = match (words, given.has("ended")) {
         ([target], false) => path_of(target),
         ([], true) if !has_options => return Ok(ArchiveCommand::End),
-        _ => return Err("needs either one target, or --end alone".to_owned()),
+        _ => return Err("needs either one target, or --ended alone".to_owned()),
     };
     let size = given.text("max-size").map(crate::config::parse_size).transpose();
     let bytes_max = size.map_err(|why| format!("--max-size: {why}"))?.map(|it| it as u64);

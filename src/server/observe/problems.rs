@@ -289,7 +289,7 @@ impl View<'_> {
         let lasts = Duration::from_millis(lasts_ms);
         let what = format!(
             "has stopped, and lacks at least the writes of the last {}. The log of `cltraft archive` \
-             says why. If it has ended on purpose, run `cltraft archive --end`",
+             says why. If it has ended on purpose, run `cltraft archive --ended`",
             seconds(lasts)
         );
         let (kind, node) = (ProblemKind::ArchiveStopped, "archive".to_owned());

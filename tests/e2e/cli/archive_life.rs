@@ -154,7 +154,7 @@ fn a_stopped_archive_is_reported_by_every_node_and_leader_until_it_is_ended() {
         );
     }
     assert!(cluster.nc(0, "GET /status.json HTTP/1.0\r\n\r\n").contains("archive: has stopped"));
-    assert_eq!(cltraft(&["archive", "--end"]).0, Some(0));
+    assert_eq!(cltraft(&["archive", "--ended"]).0, Some(0));
     await_condition("no node reports it", || (0..3).all(|node| !reports(&cluster, node)));
 }
 

@@ -350,20 +350,20 @@ pub(super) const ARCHIVE: CommandRow = CommandRow {
     synonyms: &["replicate"],
     forms: &[
         ("TARGET", "back up continuously, to a directory or to s3://BUCKET/PREFIX"),
-        ("--end", "tell the cluster that its archive has ended on purpose"),
+        ("--ended", "tell the cluster that its archive has ended on purpose"),
     ],
     options: &[
         option("keep-for", "TIME", "how far back a restore can go (168h)"),
         option("max-size", "SIZE", "the oldest moments go beyond this size (the volume's)"),
         option("listen", "ADDR", "answer /readyz at this address and port"),
-        option("end", "", "the cluster no longer reports that the archive has stopped"),
+        option("ended", "", "the cluster no longer reports that the archive has stopped"),
     ],
     about: "\
 Copies a snapshot and then every committed entry into TARGET, until it is stopped. It goes on
 after a failover, and where it has left off after its own restart. 'cltraft restore TARGET'
 restores any moment of the archive, and 'cltraft check TARGET' verifies it. An archive belongs
 to one cluster, and follows it through 'srvraft recover'. For another cluster, the exit status
-is 3. If the archiver stops, 'cltraft status' warns until it runs again, or until --end.
+is 3. If the archiver stops, 'cltraft status' warns until it runs again, or until --ended.
 
 S3 is configured as for AWS's tools: by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile in
 ~/.aws, or the role of a service account; by AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE; and

@@ -216,7 +216,7 @@ class Session:
             status = process.wait(TIMEOUT_SECONDS)
             if "cltraft archive" in str(process.args):
                 # From 0.6.0 on, `status` would soon warn that the archive has stopped. Older releases refuse this.
-                self.shell("cltraft archive --end")
+                self.shell("cltraft archive --ended")
             return [("exit", str(status))]
         else:
             deadline = time.monotonic() + TIMEOUT_SECONDS
