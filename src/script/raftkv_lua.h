@@ -1,3 +1,5 @@
+/* Changes to Lua. lua.h includes this file as LUA_USER_H (.cargo/config.toml). */
+
 /* Makes Lua hash every byte of a string, as the Lua of Valkey does.
  *
  * Lua 5.1 hashes 32 bytes of each string at most, and compares a new string with all that have its
@@ -5,8 +7,8 @@
  * sampled here, which bounds the time of one concatenation. So are multiples of 8 KiB: the
  * library builds a long string out of many of those.
  *
- * lua.h includes this file as LUA_USER_H (.cargo/config.toml). The word `step` occurs three times in
- * lstring.c: the first declares the distance between two hashed bytes, and the others use it. */
+ * The word `step` occurs three times in lstring.c: the first declares the distance between two hashed
+ * bytes, and the others use it. */
 
 #ifdef lstring_c
 #define STEP_0 sampled_step
@@ -15,4 +17,15 @@
 #define PASTE_STEP(occurrence) STEP_##occurrence
 #define STEP(occurrence) PASTE_STEP(occurrence)
 #define step STEP(__COUNTER__)
+#endif
+
+/* A static glibc has these functions once for each generation of CPUs, each time with its tables, which
+ * takes over 200 KB. Their extended forms are a few instructions. As between C libraries, the last bit of
+ * about one result in a thousand differs. */
+#if defined(lmathlib_c) && defined(__x86_64__)
+#define acos(x) ((double)acosl(x))
+#define asin(x) ((double)asinl(x))
+#define atan(x) ((double)atanl(x))
+#define atan2(y, x) ((double)atan2l(y, x))
+#define tan(x) ((double)tanl(x))
 #endif
