@@ -81,18 +81,25 @@ impl Node {
             from_ms,
             to_ms: self.wall_ms,
             after,
+            until_ms: u64::MAX,
         })
     }
 
     #[cold]
     fn shift_forward(&self, from_ms: u64, before: Option<LeaderTime>) -> Option<TimeShift> {
         let jump_ms = self.wall_ms - from_ms;
-        let setback_ms =
-            if self.is_shifting_time() { jump_ms } else { self.machine.setback_ms(from_ms) };
+        // The step back has moved no key beyond the time that the log had reached. Later dates come from
+        // clients with a right clock, as with `EXPIREAT`, and stay.
+        let (setback_ms, until_ms) = match self.machine.setback(from_ms) {
+            _ if self.is_shifting_time() => (jump_ms, u64::MAX),
+            setback => setback.map_or((0, 0), |it| (it.by_ms, it.reached_ms)),
+        };
         // A new leader has seen no jump: the log may merely have been idle.
         if setback_ms > 0 && (before.is_some() || jump_ms + SHIFT_MS_MIN >= setback_ms) {
-            return Some(TimeShift { from_ms, to_ms: from_ms + jump_ms.min(setback_ms), after: 0 });
+            let to_ms = from_ms + jump_ms.min(setback_ms);
+            return Some(TimeShift { from_ms, to_ms, after: 0, until_ms });
         }
-        Some(TimeShift { from_ms, to_ms: self.wall_ms, after: before?.guessed_since? })
+        let after = before?.guessed_since?;
+        Some(TimeShift { from_ms, to_ms: self.wall_ms, after, until_ms: u64::MAX })
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct TimeShift {
     pub to_ms: u64,
     /// Only keys that have changed after this revision are shifted.
     pub after: Index,
+    /// No later expiry time moves.
+    pub until_ms: u64,
 }
 
 impl TimeShift {
@@ -35,7 +37,7 @@ impl TimeShift {
     pub fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::new();
         put_u8(&mut out, Opcode::ShiftTime as u8);
-        for number in [self.from_ms, self.to_ms, self.after] {
+        for number in [self.from_ms, self.to_ms, self.after, self.until_ms] {
             put_u64(&mut out, number);
         }
         out
@@ -48,7 +50,11 @@ impl TimeShift {
         if from_ms.max(to_ms) > u64::MAX / 8 {
             return Err(Malformed("time of a shift"));
         }
-        let shift = TimeShift { from_ms, to_ms, after: reader.u64("revision")? };
+        let (after, until_ms) = (reader.u64("revision")?, reader.u64("last expiry time")?);
+        if until_ms <= from_ms {
+            return Err(Malformed("last expiry time of a shift"));
+        }
+        let shift = TimeShift { from_ms, to_ms, after, until_ms };
         reader.finish("command: bytes after its end").map(|()| shift)
     }
 
@@ -62,7 +68,7 @@ impl TimeShift {
 
     /// The expiry times that move. They leave this range, so none moves twice.
     fn expiry_times(self) -> RangeInclusive<u64> {
-        self.from_ms + 1..=self.from_ms + self.length_ms()
+        self.from_ms + 1..=self.until_ms.min(self.from_ms + self.length_ms())
     }
 
     /// The times of past events that move. 0 means "never", and stays.
@@ -77,9 +83,9 @@ impl TimeShift {
 
 /// By how much the log's time was set back, and which time it had reached before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) struct Setback {
-    by_ms: u64,
-    reached_ms: u64,
+pub(crate) struct Setback {
+    pub by_ms: u64,
+    pub reached_ms: u64,
 }
 
 impl Setback {
@@ -104,9 +110,9 @@ impl Setback {
 }
 
 impl Machine {
-    /// By how much the log's time was set back. It is 0 once all keys that were shifted have expired.
-    pub(crate) fn setback_ms(&self, now_ms: u64) -> u64 {
-        self.loads.setback.filter(|it| now_ms < it.reached_ms).map_or(0, |it| it.by_ms)
+    /// `None` once all keys that were shifted have expired.
+    pub(crate) fn setback(&self, now_ms: u64) -> Option<Setback> {
+        self.loads.setback.filter(|it| now_ms < it.reached_ms)
     }
 }
 

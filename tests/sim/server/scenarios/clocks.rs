@@ -201,6 +201,21 @@ fn clocks_that_were_all_behind_for_a_while_expire_nothing_early() {
 }
 
 #[test]
+fn a_date_that_has_passed_while_the_clock_was_behind_is_not_extended() {
+    let cluster = Cluster::start(1, &STEADY);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("SET session 1 EX 3600", "+OK")]);
+    set_clocks(&cluster, &[0], -2 * HOUR_MS);
+    sleep(SECOND);
+    client.expect(&[(&format!("SET lock 1 PXAT {}", true_ms() + 2000), "+OK")]);
+    sleep(4 * SECOND);
+    set_clocks(&cluster, &[0], 0);
+    sleep(SECOND);
+    client.expect(&[("EXISTS lock", ":0")]);
+    assert_near(&mut client, "TTL session", 3594, 2);
+}
+
+#[test]
 fn locks_end_below_level_10_and_raising_the_level_corrects_the_time() {
     let mut cluster = Cluster::start(1, &STEADY);
     let mut client = Resp::connect(&cluster, cluster.await_leader());
