@@ -112,7 +112,9 @@ impl RedisHandler {
             return self.hold(context, words).err().map(Err);
         }
         if service == Service::Serving || self.needs_no_service(action, context.node) {
-            let waited = context.now - self.end_hold(context, words)?;
+            self.end_hold(context, words)?;
+            // The turns of a start are long, so the command may have lain in its socket all this time.
+            let waited = context.now - context.shared.redis.opened_at;
             let arrived_ms = context.node.now_ms().saturating_sub(waited.as_millis() as u64);
             // The client may rely on the messages that were published while it was held.
             let is_late = subscribes_to_log(action) && last_message_ms(context) > arrived_ms;

@@ -25,6 +25,8 @@ pub struct RedisState {
     pub held_pops: HeldPops,
     /// The node is about to end, and takes no new clients, who would keep it from doing so.
     pub is_closed: bool,
+    /// When the node began to listen.
+    pub(super) opened_at: std::time::Instant,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
     /// Those of the state, as of the end of the last turn.
@@ -60,6 +62,7 @@ impl RedisState {
             blocking: Blocking::new(config),
             held_pops: HeldPops::new(),
             is_closed: false,
+            opened_at: crate::host::now(),
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
             logged_settings: Default::default(),

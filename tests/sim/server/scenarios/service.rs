@@ -96,6 +96,21 @@ fn a_held_write_ends_with_its_client_and_a_held_subscriber_misses_nothing_silent
 }
 
 #[test]
+fn a_subscriber_that_a_starting_node_reads_late_misses_nothing_silently() {
+    let (mut cluster, leader, node) = start();
+    cluster.kill(node);
+    cluster.start_node(node);
+    cluster.pause(node);
+    let mut listener = Resp::connect(&cluster, node);
+    listener.send(&["SUBSCRIBE", "news"]);
+    sleep(Duration::from_millis(10));
+    Resp::connect(&cluster, leader).expect(&[("PUBLISH news a", ":0")]);
+    sleep(Duration::from_millis(100));
+    cluster.resume(node);
+    assert!(listener.hear().starts_with("-LOADING") && listener.is_over());
+}
+
+#[test]
 fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stale_reads() {
     let (cluster, leader, node) = start();
     let [mut subscriber, mut worker, mut idle, mut stale] =
