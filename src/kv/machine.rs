@@ -434,6 +434,9 @@ impl Machine {
         if let Some((db, pop)) = delivery.filter(|_| !self.is_applying()) {
             self.queues.deliveries.begin_pop(db, pop, &self.store);
         }
+        if !self.queues.deliveries.is_empty() && !self.is_applying() {
+            self.queues.deliveries.begin_write(&op.ops(), &self.store);
+        }
         let outcome = self.execute_on_keys(index, op, is_remembered);
         if let Some(outcome) =
             outcome.as_ref().filter(|_| delivery.is_some() || !self.queues.is_empty())

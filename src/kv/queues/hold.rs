@@ -21,6 +21,9 @@ pub(crate) struct Holder {
     pub pop: u64,
 }
 
+/// What a word of a hold counts besides its bytes.
+pub(super) const WORD_BYTES: usize = 16;
+
 /// The numbers of the parts of a pop have this bit, so no later pop confirms them.
 const IS_PART: u64 = 1 << 63;
 /// The lowest bits of such a number count the parts.
@@ -195,7 +198,7 @@ impl HeldPop {
     /// Never less than its encoding.
     pub fn bytes(&self) -> usize {
         let words = self.words.iter().chain(&self.moved_to);
-        64 + self.key.len() + words.map(|word| 16 + word.len()).sum::<usize>()
+        64 + self.key.len() + words.map(|word| WORD_BYTES + word.len()).sum::<usize>()
     }
 
     /// A hash that is equal for the next hold of these elements.

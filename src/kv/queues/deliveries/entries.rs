@@ -18,7 +18,7 @@ pub(super) struct HeldEntries {
     pub db: Db,
     pub key: Box<[u8]>,
     group: Box<[u8]>,
-    /// For whom the entries are pending. With `NOACK` that is nobody.
+    /// For whom the entries are pending. That is nobody with `NOACK`, and once the consumer is deleted.
     consumer: Option<Box<[u8]>>,
     ids: Vec<EntryId>,
 }
@@ -79,6 +79,10 @@ impl HeldEntries {
             store.database_mut(self.db).place_stored(&self.key, stored, at.index);
         }
         is_back
+    }
+
+    pub fn forget_consumer(&mut self, group: &[u8], consumer: &[u8]) {
+        self.consumer.take_if(|own| *self.group == *group && **own == *consumer);
     }
 
     /// Never less than its encoding.

@@ -1,18 +1,53 @@
 //! A write that empties a key, or changes its expiry time, also does that to the elements that
 //! deliveries hold. Other removals do not: their clients may be taking the elements that they can see,
 //! as with `LREM`, or with `LRANGE` and `DEL` in a transaction.
+//!
+//! A worker that has left may be cleaned up: its consumer is deleted, or the list to which it moves its
+//! jobs. What it was never sent still returns.
 
-use super::{Deliveries, Delivery, Taken};
+use super::super::hold::WORD_BYTES;
+use super::{Deliveries, Delivery, Taken, key_hash};
 use crate::kv::collections::Type;
 use crate::kv::lifetime::timed::ResolvedExpiry;
 use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::{Stay, parse_integer};
+use crate::kv::{Stay, Store, parse_integer};
+use std::collections::BTreeSet;
+
+/// A moved element is looked for among so many at each end of its list. Part of the log's format.
+const SEARCHED_ELEMENTS: usize = 64;
 
 impl Deliveries {
+    /// This write is about to be executed. If it deletes a list that still has a moved element, that
+    /// element no longer has to be there in order to return.
+    pub(in crate::kv) fn begin_write(&mut self, ops: &Ops<'_>, store: &Store) {
+        let Ops::One(Step { db, op, .. }) = ops else { return };
+        if !matches!(op, Op::Remove { expected: None, .. } | Op::RemoveMany(_))
+            || op.returned_key().is_some()
+        {
+            return;
+        }
+        let mut deleted = BTreeSet::new();
+        op.for_each_key(|used| deleted.extend([key_hash(*db, used.key)]));
+        for delivery in self.all.values_mut() {
+            let Taken::Elements(hold) = &mut delivery.taken else { continue };
+            let element = &hold.words[0];
+            let list = hold.moved_to.take_if(|list| {
+                deleted.contains(&key_hash(hold.db, list))
+                    && store.database(*db).is_some_and(|it| has_near_end(it, list, element))
+            });
+            self.bytes -= list.map_or(0, |list| WORD_BYTES + list.len());
+        }
+    }
+
     /// This write has been executed.
     pub(in crate::kv::queues) fn note_write(&mut self, ops: &Ops<'_>, now_ms: u64) {
         ops.for_each_step(|step| {
+            if let Op::Command(command) = step.op
+                && command.row.signature.name == "xgroup|delconsumer"
+            {
+                self.note_deleted_consumer(step.db, &command);
+            }
             let may_take =
                 matches!(step.op, Op::Remove { .. } | Op::RemoveMany(_) | Op::Command(_));
             if !may_take || matches!(ops, Ops::One(_)) {
@@ -53,6 +88,16 @@ impl Deliveries {
         }
     }
 
+    fn note_deleted_consumer(&mut self, db: Db, command: &Invocation<'_>) {
+        let [key, group, consumer] = command.arguments().collect::<Vec<_>>()[..] else { return };
+        self.retain(db, key, &mut |delivery| {
+            if let Taken::Entries(entries) = &mut delivery.taken {
+                entries.forget_consumer(group, consumer);
+            }
+            true
+        });
+    }
+
     fn note_trim(&mut self, db: Db, command: &Invocation<'_>) {
         let [key, first, last] = command.arguments().collect::<Vec<_>>()[..] else { return };
         let range = parse_integer(first).zip(parse_integer(last));
@@ -74,4 +119,13 @@ impl Deliveries {
         }
         self.forget_returned(db, key);
     }
+}
+
+fn has_near_end(store: &Store, key: &[u8], element: &[u8]) -> bool {
+    let list = store.collection(key).map(|slot| slot.collection);
+    list.filter(|it| it.key_type() == Type::List).is_some_and(|list| {
+        let count = list.len().min(SEARCHED_ELEMENTS);
+        let ends = [0..count, list.len() - count..list.len()];
+        ends.into_iter().any(|ranks| list.iter(ranks).any(|(_, found)| *found == *element))
+    })
 }

@@ -77,6 +77,25 @@ fn held_elements_share_the_lifetime_of_their_key() {
 }
 
 #[test]
+fn the_clean_up_of_a_worker_that_has_left_loses_no_job() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
+    let (moves, jobs) = ("BLMOVE l own RIGHT LEFT 0", "LRANGE l 0 -1");
+    let (read, delete) = ("XREADGROUP GROUP g new STREAMS s >", "XGROUP DELCONSUMER s g old");
+    for (waiting, lines, look, found) in [
+        (moves, &["RPUSH l a", "DEL own"][..], jobs, "[a]"),
+        (moves, &["RPUSH l b", "UNLINK other own"], jobs, "[b]"),
+        (moves, &["RPUSH l c", "RPOPLPUSH own l", "DEL own"], jobs, "[c]"),
+        (READ_GROUP, &["XADD s 1 f v", delete], read, "[[s [[1-0 [f v]]]]]"),
+        (READ_GROUP, &["XADD s 2 f v", "MULTI", delete, "EXEC"], read, "[[s [[2-0 [f v]]]]]"),
+    ] {
+        drop(registered(&cluster, follower, waiting));
+        writer.pipeline(lines);
+        sleep(10 * ROUND_TRIP);
+        assert_eq!(writer.pipeline(&[look, "DEL l"])[0], found, "{lines:?}");
+    }
+}
+
+#[test]
 fn the_pops_of_several_nodes_return_in_their_order() {
     let (cluster, [_, follower, other], mut writer) = distant_nodes(&STEADY);
     for waiting in ["BLPOP l 0", "BRPOP l 0", "BLMPOP 0 1 l LEFT COUNT 2"] {
