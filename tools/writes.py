@@ -120,6 +120,7 @@ NEEDS_MEMORY = (
     *("EXPIRE ", "PEXPIREAT ", "GETEX ", "HEXPIRE ", "HPEXPIREAT ", "HGETEX ", "SMOVE ", "LEASE GRANT "),
     *("XREADGROUP ", "XCLAIM ", "XAUTOCLAIM ", "FUNCTION LOAD ", "FUNCTION RESTORE "),
 )
+POPS_WITH_COUNT = ("LPOP ", "RPOP ", "LMPOP ", "BLMPOP ", "SPOP ", "ZPOPM", "ZMPOP ", "BZMPOP ")
 NOT_IN_DIGEST = ("FUNCTION ", "LEASE GRANT ")
 LACKS_MEMORY = ("OOM", "ERR the transaction is too much work")
 # With --short, only these writes get large keys, and only in MULTI.
@@ -287,8 +288,9 @@ def commands_of(case: Case, form: Form, size: Size) -> Iterator[list[str]]:
         yield expand(case.template, range(end), 10_000)
         return
     # This key is missing if a refused request is half done. Also, a script may grow a full store
-    # only after its first write.
-    yield ["DEL", "witness"]
+    # only after its first write. Pops deliver what fits only in a transaction that does nothing else.
+    if form is Form.SCRIPT or not case.template.startswith(POPS_WITH_COUNT):
+        yield ["DEL", "witness"]
     steps = min(case.repetitions_max, size.repetitions)
     width = size.elements // 2 // max(steps, 1)
     for step in range(steps):

@@ -5,11 +5,11 @@ mod undo_budget;
 
 use super::op::{Op, Ops, Step};
 use super::read::Budget;
-use super::redis::{Bounds, Db, Invocation, Listing, Reading, Run, Sees, Writable};
+use super::redis::{Bounds, Db, Edited, Invocation, Listing, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    CollectionSize, EntryMoment, Found, Key, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
+    CollectionSize, EntryMoment, Found, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
     STEPS_MAX, Stamp, StepOutcome, Steps, Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
@@ -286,9 +286,10 @@ struct SliceResult {
     rewritten_bytes: usize,
     is_refused: bool,
     is_too_large: bool,
+    is_cut_short: bool,
     has_written: bool,
     edits: usize,
-    edited: Option<Rc<(Key, usize)>>,
+    edited: Option<Rc<Edited>>,
 }
 
 /// Begins or continues a command.
@@ -312,7 +313,7 @@ fn run(
     store.add_work(run.work() - work_before);
     let (rewritten_bytes, is_refused) = (run.rewritten_bytes, run.is_refused());
     let Run { is_too_large, has_written, .. } = *run;
-    let (edits, edited) = (run.edits(), run.edited.clone());
+    let (edits, edited, is_cut_short) = (run.edits(), run.edited.clone(), run.is_cut_short());
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }
@@ -322,6 +323,7 @@ fn run(
         rewritten_bytes,
         is_refused,
         is_too_large,
+        is_cut_short,
         has_written,
         edits,
         edited,

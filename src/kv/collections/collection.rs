@@ -110,6 +110,15 @@ struct Large {
 }
 
 /// For the keyspace, which keeps a small collection in the record of its key.
+/// Bounds for the bytes of a collection's elements.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ElementLengths {
+    pub longest: usize,
+    /// Any n elements have at most n times `usual`, and `excess` more.
+    pub usual: usize,
+    pub excess: usize,
+}
+
 impl Collection {
     /// The bytes of a small collection, at most 3.5 KiB; `None` for a tree.
     #[inline]
@@ -258,13 +267,23 @@ impl Collection {
         self.totals().snapshot_bytes()
     }
 
-    /// No element is longer. Every node has the same figure, which is part of the log's format.
-    pub fn element_bytes_max(&self) -> usize {
+    /// Every node has the same figures, which are part of the log's format.
+    pub fn element_lengths(&self) -> ElementLengths {
+        let totals = self.totals();
         // No record in a leaf decodes to more.
-        let mut longest = if self.layout() == Layout::Stream { 1088 } else { 384 };
-        let mut add = |it: Footprint| longest = longest.max(it.key_len + it.value_len);
+        let in_leaf = match self.layout() {
+            _ if totals.allocated_bytes == 0 => TREE_SHORT_PAIR_BYTES_MAX,
+            Layout::Stream => 1088,
+            _ => 384,
+        };
+        let usual = in_leaf.max(totals.bytes / totals.len.max(1) / 4 * 5);
+        let mut lengths = ElementLengths { longest: in_leaf, usual, excess: 0 };
+        let mut add = |it: Footprint| {
+            lengths.longest = lengths.longest.max(it.key_len + it.value_len);
+            lengths.excess += (it.key_len + it.value_len).saturating_sub(usual);
+        };
         match &self.0 {
-            _ if self.totals().allocated_bytes == 0 => return TREE_SHORT_PAIR_BYTES_MAX,
+            _ if totals.allocated_bytes == 0 => {}
             Form::Packed(bytes) => {
                 packed::block(bytes).elements().for_each(|it| add(it.footprint(FieldNames::NONE)));
             }
@@ -272,7 +291,8 @@ impl Collection {
                 leaf.block().longs.iter().for_each(|long| add(long.footprint()));
             }),
         }
-        longest.min(self.totals().bytes)
+        let longest = lengths.longest.min(totals.bytes);
+        ElementLengths { longest, usual: usual.min(longest), ..lengths }
     }
 
     /// What the whole collection counts in an entry below feature level 10.

@@ -27,7 +27,7 @@ mod totals;
 
 pub(super) use block_tree::BlockRemains;
 pub(crate) use bytes::Bytes;
-pub(crate) use collection::{Collection, Layout, Pair, Type};
+pub(crate) use collection::{Collection, ElementLengths, Layout, Pair, Type};
 pub(crate) use fields::SMALL_FIELDS_MAX;
 pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};

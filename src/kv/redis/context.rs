@@ -70,6 +70,8 @@ pub(super) struct Context {
     pub late_heads: RefCell<Vec<LateHead>>,
     /// A command that may choose how much it delivers keeps its reply and what it builds below this.
     pub fitting_bytes: Cell<usize>,
+    /// For that reason, a pop takes less than its count.
+    pub is_cut_short: Cell<bool>,
     pub mailbox: RefCell<Mailbox>,
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,

@@ -9,7 +9,7 @@ use super::{Reading, Row, commands, extent};
 use crate::kv::collections::Collection;
 use crate::kv::{
     Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS, NEWEST_LEVEL,
-    ReadOp, Store, Times, UsedKey,
+    ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -182,8 +182,22 @@ impl<'a> Invocation<'a> {
         if let Growth::Estimate(bytes) = self.row.growth { Some(bytes(self)) } else { None }
     }
 
+    /// How many elements it asks for, if it is a pop that adds them nowhere.
+    pub fn popped_count(&self) -> Option<usize> {
+        let name = self.row.signature.name;
+        if self.row.signature.has(Flag::DenyOom) || !(is_pop(name) || name == "spop") {
+            return None;
+        }
+        let last = self.arguments().last().filter(|_| self.may_be_given_up());
+        Some(last.and_then(parse_integer).map_or(1, |count| count.unsigned_abs() as usize))
+    }
+
+    pub fn has_short_reply(&self) -> bool {
+        self.replied_elements(u32::MAX as usize) == Some(0)
+    }
+
     /// How many of a key's `len` elements its reply needs at most. `None`: it may need the whole key. A
-    /// pop with a count needs one, because it takes only what fits.
+    /// pop with a count needs one, if it may take only what fits.
     pub fn replied_elements(&self, len: usize) -> Option<usize> {
         /// The default `COUNT` of `XAUTOCLAIM`.
         const CLAIMED: usize = 100;

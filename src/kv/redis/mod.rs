@@ -40,7 +40,7 @@ pub(crate) use numbers::database;
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use row::Row;
-pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
+pub(crate) use run::{Bounds, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub(crate) use streamed::StreamedReply;
 pub(super) use write::PUBLISH;
 pub use write::RedisOp;

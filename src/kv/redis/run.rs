@@ -187,8 +187,16 @@ pub(crate) struct Run {
     pub rewritten_bytes: usize,
     /// It has ended beyond its bounds, and has changed nothing.
     pub is_too_large: bool,
-    /// While its entry can be undone: the first large collection that it edits, with its size.
-    pub edited: Option<Rc<(Key, usize)>>,
+    /// While its entry can be undone.
+    pub edited: Option<Rc<Edited>>,
+}
+
+/// The large collections that a command edits.
+pub(crate) struct Edited {
+    /// `None` if there are several.
+    pub key: Option<Key>,
+    /// Their size in a snapshot.
+    pub bytes: usize,
 }
 
 impl Run {
@@ -214,6 +222,7 @@ impl Run {
             passed_bytes: Cell::new(0),
             late_heads: RefCell::default(),
             fitting_bytes: Cell::new(usize::MAX),
+            is_cut_short: Cell::new(false),
             mailbox: RefCell::default(),
             work: Cell::new(0),
             search_work: Cell::new(0),
@@ -256,6 +265,11 @@ impl Run {
     /// See [`Context::edits`].
     pub fn edits(&self) -> usize {
         self.context.edits.get()
+    }
+
+    /// See [`Context::is_cut_short`].
+    pub fn is_cut_short(&self) -> bool {
+        self.context.is_cut_short.get()
     }
 
     /// Whether the command has ended with an error before it could change anything.
@@ -362,8 +376,10 @@ impl Run {
                 && let Some(Stored { data: Data::Collection(collection), .. }) = &lent
                 && collection.snapshot_bytes() > UNDO_VALUE_BYTES_MAX
             {
-                self.edited
-                    .get_or_insert_with(|| Rc::new((key.clone(), collection.snapshot_bytes())));
+                let others_bytes = self.edited.as_ref().map(|others| others.bytes);
+                let bytes = collection.snapshot_bytes() + others_bytes.unwrap_or(0);
+                let key = others_bytes.is_none().then(|| key.clone());
+                self.edited = Some(Rc::new(Edited { key, bytes }));
             }
             return Ok(lent);
         }

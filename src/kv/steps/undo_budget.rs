@@ -6,14 +6,17 @@
 //! and results are sure to fit (`needs.rs`), and is given up otherwise. In `LRANGE a 0 -1; DEL a` or
 //! `ZUNIONSTORE c 2 a b; DEL a b`, a step that failed alone would lose the data.
 //!
+//! For the same reason, a pop with a count takes less than that only if its transaction does nothing else.
+//!
 //! Every figure here is the same at every node, and part of the log's format. The size of the old
 //! versions only grows, and the decision uses nothing else of the present step, so pauses do not change
 //! it.
 
 use super::needs::Needs;
 use super::{Place, SliceResult, StepsDone, Stop, moment_of, run};
+use crate::kv::op::{Op, Step};
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Bounds, Db, Invocation, Run, Writable};
+use crate::kv::redis::{Bounds, Db, Edited, Invocation, Reading, Run, Writable};
 use crate::kv::{Budget, Found, Key, StepOutcome, Steps, Store};
 use std::collections::BTreeMap;
 
@@ -32,6 +35,33 @@ pub(super) struct UndoBudget {
     shared_bytes: BTreeMap<(Db, Key), usize>,
     /// What the steps after the drop may reply, and pops with a count have to leave to them.
     reserved_bytes: usize,
+    /// See [`only_pops`]. `None` until that matters.
+    only_pops: Option<bool>,
+}
+
+impl UndoBudget {
+    fn may_cut_pops(&mut self, steps: &Steps<'_>) -> bool {
+        *self.only_pops.get_or_insert_with(|| only_pops(steps))
+    }
+}
+
+/// Whether the steps only pop from one key, and read. They are then right however much each pop takes,
+/// unless a read returns the elements that a pop is meant to remove.
+#[cold]
+fn only_pops(steps: &Steps<'_>) -> bool {
+    let mut popped = None;
+    steps.iter().all(|it| {
+        let Step { db, op, .. } = it.step();
+        match op {
+            Op::Command(pop) if pop.popped_count().is_some() => {
+                let keys = (db, pop.keys().into_iter().map(Key::from).collect::<Vec<_>>());
+                *popped.get_or_insert_with(|| keys.clone()) == keys
+            }
+            Op::Command(read) => read.row.signature.has(Flag::ReadOnly) && read.has_short_reply(),
+            Op::ReadCommand(encoded) => Reading::invocation(encoded).has_short_reply(),
+            op => op.is_read() || matches!(op, Op::Watch { .. }),
+        }
+    })
 }
 
 impl SliceResult {
@@ -40,7 +70,7 @@ impl SliceResult {
         // The entries that a group delivers or claims without naming them lie together.
         let edits_max = if command.needs_undo() { command.argument_count() } else { usize::MAX };
         let bytes = self.edits.min(edits_max) * EDIT_BYTES;
-        self.edited.as_deref().map_or(0, |(_, size)| bytes.min(*size))
+        self.edited.as_deref().map_or(0, |edited| bytes.min(edited.bytes))
     }
 }
 
@@ -67,13 +97,13 @@ impl StepsDone {
 
     /// Returns false if the rest of the transaction may still need the undo.
     fn drop_undo(&mut self, store: &mut Store, steps: &Steps<'_>) -> bool {
-        let Some((needs, budget)) =
-            Needs::of_rest(store, steps, self.bytes).zip(self.undo_budget.as_mut())
+        let Some(budget) = &mut self.undo_budget else { return false };
+        let Some(needs) = Needs::of_rest(store, steps, self.bytes, budget.may_cut_pops(steps))
         else {
             return false;
         };
-        if needs.reply_bytes
-            > self.budget.answer_bytes.saturating_sub(self.used.reply_bytes).max(STEP_BYTES_MIN)
+        let reply_bytes = self.budget.answer_bytes.min(self.bounds.reply_bytes);
+        if needs.reply_bytes > reply_bytes.saturating_sub(self.used.reply_bytes).max(STEP_BYTES_MIN)
             || needs.built_bytes > self.bounds.built_bytes.saturating_sub(self.used.built_bytes)
         {
             return false;
@@ -115,28 +145,37 @@ impl StepsDone {
         }
         let (moment, bounds) = (moment_of(place.at, self.count), self.bounds_left());
         let mut run = Run::new(command, moment, &Writable(store, place.at.index), bounds);
-        if !command.1.needs_undo() {
-            // A pop with a count leaves space for the replies after it.
-            let later_steps = place.steps.count() - self.count as usize;
-            let usual_bytes = (later_steps * LATER_REPLY_BYTES).min(self.bounds.reply_bytes / 2);
-            let reserved_bytes =
-                self.undo_budget.as_ref().map_or(0, |budget| budget.reserved_bytes);
-            let later_bytes = usual_bytes.max(reserved_bytes) + STEP_BYTES_MIN;
-            run.fit_into(
-                self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes),
-            );
+        if command.1.may_be_given_up()
+            && !command.1.needs_undo()
+            && let Some(budget) = &mut self.undo_budget
+        {
+            let mut bytes = bounds.reply_bytes;
+            if budget.may_cut_pops(place.steps) {
+                // The pop leaves space for the replies after it.
+                let later_steps = place.steps.count() - self.count as usize;
+                let usual_bytes =
+                    (later_steps * LATER_REPLY_BYTES).min(self.bounds.reply_bytes / 2);
+                let later_bytes = usual_bytes.max(budget.reserved_bytes) + STEP_BYTES_MIN;
+                bytes = self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes);
+            }
+            run.fit_into(bytes);
         }
         run
     }
 
     /// What the command has copied of a tree that earlier steps had not.
     fn count_copies(&mut self, db: Db, command: &Invocation<'_>, slice: &SliceResult) -> usize {
-        let Some((budget, (key, size))) =
-            self.undo_budget.as_mut().zip(slice.edited.as_deref().cloned())
+        let Some((budget, Edited { key, bytes })) =
+            self.undo_budget.as_mut().zip(slice.edited.as_deref())
         else {
             return 0;
         };
-        let shared_bytes = budget.shared_bytes.entry((db, key)).or_insert(size);
+        // Of several trees, nobody knows which has had the edits. So each may still be copied whole.
+        let mut of_several = *bytes;
+        let shared_bytes = match key {
+            Some(key) => budget.shared_bytes.entry((db, key.clone())).or_insert(*bytes),
+            None => &mut of_several,
+        };
         let copied_bytes = slice.copied_bytes(command).min(*shared_bytes);
         if slice.reply.is_none() {
             return copied_bytes;
@@ -157,7 +196,8 @@ impl StepsDone {
             *running = Some(self.begin_command(store, command, place));
         }
         let slice = run(running, store, command, (place.at, self.count), Bounds::NONE, place.until);
-        if slice.is_too_large {
+        let may_cut = self.undo_budget.as_ref().is_some_and(|it| it.only_pops == Some(true));
+        if slice.is_too_large || (slice.is_cut_short && !may_cut) {
             return Err(Stop::TooLarge);
         }
         let mut used = self.used.plus(slice.used);

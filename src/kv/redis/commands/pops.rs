@@ -146,7 +146,10 @@ async fn fitting_count(cx: &Context, from: &Collection, end: End, wanted: usize)
         let (key, value) = members.next_from(end == End::Back).unwrap_or_default();
         match left.checked_sub(key.len() + value.len() + framing_bytes) {
             Some(rest) => left = rest,
-            None => return fitting.max(1),
+            None => {
+                cx.is_cut_short.set(true);
+                return fitting.max(1);
+            }
         }
         cx.step(0).await;
     }

@@ -104,6 +104,7 @@ pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
     let head = 0..cx.mark();
     for popped in 0..count {
         if popped > 0 && cx.mark() >= cx.popped_bytes_max() {
+            cx.is_cut_short.set(true);
             cx.reply.borrow_mut().drain(head);
             cx.insert_at(0, &|| cx.set_of(popped));
             break;

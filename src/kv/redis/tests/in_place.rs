@@ -76,6 +76,10 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
         repeated("SET a b; hgetdel h fields 15000", " #", 15_000) + "; DEL h",
         "zremrangebyrank z 0 4999; rename l m; lrange m 0 -1; DEL m".to_owned(),
         repeated("scard s", "; spop s", 15_000),
+        "lpop l 20000; DEL l".to_owned(),
+        "lrange l 0 5999; lpop l 6000".to_owned(),
+        "lpop l 9000; spop s 9000".to_owned(),
+        "zremrangebyrank z 0 4999; zpopmin z 10000; DEL z".to_owned(),
     ] {
         assert_eq!(
             (multi(&mut machine, &commands), machine.digest()),
@@ -83,6 +87,40 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
             "{commands:.60}"
         );
     }
+}
+
+#[test]
+fn one_long_job_does_not_keep_a_transaction_from_removing_the_short_ones() {
+    let mut machine = with_jobs();
+    let long = "x".repeat(50_000);
+    for (name, arguments) in [("zadd", ["z", "1e9", &long]), ("hset", ["h", "long", &long])] {
+        let words = Invocation::encode_words(name, &arguments.map(str::as_bytes));
+        let command = Writing::Command(Invocation::new(row_named(name), &words, u32::MAX));
+        apply(&mut machine, &encode(RedisOp::to_write(0, command)));
+    }
+    let before = machine.digest();
+    let repeats = repeated("hlen h", "; hdel h #; hget h long", 1500);
+    assert_eq!((multi(&mut machine, &repeats), machine.digest()), (None, before));
+    multi(&mut machine, &repeated("hlen h", "; hget h #; hdel h #; zpopmin z", 1500)).unwrap();
+    assert_eq!(["z", "h"].map(|key| size(&machine, key)), [13_501; 2]);
+}
+
+#[test]
+fn the_copies_of_the_set_that_members_move_to_count_too() {
+    let mut store = Store::default();
+    store.set_agreed_level(LEVEL_10);
+    let fills = repeated("sadd s", " @", 15_000) + "; " + &repeated("sadd few", " #", 2000);
+    let moves = repeated("scard few", "; smove few s #", 2000);
+    let in_place = [(1, fills), (2, moves)].map(|(index, commands)| {
+        let bytes = transaction(&lines(0, &commands.split("; ").collect::<Vec<_>>()), u32::MAX);
+        let Ok(Command::Write { op, .. }) = Command::decode(&bytes) else { panic!("a write") };
+        let (mut execution, at) =
+            (Execution::within(Bounds::allowance(2 * MIB)), EntryMoment { index, now_ms: 1 });
+        let outcome = execution.resume(&mut store, (&op.ops(), at), u64::MAX);
+        assert!(matches!(outcome, Some(Outcome::Transaction(Some(_)))));
+        execution.is_in_place()
+    });
+    assert_eq!(in_place, [false, true]);
 }
 
 #[test]

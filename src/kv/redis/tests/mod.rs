@@ -95,7 +95,8 @@ fn with_words<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
     let words = &Invocation::encode_words(name, &args);
     let invocation = Invocation::new(row_named(name), words, 1024);
     let level = invocation.row.level_with(&args);
-    then(Invocation { level, grows: true, is_slow: true, ..invocation })
+    // The reply of a slow command counts as its whole key.
+    then(Invocation { level, grows: true, is_slow: name != "hget", ..invocation })
 }
 
 fn with_op<T>((db, line): &Line, then: impl FnOnce(WriteOp<'_>) -> T) -> T {

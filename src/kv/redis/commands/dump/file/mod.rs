@@ -43,6 +43,7 @@ fn detached_context(now_ms: u64) -> Context {
         passed_bytes: Cell::new(0),
         late_heads: Default::default(),
         fitting_bytes: Cell::new(usize::MAX),
+        is_cut_short: Cell::default(),
         db: 0,
         version: Version::Resp2,
         now_ms,
