@@ -2,7 +2,13 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, Limits, Outcome, Request};
+use crate::kv::redis::{Db, Reading, Sees};
+use crate::kv::{
+    Answer, Found, Limits, Outcome, ReadOp, Request, STEP_ANSWER_BYTES, StepOutcome, Steps,
+    TimedOp, Transaction, WatchedBuffer, WriteOp,
+};
+use crate::raft::Index;
+use std::rc::Rc;
 
 /// What has become of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +34,44 @@ impl Client {
                 Err(self.give_up(ErrorCause::Refused(refusal), false))
             }
             other => Err(self.nonsense(&other, true)),
+        }
+    }
+
+    /// See [`Sees::Digests`]. A key that does not exist has 0.
+    pub(crate) fn digests_of(
+        &mut self,
+        db: Db,
+        keys: Vec<Rc<[u8]>>,
+    ) -> Result<Vec<u64>, ClientError> {
+        let count = keys.len();
+        let read = ReadOp::in_database(db, Reading::Typed(ReadOp::Versions(keys), Sees::Digests));
+        match self.read(Request::Read(read))? {
+            Answer::Found { found: Found::Versions(found), .. } if found.len() == count => {
+                Ok(found)
+            }
+            other => Err(self.nonsense(&other, false)),
+        }
+    }
+
+    /// Executes steps whose outcomes have no values, in one entry. Also returns the index of that entry.
+    pub(crate) fn transact(
+        &mut self,
+        steps: Steps<'_>,
+    ) -> Result<(Vec<StepOutcome>, Index), ClientError> {
+        let (none, answer_bytes_max) =
+            (WatchedBuffer::default(), (steps.count() * STEP_ANSWER_BYTES) as u32);
+        let transaction =
+            Transaction { watched: none.watched(), answer_bytes_max, steps, reply: None };
+        let written =
+            self.write(WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) })?;
+        match written.outcome {
+            Outcome::Transaction(Some(all)) if all.len() == steps.count() => {
+                Ok((all, written.index))
+            }
+            outcome => {
+                let (index, leader) = (written.index, written.leader);
+                Err(self.nonsense(&Answer::Written { outcome, index, leader }, true))
+            }
         }
     }
 

@@ -136,6 +136,11 @@ pub fn main() -> ExitCode {
             let run = |signals| archive::run(&plan, config, &|| client_config(&options), &signals);
             exit_of(signals.and_then(run), false).into()
         }
+        Action::AbortRestore => {
+            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
+            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+            exit_of(backup::abort(&mut client, &mut to), true).into()
+        }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::Queues(command) => {

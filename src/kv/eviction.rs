@@ -8,7 +8,7 @@
 use super::opcode::Opcode;
 use super::redis::{DATABASES, Db, database, read_db};
 use super::table::Table;
-use super::{EventClass, Key, Store, glob};
+use super::{EventClass, Key, Stay, Store, glob};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 use std::ops::Range;
@@ -58,6 +58,11 @@ impl EvictionPolicy {
 
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
+    }
+
+    /// A key with a lease may be a lock, so it stays.
+    fn spares(self, stay: Stay) -> bool {
+        stay.lease().is_some() || (self.is_volatile() && stay.expires_at() == 0)
     }
 
     fn is_volatile(self) -> bool {
@@ -124,12 +129,22 @@ impl Evictable {
     }
 
     /// Rules confine a policy, so that no `CONFIG SET` can expose the data beside a cache.
-    pub fn candidates<'a>(&'a self, store: &'a Store, policy: EvictionPolicy) -> Candidates<'a> {
+    fn rules(&self, policy: EvictionPolicy) -> impl Iterator<Item = (Range<Db>, &[u8])> {
         let takes_all = self.is_empty() && policy != EvictionPolicy::NoEviction;
         let all = takes_all.then_some((0..DATABASES as Db, &b"*"[..]));
-        let rules = self.0.iter().map(|(databases, pattern)| (databases.clone(), &pattern[..]));
+        self.0.iter().map(|(databases, pattern)| (databases.clone(), &pattern[..])).chain(all)
+    }
+
+    /// Whether a leader may evict this key.
+    pub fn covers(&self, policy: EvictionPolicy, db: Db, key: &[u8], stay: Stay) -> bool {
+        let fits =
+            |(all, pattern): (Range<Db>, _)| all.contains(&db) && glob::matches(pattern, key);
+        !policy.spares(stay) && self.rules(policy).any(fits)
+    }
+
+    pub fn candidates<'a>(&'a self, store: &'a Store, policy: EvictionPolicy) -> Candidates<'a> {
         let mut sections = Vec::new();
-        for (databases, pattern) in rules.chain(all) {
+        for (databases, pattern) in self.rules(policy) {
             let start = glob::literal_prefix(pattern);
             let end = glob::after_prefix(start);
             for (db, store) in store.databases().filter(|(db, _)| databases.contains(db)) {
@@ -148,9 +163,24 @@ impl Evictable {
     }
 }
 
+/// As [`Evictable::parse`] reads it.
+impl std::fmt::Display for Evictable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        for (at, (databases, pattern)) in self.0.iter().enumerate() {
+            let db = if databases.len() > 1 { "*".to_owned() } else { databases.start.to_string() };
+            write!(
+                f,
+                "{}{db}:{}",
+                if at > 0 { "," } else { "" },
+                String::from_utf8_lossy(pattern)
+            )?;
+        }
+        Ok(())
+    }
+}
+
 impl Candidates<'_> {
-    /// The key with this number, if its pattern fits it. A key with a lease may be a lock, so it stays.
-    /// Adds the length of the key to `bytes`.
+    /// The key with this number, if its pattern fits it. Adds the length of the key to `bytes`.
     pub fn get(&self, mut number: usize, bytes: &mut usize) -> Option<Candidate> {
         let Section { db, table, pattern, is_by_time, ranks } = self
             .sections
@@ -158,11 +188,11 @@ impl Candidates<'_> {
             .find(|it| number.checked_sub(it.ranks.len()).map(|rest| number = rest).is_none())?;
         let (db, rank) = (*db, ranks.start + number);
         let record = if *is_by_time { table.by_due_time(rank).next() } else { table.at(rank) }?;
-        let (key, has_lease) = (record.key.into(), record.stay().lease().is_some());
+        let key = record.key.into();
         let (modified, expires_at) = (record.modified(), record.stay().expires_at());
         let candidate = Candidate { db, key, modified, expires_at, bytes: record.stored_bytes() };
         *bytes += candidate.key.len();
-        let stays = has_lease || (self.policy.is_volatile() && candidate.expires_at == 0);
+        let stays = self.policy.spares(record.stay());
         (!stays && glob::matches(pattern, &candidate.key)).then_some(candidate)
     }
 }

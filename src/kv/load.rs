@@ -12,6 +12,10 @@
 //!
 //! That concerns the strings of database 0. All other keys have no revisions to keep (`load/intake.rs`).
 //!
+//! From feature level 10 on, a load is *exclusive*: until its end, no client reads or writes a key. One
+//! that a client made meanwhile would hide the loaded key. Nodes hold their clients (`node/service.rs`),
+//! and apply refuses what was already on its way (`load/following.rs`).
+//!
 //! An import that follows a Redis is behind it. A key whose time has come here may have got a later one
 //! there, and Redis sends the removal of every key that expires. So nothing expires while it follows
 //! (`load/following.rs`). Release 0.4.0 follows within one load, whose id begins with [`FOLLOWING_TAG`].
@@ -27,8 +31,8 @@ use super::lifetime::shift::Setback;
 use super::opcode::Opcode;
 use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
-    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LARGE_LEVEL, LEASES_MAX, LEVEL_9, Lease,
-    LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LARGE_LEVEL, LEASES_MAX, LEVEL_9,
+    LEVEL_10, Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
@@ -54,12 +58,15 @@ const RECORDS: u8 = 6;
 const CLOSE: u8 = 7;
 const FOLLOW: u8 = 8;
 const MISSING_RECORDS: u8 = 9;
+const BEGIN_EXCLUSIVE: u8 = 10;
+const ABORT: u8 = 11;
 
 /// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
 const HAS_OTHER_WRITES: u8 = 1;
 const HAS_IMPORT: u8 = 2;
 const HAS_SETBACK: u8 = 4;
 const HAS_EXCHANGE: u8 = 8;
+const IS_EXCLUSIVE: u8 = 128;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +83,8 @@ pub(crate) enum LoadStep<'a> {
     Begin {
         above: Index,
         existing: ExistingKeys,
+        /// It needs feature level 10.
+        is_exclusive: bool,
     },
     Leases(Vec<LoadedLease>),
     /// A key that exists stays as it is: a client has written it meanwhile, or this step is repeated.
@@ -84,6 +93,9 @@ pub(crate) enum LoadStep<'a> {
     Finish {
         above: Index,
     },
+    /// From anybody: finishes the incomplete load with the keys that have arrived. It is refused if
+    /// there is none, and needs feature level 10.
+    Abort,
     /// Only raises the revision of later entries, and belongs to no load.
     Raise {
         above: Index,
@@ -222,6 +234,7 @@ impl<'a> Load<'a> {
     /// The oldest version of the protocol whose nodes can apply this step.
     pub(super) fn level(command: &[u8]) -> FeatureLevel {
         match command.get(1 + size_of::<u64>()) {
+            Some(BEGIN_EXCLUSIVE..) => LEVEL_10,
             Some(FOLLOW..) => LEVEL_9,
             Some(OPEN..) => COLLECTIONS_LEVEL,
             _ => LARGE_LEVEL,
@@ -233,8 +246,8 @@ impl<'a> Load<'a> {
         let mut out = vec![LOAD];
         put_u64(&mut out, self.id);
         match &self.step {
-            LoadStep::Begin { above, existing } => {
-                put_u8(&mut out, BEGIN);
+            LoadStep::Begin { above, existing, is_exclusive } => {
+                put_u8(&mut out, if *is_exclusive { BEGIN_EXCLUSIVE } else { BEGIN });
                 put_u64(&mut out, *above);
                 put_u8(&mut out, *existing as u8);
             }
@@ -254,6 +267,7 @@ impl<'a> Load<'a> {
                 put_u8(&mut out, RAISE);
                 put_u64(&mut out, *above);
             }
+            LoadStep::Abort => put_u8(&mut out, ABORT),
             LoadStep::Open => put_u8(&mut out, OPEN),
             LoadStep::Records { sequence, on_existing, records } => {
                 let skips = *on_existing == OnExisting::Skip;
@@ -280,10 +294,12 @@ impl<'a> Load<'a> {
             return Err(Malformed("id of a load"));
         }
         let step = match reader.u8("step of a load")? {
-            BEGIN => LoadStep::Begin {
+            kind @ (BEGIN | BEGIN_EXCLUSIVE) => LoadStep::Begin {
                 above: read_revision(&mut reader)?,
                 existing: ExistingKeys::read(&mut reader)?,
+                is_exclusive: kind == BEGIN_EXCLUSIVE,
             },
+            ABORT => LoadStep::Abort,
             LEASES => {
                 LoadStep::Leases(read_items(&mut reader, LOADED_ITEMS_MAX, LoadedLease::read)?)
             }
@@ -353,6 +369,8 @@ pub(super) struct Loads {
     incomplete: u64,
     /// Other writes have changed keys since that load began.
     has_other_writes: bool,
+    /// That load keeps all clients away from the keys.
+    pub is_exclusive: bool,
     pub import: Option<FollowState>,
     pub setback: Option<Setback>,
     /// Only in a snapshot: see [`Store::exchanged_at`].
@@ -371,14 +389,15 @@ impl Loads {
 
     /// All keys were removed, so nothing of an incomplete load is left.
     pub fn abandon(&mut self, store: &mut Store) {
-        (self.incomplete, self.has_other_writes) = (0, false);
+        (self.incomplete, self.has_other_writes, self.is_exclusive) = (0, false, false);
         store.reset_intake(0);
     }
 
     /// Another command was applied during an incomplete load. Revisions show only the writes of strings
     /// in database 0, so where there is more, every command counts that a client may have written with.
     pub fn note_command(&mut self, command: &[u8], store: &Store) {
-        let keeps_keys = Command::removes_expired(command)
+        let keeps_keys = self.is_exclusive
+            || Command::removes_expired(command)
             || Command::opens_session(command)
             || Command::changes_users(command);
         self.has_other_writes |= !keeps_keys && store.has_redis_data();
@@ -393,7 +412,8 @@ impl Loads {
             flag(self.has_other_writes, HAS_OTHER_WRITES)
                 | flag(self.import.is_some(), HAS_IMPORT)
                 | flag(self.setback.is_some(), HAS_SETBACK)
-                | flag(self.exchanged_at.is_some(), HAS_EXCHANGE),
+                | flag(self.exchanged_at.is_some(), HAS_EXCHANGE)
+                | flag(self.is_exclusive, IS_EXCLUSIVE),
         );
         if let Some(import) = &self.import {
             import.encode(out);
@@ -411,15 +431,25 @@ impl Loads {
         let revision_offset = read_revision(reader)?;
         let incomplete = reader.u64("id of a load")?;
         let flags = reader.u8(FLAGS)?;
-        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT | HAS_SETBACK | HAS_EXCHANGE) != 0 {
+        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT | HAS_SETBACK | HAS_EXCHANGE | IS_EXCLUSIVE) != 0
+        {
             return Err(Malformed(FLAGS));
         }
         let has_other_writes = flags & HAS_OTHER_WRITES != 0;
+        let is_exclusive = flags & IS_EXCLUSIVE != 0 && incomplete != 0;
         let import = (flags & HAS_IMPORT != 0).then(|| FollowState::read(reader)).transpose()?;
         let setback = (flags & HAS_SETBACK != 0).then(|| Setback::read(reader)).transpose()?;
         let exchanged_at =
             (flags & HAS_EXCHANGE != 0).then(|| read_revision(reader)).transpose()?;
-        Ok(Loads { revision_offset, incomplete, has_other_writes, import, setback, exchanged_at })
+        Ok(Loads {
+            revision_offset,
+            incomplete,
+            has_other_writes,
+            is_exclusive,
+            import,
+            setback,
+            exchanged_at,
+        })
     }
 
     /// Whether the incomplete load may hold the only copy of a Redis, which no rerun brings back.
@@ -431,8 +461,9 @@ impl Loads {
         store.add_work(OP_WORK);
         // Each step leaves both revisions equal, and any other write of a key raises the newest.
         // While records arrive, `note_command` knows better: a key that expires is no write.
-        let was_written =
-            store.revisions().newest != store.revisions().oldest && store.intake.id == 0;
+        let was_written = store.revisions().newest != store.revisions().oldest
+            && store.intake.id == 0
+            && !self.is_exclusive;
         let has_other_writes = self.has_other_writes || was_written || !store.counts_versions();
         match &load.step {
             LoadStep::Raise { above } => {
@@ -443,9 +474,9 @@ impl Loads {
                 self.has_other_writes = has_other_writes && self.is_incomplete();
                 return Outcome::Swapped(self.apply_records(load, index, store));
             }
-            LoadStep::Follow(_) => unreachable!("`apply` takes these steps"),
+            LoadStep::Follow(_) | LoadStep::Abort => unreachable!("`apply` takes these steps"),
             LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
-            LoadStep::Begin { above, existing } => {
+            LoadStep::Begin { above, existing, is_exclusive } => {
                 let replaces = *existing == ExistingKeys::Replace;
                 let empties = replaces
                     || store.total_keys() == 0
@@ -465,6 +496,7 @@ impl Loads {
                 store.reset_intake(0);
                 self.raise(index, *above);
                 (self.incomplete, self.has_other_writes) = (load.id, !empties);
+                self.is_exclusive = *is_exclusive;
             }
             _ if self.incomplete != load.id => return Outcome::Swapped(false),
             LoadStep::Leases(leases) => {

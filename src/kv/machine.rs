@@ -7,7 +7,7 @@ use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
 use super::lifetime::shift::{Setback, TimeShift};
 use super::load::following::{FollowState, FollowStep};
-use super::load::{Load, LoadStep, Loads};
+use super::load::{ExistingKeys, Load, LoadStep, Loads};
 use super::op::{Op, Ops, Step};
 use super::redis::Run;
 use super::resumed::{AwaitedReply, Resumable, Resumer};
@@ -181,13 +181,27 @@ impl Machine {
     }
 
     fn load(&mut self, load: &Load<'_>, index: Index) -> Result<Outcome, Malformed> {
+        let (begins_alone, replaces) = match load.step {
+            LoadStep::Begin { existing, is_exclusive, .. } => {
+                (is_exclusive, existing == ExistingKeys::Replace)
+            }
+            LoadStep::Follow(FollowStep::Begin { .. }) => (true, true),
+            _ => (false, false),
+        };
+        // A job that a worker holds is data, although its queue may be empty.
+        let has_jobs = || {
+            self.queues.holds().next().is_some() || self.queues.deliveries().open().next().is_some()
+        };
+        if begins_alone && !replaces && has_jobs() {
+            return Ok(Outcome::Swapped(false));
+        }
         let outcome = self.loads.apply(load, index, &mut self.store, &mut self.sessions);
         let is_accepted = outcome == Outcome::Swapped(true);
         if let Some(change) = load.functions_change() {
             return self.change_functions(change, is_accepted);
         }
         // A job that was popped before must not return into the copy.
-        if is_accepted && matches!(load.step, LoadStep::Follow(FollowStep::Begin { .. })) {
+        if is_accepted && begins_alone {
             self.queues.drop_all_holds();
         }
         Ok(outcome)
@@ -274,6 +288,7 @@ impl Machine {
         }
         if membership.level < super::LEVEL_10 {
             self.loads.setback = None;
+            self.loads.is_exclusive = false;
             self.store.set_exchanged_at(0);
         }
         // Older nodes could not read how the last import has ended.
@@ -338,8 +353,8 @@ impl Machine {
         command: Command<'_>,
         is_answered: bool,
     ) -> Option<Executed> {
-        if self.is_read_only_for(&command) {
-            return Some(Executed { index, outcome: Outcome::read_only() });
+        if let Some(outcome) = self.refusal_by_load(&command) {
+            return Some(Executed { index, outcome });
         }
         let resumable = match command {
             Command::Txn(txn) if txn.is_unlimited() => {
@@ -783,9 +798,21 @@ impl Machine {
         self.loads.active_import().is_some()
     }
 
+    /// Whether an exclusive load keeps clients away from the keys (`load.rs`).
     #[inline]
-    pub(crate) fn is_read_only_for(&self, command: &Command<'_>) -> bool {
-        self.loads.active_import().is_some_and(|import| import.refuses(command))
+    pub(crate) fn is_loading_exclusively(&self) -> bool {
+        self.loads.is_exclusive
+    }
+
+    /// Whether apply refuses the writes of clients, because of such a load or an import that follows.
+    #[inline]
+    pub(crate) fn has_one_writer(&self) -> bool {
+        self.loads.has_one_writer()
+    }
+
+    #[inline]
+    pub(crate) fn refusal_by_load(&self, command: &Command<'_>) -> Option<Outcome> {
+        if self.has_one_writer() { self.loads.refusal_of(command) } else { None }
     }
 
     pub(crate) fn last_import(&self) -> Option<&FollowState> {

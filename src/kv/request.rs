@@ -226,6 +226,17 @@ impl Request {
         }
     }
 
+    /// Whether it asks for the digests of single keys, as `cltraft restore` does.
+    pub(crate) fn reads_digests(&self) -> bool {
+        let Request::Read(ReadOp::Redis(read)) = self else { return false };
+        matches!(read.what, super::redis::Reading::Typed(_, super::redis::Sees::Digests))
+    }
+
+    /// Whether a client of the binary protocol may not send it.
+    pub(crate) fn is_only_for_nodes(&self) -> bool {
+        self.needs_collections() && !self.reads_digests()
+    }
+
     /// Whether executing it twice may differ from executing it once.
     pub fn is_write(&self) -> bool {
         matches!(self, Request::Write { .. } | Request::Member(_))

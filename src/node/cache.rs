@@ -96,6 +96,10 @@ impl Node {
         configured.map_or(self.cache.policy_of_flag, |it| EvictionPolicy::ALL[it as usize].0)
     }
 
+    pub(crate) fn evictable(&self) -> &Evictable {
+        &self.cache.rules
+    }
+
     pub(crate) fn policy_of_flag(&self) -> EvictionPolicy {
         self.cache.policy_of_flag
     }

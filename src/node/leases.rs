@@ -172,7 +172,7 @@ impl Node {
                     self.lease_timers.loaded.insert(loaded.id, loaded.left_ms);
                 }
             }
-            LoadStep::Finish { .. } => {
+            LoadStep::Finish { .. } | LoadStep::Abort => {
                 for (id, left_ms) in std::mem::take(&mut self.lease_timers.loaded) {
                     let rest = Lease { ttl_ms: left_ms, granted_at: 0 };
                     self.lease_timers.begin(id, self.lease_ends_at(rest));

@@ -16,6 +16,16 @@ pub(crate) enum Service {
     /// It has applied nothing for the time of a request, because it lacks committed entries, or the disk
     /// space for its log.
     Stalled,
+    /// It would serve, but an exclusive load keeps clients away from the keys. It stays ready, because
+    /// that load comes through the same balancer.
+    Restoring,
+}
+
+impl Service {
+    /// Whether the node has the cluster's present users and settings.
+    pub fn is_up_to_date(self) -> bool {
+        matches!(self, Service::Serving | Service::Restoring)
+    }
 }
 
 /// When the applied users replace the presumed ones.
@@ -69,7 +79,10 @@ impl ServiceState {
 impl Node {
     #[inline]
     pub(crate) fn service(&self) -> Service {
-        self.service.service
+        match self.service.service {
+            Service::Serving if self.machine.is_loading_exclusively() => Service::Restoring,
+            service => service,
+        }
     }
 
     /// Whether this node has applied all that was committed before it started. It may lag again later.
@@ -79,7 +92,7 @@ impl Node {
 
     /// Whether the cluster serves, as far as this node knows, but this node does not.
     pub(crate) fn is_loading(&self) -> bool {
-        self.service() != Service::Serving && self.raft.leader().is_some()
+        !self.service().is_up_to_date() && self.raft.leader().is_some()
     }
 
     pub(crate) fn awaits_disk_space(&self) -> bool {

@@ -386,7 +386,7 @@ impl<'a> Scratch<'a> {
                     }
                     _ if range.lists_all() => Ok(search.names(range, &time_check)?),
                     Sees::Keys(only) => search.range(range, only, budget),
-                    Sees::Strings => search.range(range, None, budget),
+                    Sees::Strings | Sees::Digests => search.range(range, None, budget),
                 };
                 items.map(|items| Found::Keys { items, next: None })
             }

@@ -31,19 +31,21 @@ impl<D: Disk> Server<D> {
     #[inline]
     pub(super) fn follow_service(&mut self) {
         let (service, name) = (self.replica.node().service(), &self.config.name);
-        match (std::mem::replace(&mut self.service, service), service) {
-            (Service::Starting, Service::Serving) => {
+        let before = std::mem::replace(&mut self.service, service);
+        match (before, service) {
+            (Service::Stalled, Service::Stalled) => self.close_unanswered(),
+            _ if before == service => {}
+            (_, Service::Stalled) => {
+                warn!("{name} has applied nothing for --request-timeout, and closes its clients");
+                self.close_clients();
+            }
+            (Service::Stalled, _) => info!("{name} serves clients again"),
+            (Service::Starting | Service::Restoring, _) => {
                 for conn in self.handlers.access.penalties.release() {
                     self.admission.note(conn);
                 }
             }
-            (Service::Serving, Service::Stalled) => {
-                warn!("{name} has applied nothing for --request-timeout, and closes its clients");
-                self.close_clients();
-            }
-            (Service::Stalled, Service::Serving) => info!("{name} serves clients again"),
-            (Service::Stalled, Service::Stalled) => self.close_unanswered(),
-            _ => {}
+            (Service::Serving, _) => {}
         }
     }
 

@@ -4,7 +4,7 @@ use super::Server;
 use super::handlers::redis::held_pops::SETTLE_TICKET;
 use super::handlers::redis::settings::flag_of;
 use crate::kv::{Grant, Override, Request, SettingChange};
-use crate::node::{Routing, Service, Ticket};
+use crate::node::{Routing, Ticket};
 use crate::raft::number;
 use crate::wal::Disk;
 use log::info;
@@ -40,8 +40,7 @@ impl<D: Disk> Server<D> {
     /// change, as long as it is a member.
     pub(super) fn end_outdated_overrides(&mut self) {
         let (node, config) = (self.replica.node(), &self.config);
-        if self.is_ending_overrides || node.service() != Service::Serving || !node.reaches_leader()
-        {
+        if self.is_ending_overrides || !node.service().is_up_to_date() || !node.reaches_leader() {
             return;
         }
         let is_outdated = |it: &Override| {

@@ -10,7 +10,8 @@ use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::{Collection, SLOT_BYTES};
 use crate::kv::{
-    Data, EXPIRY_BYTES, FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits, SavedKey,
+    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FeatureLevel, ITEM_BYTES, LEASES_MAX, LEVEL_8,
+    LeaseId, Limits, SavedKey,
 };
 use std::collections::BTreeSet;
 
@@ -160,6 +161,8 @@ pub(in crate::cltraft) struct Capacity {
     disk: Option<MemberLimit>,
     /// A member is 0.4.0 or older, and its keys take more memory.
     is_unpacked: bool,
+    /// The leader's rules for eviction, if it evicts while the data arrive.
+    cache: Option<(Evictable, EvictionPolicy)>,
 }
 
 impl Capacity {
@@ -196,12 +199,34 @@ impl Capacity {
             older.filter_map(|it| it.limit("store_bytes_max")).filter(|it| it.bytes > 0).min();
         let is_unpacked =
             others.iter().chain([&leader]).any(|it| it.text("used_memory_reclaimable").is_none());
-        Ok(Capacity { limits, leader, store, strict_store, disk, is_unpacked })
+        Ok(Capacity { limits, leader, store, strict_store, disk, is_unpacked, cache: None })
+    }
+
+    /// For data that arrive outside a load. The leader then evicts its cache, as for any other writes.
+    pub fn with_eviction(self) -> Self {
+        let rules = Evictable::parse(self.leader.text("evictable").unwrap_or("")).ok();
+        let policy =
+            self.leader.text("maxmemory_policy").and_then(|it| EvictionPolicy::parse(it).ok());
+        let evicts = self.feature_level() >= Some(LEVEL_8) && !self.may_be_incomplete();
+        Capacity { cache: rules.zip(policy).filter(|_| evicts), ..self }
+    }
+
+    /// Like [`KeyFootprint::of`], but a key that gives way to others needs no space in the store.
+    pub fn lasting_footprint(&self, saved: &SavedKey) -> KeyFootprint {
+        let key = KeyFootprint::of(saved);
+        match &self.cache {
+            Some((rules, policy))
+                if rules.covers(*policy, saved.db as u8, &saved.key, saved.stay()) =>
+            {
+                KeyFootprint { store_bytes: 0, unpacked_bytes: 0, ..key }
+            }
+            _ => key,
+        }
     }
 
     /// The footprint of a key, with the `store_bytes` that this cluster counts.
     pub(super) fn footprint_of(&self, saved: &SavedKey) -> KeyFootprint {
-        let key = KeyFootprint::of(saved);
+        let key = self.lasting_footprint(saved);
         KeyFootprint {
             store_bytes: if self.is_unpacked { key.unpacked_bytes } else { key.store_bytes },
             ..key
@@ -235,7 +260,9 @@ impl Capacity {
         let peaks = MergePeaks { loading_bytes: store_bytes, writing_bytes: store_bytes };
         let both =
             Footprint { store_bytes, unpacked_bytes: store_bytes, snapshot_bytes, ..data.clone() };
-        present == 0 || self.check(&both).and(self.check_merge(peaks)).is_ok()
+        present == 0
+            || data.snapshot_bytes == 0
+            || self.check(&both).and(self.check_merge(peaks)).is_ok()
     }
 
     pub(super) fn check_merge(&self, peaks: MergePeaks) -> Result<(), String> {
@@ -349,6 +376,7 @@ mod tests {
             strict_store: None,
             disk,
             is_unpacked: false,
+            cache: None,
         };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2400]);
@@ -372,6 +400,7 @@ mod tests {
             strict_store: None,
             disk: None,
             is_unpacked: false,
+            cache: None,
         };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2000]);

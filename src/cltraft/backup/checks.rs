@@ -85,7 +85,7 @@ fn present_keys(
     Ok(present)
 }
 
-/// Follows a merge in its order: the records first, and then the strings of database 0.
+/// Follows a merge in its order. The strings of database 0 come last, and may be ordinary writes.
 fn follow_merge(
     present: &mut [PresentKey],
     backup: &mut VerifiedBackup,
@@ -94,31 +94,27 @@ fn follow_merge(
 ) -> Result<MergePeaks, String> {
     let mut bytes: u64 = present.iter().map(|it| it.footprint.store_bytes).sum();
     let mut peaks = MergePeaks::default();
-    for takes_records in [true, false] {
-        let after_records = bytes;
-        backup.for_each_key(&mut |saved| {
-            if is_record(&saved) != takes_records {
-                return Ok(());
-            }
-            let found = present.binary_search_by_key(&hash_of(&saved), |it| it.hash);
-            let old = found.ok().map(|at| {
-                present[at].stays = false;
-                present[at].footprint
-            });
-            let new_bytes = capacity.footprint_of(&saved).store_bytes;
-            if takes_records {
-                peaks.loading_bytes = peaks.loading_bytes.max(bytes + new_bytes);
-            }
-            bytes += if lasts(&saved, now_ms) { new_bytes } else { 0 };
-            bytes = bytes.saturating_sub(old.map_or(0, |old| old.store_bytes));
+    let mut after_records = bytes;
+    backup.for_each_key(&mut |saved| {
+        let found = present.binary_search_by_key(&hash_of(&saved), |it| it.hash);
+        let old = found.ok().map(|at| {
+            present[at].stays = false;
+            present[at].footprint
+        });
+        let new_bytes = capacity.footprint_of(&saved).store_bytes;
+        if is_record(&saved) {
+            peaks.loading_bytes = peaks.loading_bytes.max(bytes + new_bytes);
+        }
+        bytes += if lasts(&saved, now_ms) { new_bytes } else { 0 };
+        bytes = bytes.saturating_sub(old.map_or(0, |old| old.store_bytes));
+        if is_record(&saved) {
+            after_records = bytes;
+        } else if old.is_none_or(|old| !old.is_string || new_bytes > old.store_bytes) {
             // A full store refuses a write with a longer value even if its other values are shorter.
-            if !takes_records && old.is_none_or(|old| !old.is_string || new_bytes > old.store_bytes)
-            {
-                peaks.writing_bytes = peaks.writing_bytes.max(bytes).max(after_records);
-            }
-            Ok(())
-        })?;
-    }
+            peaks.writing_bytes = peaks.writing_bytes.max(bytes).max(after_records);
+        }
+        Ok(())
+    })?;
     Ok(peaks)
 }
 

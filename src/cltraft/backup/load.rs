@@ -1,9 +1,12 @@
 //! Loads keys and leases into a running cluster, with their revisions. `restore` and `import` share
 //! this, and `kv/load.rs` describes the entries.
 
-use super::super::commands::CliError;
+use super::super::Exit;
+use super::super::commands::{CliError, To, nothing_done};
 use super::window::Window;
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
+use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded, is_about_access};
+use crate::json::Object;
+use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -17,7 +20,8 @@ const KEY_OVERHEAD_BYTES: usize = 48;
 /// Entries in flight, as far as the [`Window`] allows.
 const WRITERS: usize = 8;
 
-const TAKEN_OVER: &str = "another restore or import has begun, or somebody has removed all keys";
+pub(super) const TAKEN_OVER: &str =
+    "another restore or import has begun, or somebody has ended this one or removed all keys";
 const RAISE_LIMITS: &str = "Start all nodes with a higher --key-bytes-max or --value-bytes-max";
 
 /// Takes the next step of a load, as a command.
@@ -34,15 +38,24 @@ impl Loading {
         Loading { id: fastrand::u64(1..) }
     }
 
-    /// Revisions go on above `above`. Returns false if the cluster has keys, and nothing was done.
+    /// Revisions go on above `above`. From feature level 10 on, the cluster holds its clients until the
+    /// end. Returns false if the cluster has keys, and nothing was done.
     pub fn begin(
         self,
         client: &mut Client,
         above: Index,
         existing: ExistingKeys,
     ) -> Result<bool, ClientError> {
-        let begin = Load { id: self.id, step: LoadStep::Begin { above, existing } };
-        Ok(client.load(begin.to_bytes())? == Loaded::Accepted)
+        let mut begin = |is_exclusive| {
+            let step = LoadStep::Begin { above, existing, is_exclusive };
+            client.load(Load { id: self.id, step }.to_bytes())
+        };
+        // The cluster is too old, or else it gives its other reason again.
+        let begun = match begin(true) {
+            Err(ClientError::NotDone { why: ErrorCause::Rejected(_), .. }) => begin(false),
+            begun => begun,
+        };
+        Ok(begun? == Loaded::Accepted)
     }
 
     /// `fill` sends all steps, and returns the newest revision of its source.
@@ -64,6 +77,32 @@ impl Loading {
             Err(error) => Err(incomplete(error.to_string())),
         }
     }
+}
+
+/// `cltraft restore --abort`
+pub(crate) fn abort(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let step = Load { id: fastrand::u64(1..), step: LoadStep::Abort };
+    let was_incomplete = match client.load(step.to_bytes()) {
+        Ok(loaded) => loaded != Loaded::Refused,
+        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. })
+            if !is_about_access(&why) && !why.contains(READ_ONLY_REPLICA) =>
+        {
+            return Err(nothing_done(format!(
+                "--abort needs feature level 10: run the restore again, or remove all keys ({why})"
+            )));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let keys = client.digest().map_err(super::restore::perhaps_done)?.keys;
+    let text = || match was_incomplete {
+        true => format!(
+            "the restore or import has ended, and the cluster serves the {keys} keys that have arrived; \
+             restore --keep-existing adds the others\n"
+        ),
+        false => "no restore or import is incomplete\n".to_owned(),
+    };
+    to.say(text, || Object::default().with("aborted", was_incomplete).with("keys", keys))?;
+    Ok(Exit::Done)
 }
 
 /// Steps with keys go to the writers. For all others the answer is awaited, so that no key overtakes its
@@ -103,8 +142,8 @@ pub(super) fn raise_revision(client: &mut Client, above: Index) -> Result<(), Cl
 
 pub(in crate::cltraft) fn incomplete(why: String) -> CliError {
     CliError::Unknown(format!(
-        "{why}\nThe cluster may hold a part of the keys, and is marked as incomplete until you run the \
-         command again, or remove all keys (FLUSHALL)"
+        "{why}\nThe cluster may hold a part of the keys, and is marked as incomplete. Run the command \
+         again, keep that part with `cltraft restore --abort`, or remove all keys (FLUSHALL)"
     ))
 }
 
@@ -120,6 +159,11 @@ fn write_batches(
 }
 
 pub(super) fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String> {
+    if try_write(client, command)? { Ok(()) } else { Err(TAKEN_OVER.to_owned()) }
+}
+
+/// Returns whether the step is accepted.
+pub(super) fn try_write(client: &mut Client, command: Vec<u8>) -> Result<bool, String> {
     let in_words = |error: ClientError| match &error {
         ClientError::NotDone { why: ErrorCause::Rejected(why), .. }
             if why.contains("too large") =>
@@ -128,10 +172,7 @@ pub(super) fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String>
         }
         _ => error.to_string(),
     };
-    match client.load(command).map_err(in_words)? {
-        Loaded::Accepted => Ok(()),
-        Loaded::Refused | Loaded::RefusedAgain => Err(TAKEN_OVER.to_owned()),
-    }
+    Ok(client.load(command).map_err(in_words)? == Loaded::Accepted)
 }
 
 /// Collects keys and leases into entries. A lease must come before its keys.

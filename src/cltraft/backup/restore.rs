@@ -1,9 +1,10 @@
 //! `cltraft restore`: writes the keys of a backup into a running cluster, through its log. It does not
 //! restore members, sessions and the cluster's id, because they belong to the old cluster.
 //!
-//! Keys keep their revisions and versions ([`super::load`]). They become new writes instead if they are
-//! merged with the keys of a cluster, or if the cluster is too old for a load. Collections and
-//! the keys of other databases have no revisions to keep ([`super::records`]).
+//! Keys keep their revisions and versions, and the cluster holds its clients meanwhile
+//! ([`super::load`]). Keys become new writes instead if they are merged with the keys of a cluster, or
+//! if the cluster is too old for a load ([`super::merge`]). Collections and the keys of other databases
+//! have no revisions to keep ([`super::records`]).
 //!
 //! It holds one key of the backup in memory at a time ([`super::source`]).
 
@@ -13,40 +14,30 @@ use super::super::{Exit, complain};
 use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases};
 use super::functions::{check_functions, restore_functions};
-use super::load::{KeySink, Loading, SendStep, raise_revision};
+use super::load::{KeySink, Loading, SendStep, incomplete, raise_revision, write_all};
+use super::merge::{Merge, cluster_time_ms};
 use super::name_of;
-use super::partial::merge_records;
 use super::queues::{check_queues, restore_queues};
 use super::records::{RecordSink, check_support, is_record};
 use super::source::VerifiedBackup;
 use super::users::BackupUsers;
-use super::window::Window;
-use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written, is_denial};
+use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
 use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
-use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
-    AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, LEVEL_9, Lease, LeaseId, Leases, Limits,
-    LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
+    AddPolicy, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId, Leases,
+    Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,
+    SavedState,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::sync::mpsc::sync_channel;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
-/// Keys and values in one write, in bytes. A longer pair goes alone. Every server accepts frames of this
-/// size.
-const BATCH_BYTES_MAX: usize = 32 * 1024;
-const BATCH_KEYS_MAX: usize = 1024;
-/// Writes under way. Each has its own session, so every write happens once, however often it is sent.
-const WRITERS: usize = 4;
 /// Keys that a message names.
 const TOLD_KEYS_MAX: usize = 5;
 
@@ -61,9 +52,9 @@ pub fn restore(
     if options.restoring.is_partial() {
         return super::partial::restore(client, file, options, out);
     }
-    let (mut expiring, mut has_records) = (0, false);
+    let (mut first_due_ms, mut has_records) = (u64::MAX, false);
     let (mut backup, state) = VerifiedBackup::open(file, &options.restoring, &mut |saved| {
-        expiring += usize::from(expires(&saved));
+        first_due_ms = first_due_ms.min(first_due_ms_of(&saved));
         has_records |= is_record(&saved);
         Ok(())
     })?;
@@ -72,52 +63,71 @@ pub fn restore(
     if has_records {
         check_support(client, "the backup has collections, or keys outside database 0")?;
     }
-    let capacity = Capacity::of(client)?;
+    let mut capacity = Capacity::of(client)?;
+    let mut merge = Merge::new(&capacity, false);
+    if old == OldKeys::Merge && before > 0 && !capacity.may_be_incomplete() {
+        capacity = capacity.with_eviction();
+        merge.survey(client, &capacity, &mut backup)?;
+    }
     check_fit(client, &capacity, (&mut backup, leases), old)?;
     let users = BackupUsers { users, replace_logins: options.restoring.with_users };
     users.check(client)?;
     check_functions(client, functions, &capacity.limits)?;
     check_queues(client, &state.protected)?;
-    let record_limits = has_records.then_some(capacity.limits);
-    let origin = match begin(client, &state, old, before)? {
-        Some(loading) => {
-            before = 0;
-            loading.run(client, config, |send| {
-                fill(loading, send, (&mut backup, leases), record_limits).map(|()| 0)
-            })?;
-            Origin::UpTo(state.revision)
-        }
-        None => {
-            if old == OldKeys::Replace {
-                remove_all(client)?;
-                before = 0;
-            }
-            for (id, lease) in leases.iter() {
-                restore_lease(client, id, lease)?;
-            }
-            if let Some(limits) = record_limits {
-                merge_records(client, &mut backup, limits, OnExisting::Overwrite, &is_record)?;
-            }
-            Origin::Entries(write_all(config, &mut backup, old)?)
-        }
+    let (origin, after) = if let Some(loading) = begin(client, &state, old, before)? {
+        before = 0;
+        backup.narrow_to(None);
+        let record_limits = has_records.then_some(capacity.limits);
+        let source = (&mut backup, leases);
+        write_all(client, config, |send| fill(loading, send, source, record_limits).map(|()| 0))
+            .map_err(incomplete)?;
+        // Clients are still held, so they neither change the digest nor miss a function.
+        let after = complete(client, &state, old);
+        loading.finish(client, 0)?;
+        let was_held = capacity.feature_level() >= Some(LEVEL_10) && old != OldKeys::Merge;
+        (if was_held { Origin::OnlyBackup } else { Origin::UpTo(state.revision) }, after?)
+    } else {
+        before = if old == OldKeys::Replace { 0 } else { before };
+        prepare_writes(client, leases, old)?;
+        // Below level 8, a record would raise the level by itself. A user may lack the permission.
+        let takes_records = has_records
+            || (capacity.feature_level() >= Some(LEVEL_8) && check_support(client, "").is_ok());
+        let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
+        merge.write(client, &mut backup, takes_records, again)?;
+        (Origin::Entries(merge.indexes), complete(client, &state, old)?)
     };
-    let after = client.digest().map_err(perhaps_done)?;
-    restore_queues(client, state.protected)?;
-    // A library of another name may have a function of the same name.
-    let policy = if old == OldKeys::Replace { AddPolicy::Flush } else { AddPolicy::Replace };
-    restore_functions(client, functions, policy)?;
-    users.restore(client, config).map_err(perhaps_done)?;
     // Only from level 9 on does the digest of the cluster cover the order of lists.
     let digest = if after.digest == digests.old { after.digest } else { digests.at(LEVEL_9) };
+    // This comes before the users of the backup, with which this one may lose its permissions.
+    let verdict = match before {
+        _ if after.digest == digest => Ok(Exit::Done),
+        0 => explain(client, &origin, first_due_ms),
+        _ => {
+            complain("the cluster held keys before, so another digest is to be expected");
+            Ok(Exit::Done)
+        }
+    };
+    users.restore(client, config).map_err(perhaps_done)?;
     unless_enough(report(file, (keys, digest), &after, options.output, out))?;
-    if after.digest == digest {
-        return Ok(Exit::Done);
+    verdict
+}
+
+/// What a load does besides the keys, as ordinary writes.
+fn prepare_writes(client: &mut Client, leases: &Leases, old: OldKeys) -> Result<(), ClientError> {
+    if old == OldKeys::Replace {
+        remove_all(client)?;
     }
-    if before > 0 {
-        complain("the cluster held keys before, so that this is to be expected");
-        return Ok(Exit::Done);
-    }
-    explain(client, &origin, expiring, after.keys < keys)
+    leases.iter().try_for_each(|(id, lease)| restore_lease(client, id, lease))
+}
+
+/// Restores the queues and the functions, and returns the digest of the keys.
+fn complete(client: &mut Client, backup: &SavedState, old: OldKeys) -> Result<Digest, CliError> {
+    let after = client.digest().map_err(perhaps_done)?;
+    restore_queues(client, backup.protected.clone())?;
+    // A library of another name may have a function of the same name.
+    let policy = if old == OldKeys::Replace { AddPolicy::Flush } else { AddPolicy::Replace };
+    restore_functions(client, &backup.functions, policy)?;
+    Ok(after)
 }
 
 fn report(
@@ -150,13 +160,19 @@ fn report(
     out.flush()
 }
 
-/// Whether the key expires, or has a field that does.
-fn expires(saved: &SavedKey) -> bool {
-    saved.expires_at > 0 || matches!(&saved.data, Data::Collection(it) if it.first_due().is_some())
+/// When the key or the first of its fields expires. `u64::MAX`: never.
+fn first_due_ms_of(saved: &SavedKey) -> u64 {
+    let of_key = if saved.expires_at > 0 { saved.expires_at } else { u64::MAX };
+    match &saved.data {
+        Data::Collection(it) => it.first_due().map_or(of_key, |(due_ms, _)| due_ms.min(of_key)),
+        Data::String(_) => of_key,
+    }
 }
 
 /// The revisions that restored keys have.
 enum Origin {
+    /// No client has written before the digest was taken.
+    OnlyBackup,
     UpTo(Index),
     Entries(BTreeSet<Index>),
 }
@@ -177,8 +193,10 @@ fn begin(
         OldKeys::Replace => ExistingKeys::Replace,
     };
     let has_keys = || {
+        let what =
+            if keys > 0 { format!("{keys} keys") } else { "new keys or held jobs".to_owned() };
         CliError::Input(format!(
-            "the cluster has {keys} keys: nothing was done; --replace removes them first; --merge \
+            "the cluster has {what}: nothing was done; --replace removes them first; --merge \
          overwrites those of the same name, and leaves the others; --keep-existing restores only the \
              missing ones"
         ))
@@ -265,14 +283,9 @@ fn remove_all(client: &mut Client) -> Result<(), ClientError> {
 
 /// Why a cluster that was empty has other contents than the backup. Each key knows the log entry that
 /// wrote it last, so it is certain which keys clients have written meanwhile.
-fn explain(
-    client: &mut Client,
-    origin: &Origin,
-    expiring: usize,
-    has_fewer_keys: bool,
-) -> Result<Exit, CliError> {
+fn explain(client: &mut Client, origin: &Origin, first_due_ms: u64) -> Result<Exit, CliError> {
     let (mut count, mut some) = (0, Vec::new());
-    let mut next = Some(Vec::new());
+    let mut next = (!matches!(origin, Origin::OnlyBackup)).then(Vec::new);
     while let Some(start) = next {
         let page = client
             .range(Range {
@@ -288,6 +301,7 @@ fn explain(
         let keys: Vec<Vec<u8>> = page.pairs.into_iter().map(|(key, _)| key).collect();
         let versions = client.versions(&keys).map_err(perhaps_done)?;
         let is_theirs = |at: &Index| match origin {
+            Origin::OnlyBackup => false,
             Origin::UpTo(newest) => at > newest,
             Origin::Entries(written) => *at != 0 && !written.contains(at),
         };
@@ -305,19 +319,17 @@ fn explain(
             "clients have written meanwhile, and {count} keys are as they wrote them: {some}{}",
             if count > TOLD_KEYS_MAX { " and others" } else { "" }
         ));
+    } else if first_due_ms <= cluster_time_ms(client).map_err(perhaps_done)? {
+        complain("keys or fields have expired since the backup, which changes the digest");
         return Ok(Exit::Done);
+    } else {
+        complain("the keys are not those of the backup: have clients written meanwhile?");
     }
-    if expiring > 0 {
-        complain(&format!(
-            "{expiring} of the keys go by themselves; the time of some may have come"
-        ));
-        return Ok(Exit::Done);
+    if !matches!(origin, Origin::OnlyBackup) {
+        complain(
+            "run it again with --merge or --replace; below feature level 10, stop the clients",
+        );
     }
-    if !has_fewer_keys {
-        complain("have clients written to collections or other databases meanwhile?");
-        return Ok(Exit::Done);
-    }
-    complain("keys of the backup are missing: has somebody deleted them meanwhile?");
     Ok(Exit::No)
 }
 
@@ -328,117 +340,6 @@ fn restore_lease(client: &mut Client, id: LeaseId, lease: Lease) -> Result<(), C
         Err(ClientError::NotDone { why: ErrorCause::Refused(Refusal::LeaseExists), .. }) => Ok(()),
         granted => granted.map_err(perhaps_done),
     }
-}
-
-struct KeyBatch {
-    write: OneWrite,
-    bytes: usize,
-}
-
-enum OneWrite {
-    /// Keys and values, encoded.
-    Many(Vec<u8>),
-    /// A key that does not stay for ever.
-    Until { key: Vec<u8>, value: Vec<u8>, stay: Stay },
-}
-
-impl KeyBatch {
-    fn carry_out(&self, client: &mut Client) -> Result<Written, ClientError> {
-        match &self.write {
-            OneWrite::Many(encoded) => {
-                client.put_many(Blobs::new(encoded).expect("it was just encoded"))
-            }
-            OneWrite::Until { key, value, stay } => {
-                client.put_until(key, value, Expiry::from(*stay))
-            }
-        }
-    }
-}
-
-/// Passes on the strings of database 0 as writes.
-fn for_each_batch(
-    backup: &mut VerifiedBackup,
-    send: &mut dyn FnMut(KeyBatch) -> Result<(), String>,
-) -> Result<(), String> {
-    let (mut items, mut bytes) = (Vec::<Vec<u8>>::new(), 0);
-    let close = |items: &mut Vec<Vec<u8>>, bytes: &mut usize| {
-        let write =
-            OneWrite::Many(Blobs::to_bytes(std::mem::take(items).iter().map(Vec::as_slice)));
-        KeyBatch { write, bytes: std::mem::take(bytes) }
-    };
-    backup.for_each_key(&mut |saved| {
-        let Some((value, &KeyStat { stay, .. })) = plain_string(&saved) else { return Ok(()) };
-        let (key, value) = (saved.key.to_vec(), value.to_vec());
-        let pair = key.len() + value.len();
-        if stay != Stay::FOREVER {
-            return send(KeyBatch { write: OneWrite::Until { key, value, stay }, bytes: pair });
-        }
-        let is_full = bytes + pair > BATCH_BYTES_MAX || items.len() >= 2 * BATCH_KEYS_MAX;
-        if is_full && !items.is_empty() {
-            send(close(&mut items, &mut bytes))?;
-        }
-        items.extend([key, value]);
-        bytes += pair;
-        Ok(())
-    })?;
-    if items.is_empty() { Ok(()) } else { send(close(&mut items, &mut bytes)) }
-}
-
-/// What the writers have achieved.
-#[derive(Default)]
-struct Writes {
-    indexes: BTreeSet<Index>,
-    bytes: u64,
-    error: Option<ClientError>,
-}
-
-/// Returns the log indexes of the writes.
-fn write_all(
-    config: &ClientConfig,
-    backup: &mut VerifiedBackup,
-    old: OldKeys,
-) -> Result<BTreeSet<Index>, CliError> {
-    let (sender, receiver) = sync_channel::<KeyBatch>(0);
-    let (receiver, writes) = (Mutex::new(receiver), Mutex::new(Writes::default()));
-    let (window, has_failed) = (Window::default(), || unlocked(&writes).error.is_some());
-    // After a failure, the writers only take what is sent, so that the sender never waits in vain.
-    let write_batches = || {
-        let mut client = Client::new(ClientConfig { seed: fastrand::u64(..), ..config.clone() });
-        let next = || unlocked(&receiver).recv().ok();
-        for batch in std::iter::from_fn(next).filter(|_| !has_failed()) {
-            let written = window.admit(batch.bytes, || batch.carry_out(&mut client));
-            let mut writes = unlocked(&writes);
-            match written {
-                Ok(written) => {
-                    writes.indexes.insert(written.index);
-                    writes.bytes += batch.bytes as u64;
-                }
-                Err(error) => _ = writes.error.get_or_insert(error),
-            }
-        }
-    };
-    let read = thread::scope(|scope| {
-        (0..WRITERS).for_each(|_| drop(scope.spawn(write_batches)));
-        let sender = sender;
-        for_each_batch(backup, &mut |batch| match has_failed() || sender.send(batch).is_err() {
-            true => Err("a write has failed".to_owned()),
-            false => Ok(()),
-        })
-    });
-    let Writes { indexes, bytes, error } = std::mem::take(&mut *unlocked(&writes));
-    let trouble = match (error, read) {
-        (None, Ok(())) => return Ok(indexes),
-        (Some(error), _) => perhaps_done(error).into(),
-        (None, Err(why)) => CliError::Unknown(why),
-    };
-    let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
-    let done = format_bytes(bytes);
-    complain(&format!("{done} were restored before it failed; run it again with {again}"));
-    Err(trouble)
-}
-
-fn unlocked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Some keys were written, so "not done" would be wrong.

@@ -28,6 +28,8 @@ pub(super) struct VerifiedBackup {
     header: Option<BackupHeader>,
     /// Visitors see only these keys.
     selection: Selection,
+    /// For each of those, in their order: whether visitors still see it.
+    narrowed: Option<Vec<bool>>,
 }
 
 pub(super) type Visit<'a> = &'a mut dyn FnMut(SavedKey) -> Result<(), String>;
@@ -65,7 +67,7 @@ impl VerifiedBackup {
             (None, None) => copy_of(&mut open(file)?.0, &name).map_err(not_done)?,
         };
         let selection = options.selection.clone();
-        let mut backup = VerifiedBackup { file, name, header: None, selection };
+        let mut backup = VerifiedBackup { file, name, header: None, selection, narrowed: None };
         let state = backup.read(visit).map_err(not_done)?;
         match state.summary.is_incomplete {
             true => Err(not_done(format!("{} {LACKS_KEYS}", backup.name))),
@@ -76,6 +78,11 @@ impl VerifiedBackup {
     /// Reads the file again, and shows the progress.
     pub fn for_each_key(&mut self, visit: Visit<'_>) -> Result<(), String> {
         self.read(visit).map(drop)
+    }
+
+    /// Hides some of the selected keys from later visitors. `None` shows all of them again.
+    pub fn narrow_to(&mut self, keys: Option<Vec<bool>>) {
+        self.narrowed = keys;
     }
 
     fn read(&mut self, visit: Visit<'_>) -> Result<SavedState, String> {
@@ -97,11 +104,13 @@ impl VerifiedBackup {
             return Err(format!("{} was overwritten during the restore", self.name));
         }
         let mut keys = KeyStream::returning_jobs();
+        let mut is_shown = self.narrowed.iter().flatten();
         while let Some(piece) = reader.next_piece().map_err(bad)? {
             let ended = keys.feed(&piece).map_err(|malformed| bad(reader.damaged(malformed)))?;
             ended
                 .into_iter()
                 .filter(|it| self.selection.has(it.db, &it.key))
+                .filter(|_| is_shown.next() != Some(&false))
                 .try_for_each(&mut *visit)?;
             progress.bar(reader.bytes, reader.header.bytes, format_bytes);
         }

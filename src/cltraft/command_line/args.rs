@@ -58,6 +58,7 @@ pub(crate) enum Action {
     Export(ExportPlan),
     Rewind(super::backups::RewindPlan),
     Archive(super::backups::ArchiveCommand),
+    AbortRestore,
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -309,6 +310,9 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("import", []) => import(given, env).map(Action::Import),
         ("rewind", words) => super::backups::rewind(words, given).map(Action::Rewind),
         ("archive", words) => super::backups::archive(words, given).map(Action::Archive),
+        ("restore", words) if given.has("abort") => {
+            super::backups::check_abort(words, given).map(|()| Action::AbortRestore)
+        }
         ("export", []) => export(given).map(Action::Export),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {

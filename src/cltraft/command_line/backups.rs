@@ -281,6 +281,14 @@ pub(super) fn restore_to(
     }))
 }
 
+pub(super) fn check_abort(words: &[Vec<u8>], given: &Given) -> Result<(), String> {
+    let mut others = super::table::find("restore").into_iter().flat_map(|row| row.options);
+    match words.is_empty() && !others.any(|it| it.name != "abort" && given.has(it.name)) {
+        true => Ok(()),
+        false => Err("takes nothing else with --abort".to_owned()),
+    }
+}
+
 fn old_keys(given: &Given) -> Result<OldKeys, String> {
     let ways = ["merge", "replace", "keep-existing"];
     let ways: Vec<_> = ways.into_iter().filter(|way| given.has(way)).collect();

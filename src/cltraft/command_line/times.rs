@@ -21,7 +21,7 @@ const ZONES: [(&str, i8); 20] = [
     ("edt", -4), ("mst", -7), ("mdt", -6), ("pst", -8), ("pdt", -7),
 ];
 
-/// A Unix time with a number from this one on counts milliseconds. As seconds it would be in the year 5138.
+/// From this number on, a Unix time counts milliseconds. As seconds it would be in the year 5138.
 const FIRST_UNIX_MS: f64 = 1e11;
 
 const NOT_UNDERSTOOD: &str = "is no time: write for example \"5m ago\", 14:05, \"2027-01-31 14:05\", \
@@ -246,7 +246,8 @@ mod tests {
             2027-01-31 14:05:00 UTC|2027-01-31T14:05:00UTC|2027-01-31T14:05:00,000000000+00:00|\
             2027-01-31 15:05|2027-01-31T15:05:00|2027/01/31 15:05:00|15:05|14:05 UTC|3:05pm|today 15:05|\
             Sun Jan 31 14:05:00 UTC 2027|Sun Jan 31 15:05:00 CET 2027|Sun Jan 31 03:05:00 PM CET 2027|\
-            Sun 31 Jan 2027 09:05:00 AM EST|Sun Jan 31 17:05:00 +03 2027|Sun, 31 Jan 2027 14:05:00 +0000|\
+            Sun 31 Jan 2027 09:05:00 AM EST|Sun Jan 31 17:05:00 +03 2027|\
+            Sun, 31 Jan 2027 14:05:00 +0000|\
             31 Jan 2027 15:05:00.000|January 31, 2027 15:05|Jan 31 15:05:00|\
             2027-01-31 14:05:00 +0000 UTC|@1801404300|1801404300|1801404300.0|@1801404300000|\
             90m ago|90 minutes ago|1h 30m ago|1.5 hours ago|an hour 30 min ago|1h30m";
@@ -276,8 +277,9 @@ mod tests {
 
     #[test]
     fn nothing_is_guessed() {
-        let texts = "|ago|soon|ééé|1é:é|01/02/2027|31.01.2027|2027-02-30|24:00|14:05.5|13:05 pm|14:05 CST|\
-            2027-01-31T14:05+25:00|Mon Jan 31 14:05:00 UTC 2027|14:05 15:05|Jan 2027|5 ago|1969-01-01|@|@-5";
+        let texts = "|ago|soon|ééé|1é:é|01/02/2027|31.01.2027|2027-02-30|24:00|14:05.5|13:05 pm|\
+            14:05 CST|5 ago|1969-01-01|\
+            2027-01-31T14:05+25:00|Mon Jan 31 14:05:00 UTC 2027|14:05 15:05|Jan 2027|@|@-5";
         for text in texts.split('|') {
             assert!(parsed(text).is_err(), "{text}: {:?}", parsed(text));
         }

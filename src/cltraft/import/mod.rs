@@ -134,6 +134,9 @@ impl Target {
             // That check is a write, which may raise the feature level.
             check_support(client, "Redis has collections and databases")?;
         }
+        if plan.merge.is_some() {
+            target.capacity = target.capacity.with_eviction();
+        }
         Ok(Target { is_dry_run: plan.is_dry_run, merge: plan.merge, ..target })
     }
 

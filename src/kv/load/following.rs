@@ -10,10 +10,12 @@
 //! Until the end, only the import's session may write, and no key expires or is evicted. Apply decides
 //! that, so it holds in every protocol and under every leader. The end closes the session, so an import
 //! that still runs can write nothing more.
+//!
+//! An exclusive load refuses the same writes. It needs no session, because it only sends its own steps.
 
 use super::{ExistingKeys, Load, LoadStep, Loads};
 use crate::kv::etcd::{TouchKind, touched};
-use crate::kv::op::Op;
+use crate::kv::op::{Op, Ops, Step};
 use crate::kv::session::Sessions;
 use crate::kv::{
     Answer, Command, Failure, FailureCode, FunctionsChange, LeaseChange, Outcome, Store,
@@ -25,6 +27,10 @@ use crate::util::resp::error_reply;
 /// The first sentence is Redis's, which libraries look for.
 pub(crate) const READ_ONLY_REPLICA: &str = "READONLY You can't write against a read only replica. The \
     cluster follows a Redis until `cltraft import --cut-over`; nothing was done";
+
+/// The first word is Redis's, after which libraries connect again.
+pub(crate) const LOADING: &str = "LOADING a restore or an import is incomplete; nothing was done. Wait \
+    for it, run it again, or end it with `cltraft restore --abort`";
 
 const BEGIN: u8 = 0;
 const KEEP_ALIVE: u8 = 1;
@@ -171,35 +177,56 @@ impl FollowState {
             stage: *stages.get(usize::from(reader.u8(WHAT)?)).ok_or(Malformed(WHAT))?,
         })
     }
+}
 
-    /// Whether the command may change keys, and is not the import's.
-    #[cold]
-    pub(in crate::kv) fn refuses(&self, command: &Command<'_>) -> bool {
-        let mut writes = false;
-        match command {
-            Command::Write { request: Some(request), .. } if request.session == self.session => {}
-            Command::Write { op, .. } => op.ops().for_each_step(|step| {
-                let is_harmless = matches!(
-                    step.op,
-                    Op::Watch { .. } | Op::RemoveExpired { .. } | Op::Publish { .. }
-                );
-                writes |= !step.op.is_read() && !is_harmless;
-            }),
-            Command::Txn(txn) => {
-                touched(txn.request, &mut |it| writes |= !matches!(it.kind, TouchKind::Read));
-            }
-            Command::Lease(LeaseChange::Grant { .. }) => writes = true,
-            // No key of a Redis has a lease, so the end of a lease removes none.
-            Command::Lease(LeaseChange::End(_))
-            | Command::OpenSession
-            | Command::Users(_)
-            | Command::Compact { .. } => {}
+fn may_change_keys(command: &Command<'_>) -> bool {
+    let mut writes = false;
+    match command {
+        Command::Write { op, .. } => op.ops().for_each_step(|step| {
+            let is_harmless =
+                matches!(step.op, Op::Watch { .. } | Op::RemoveExpired { .. } | Op::Publish { .. });
+            writes |= !step.op.is_read() && !is_harmless;
+        }),
+        Command::Txn(txn) => {
+            touched(txn.request, &mut |it| writes |= !matches!(it.kind, TouchKind::Read));
         }
-        writes
+        Command::Lease(LeaseChange::Grant { .. }) => writes = true,
+        // No key of a Redis has a lease, and a load leaves out the keys of a lease that has ended.
+        Command::Lease(LeaseChange::End(_))
+        | Command::OpenSession
+        | Command::Users(_)
+        | Command::Compact { .. } => {}
     }
+    writes
 }
 
 impl Loads {
+    /// Whether only an import or an exclusive load may write.
+    #[inline]
+    pub fn has_one_writer(&self) -> bool {
+        self.is_exclusive || self.active_import().is_some()
+    }
+
+    /// The outcome of a command that only that writer may send. No session remembers it.
+    #[cold]
+    pub fn refusal_of(&self, command: &Command<'_>) -> Option<Outcome> {
+        let (session, ops) = match command {
+            Command::Write { request, op } => (request.map(|it| it.session), Some(op.ops())),
+            _ => (None, None),
+        };
+        if let Some(import) = self.active_import() {
+            let is_refused = session != Some(import.session) && may_change_keys(command);
+            return is_refused.then(Outcome::read_only);
+        }
+        // `FLUSHALL` ends a load. A transaction that only reads would see a part of the keys.
+        let is_refused = match ops {
+            Some(Ops::One(Step { op: Op::FlushAll, .. })) => false,
+            Some(Ops::Transaction(_)) => true,
+            _ => may_change_keys(command),
+        };
+        is_refused.then(|| Outcome::reply(error_reply(LOADING)))
+    }
+
     /// The import that the cluster follows now.
     #[inline]
     pub fn active_import(&self) -> Option<&FollowState> {
@@ -224,11 +251,13 @@ impl Loads {
             }
             LoadStep::Begin { existing: ExistingKeys::Refuse, .. }
             | LoadStep::Raise { .. }
+            | LoadStep::Abort
             | LoadStep::Open
                 if is_foreign =>
             {
                 Outcome::read_only()
             }
+            LoadStep::Abort => Outcome::Swapped(self.keep_what_has_arrived(index, store)),
             LoadStep::Begin { .. } => {
                 let outcome = self.apply_step(load, index, store);
                 if outcome == Outcome::Swapped(true) {
@@ -244,6 +273,12 @@ impl Loads {
                 self.apply_step(load, index, store)
             }
         }
+    }
+
+    /// Returns false if no load is incomplete.
+    fn keep_what_has_arrived(&mut self, index: Index, store: &mut Store) -> bool {
+        let finish = Load { id: self.incomplete, step: LoadStep::Finish { above: 0 } };
+        self.is_incomplete() && self.apply_step(&finish, index, store) == Outcome::Swapped(true)
     }
 
     pub fn forget_import(&mut self, sessions: &mut Sessions) {
@@ -278,7 +313,8 @@ impl Loads {
                     _ => active.is_some_and(|import| import.id == successor_of),
                 };
                 let existing = if replaces { ExistingKeys::Replace } else { ExistingKeys::Refuse };
-                let begin = Load { id, step: LoadStep::Begin { above: 0, existing } };
+                let begin =
+                    Load { id, step: LoadStep::Begin { above: 0, existing, is_exclusive: false } };
                 if !may_begin || self.apply_step(&begin, index, store) != Outcome::Swapped(true) {
                     return false;
                 }
@@ -309,8 +345,7 @@ impl Loads {
                     if !keeps_incomplete {
                         return false;
                     }
-                    let finish = Load { id: self.incomplete, step: LoadStep::Finish { above: 0 } };
-                    self.apply_step(&finish, index, store);
+                    self.keep_what_has_arrived(index, store);
                 }
                 self.end_import(FollowStage::Promoted, sessions);
                 true
@@ -332,19 +367,37 @@ impl Failure {
         Failure { code: FailureCode::NotPossible, message, leader: None }
     }
 
+    /// Binary clients try again after this code.
+    pub(crate) fn loading() -> Failure {
+        Failure { code: FailureCode::Overloaded, message: LOADING.to_owned(), leader: None }
+    }
+
+    /// Every protocol can report a failure, so an outcome of [`Loads::refusal_of`] becomes one.
+    #[inline]
+    pub(crate) fn of_refusal(outcome: &Outcome) -> Option<Failure> {
+        match outcome.as_reply()?.strip_prefix(b"-")? {
+            error if error.starts_with(b"READONLY ") => Some(Failure::read_only()),
+            error if error.starts_with(LOADING.as_bytes()) => Some(Failure::loading()),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        self.code == FailureCode::Overloaded && self.message.starts_with("LOADING ")
+    }
+
     pub(crate) fn is_read_only(&self) -> bool {
         self.code == FailureCode::NotPossible && self.message.starts_with("READONLY ")
     }
 }
 
 impl Answer {
-    /// The answer to an applied write. Every protocol can report a failure, so a refusal by
-    /// [`Outcome::read_only`] becomes one.
+    /// The answer to an applied write.
     #[inline]
     pub(crate) fn of_entry(outcome: Outcome, index: Index, leader: NodeId) -> Answer {
-        if outcome.as_reply().is_some_and(|reply| reply.starts_with(b"-READONLY ")) {
-            return Answer::Failed(Failure::read_only());
+        match Failure::of_refusal(&outcome) {
+            Some(failure) => Answer::Failed(failure),
+            None => Answer::Written { outcome, index, leader },
         }
-        Answer::Written { outcome, index, leader }
     }
 }

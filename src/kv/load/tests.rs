@@ -34,7 +34,7 @@ fn accepts(machine: &mut Machine, id: u64, step: LoadStep<'_>) -> bool {
 }
 
 fn begin(above: Index) -> LoadStep<'static> {
-    LoadStep::Begin { above, existing: ExistingKeys::Refuse }
+    LoadStep::Begin { above, existing: ExistingKeys::Refuse, is_exclusive: false }
 }
 
 fn keys(key: &[u8], stay: Stay) -> LoadStep<'_> {
@@ -234,7 +234,11 @@ fn an_interrupted_load_is_repeated_unless_that_would_lose_a_write() {
     assert_eq!(machine.store().get(b"k").as_deref(), Some(&b"of a client"[..]));
     assert!(!accepts(&mut reloaded(&mut machine), 3, begin(100)));
     for (id, existing, keys) in [(3, ExistingKeys::Resume, 1), (4, ExistingKeys::Replace, 0)] {
-        assert!(accepts(&mut machine, id, LoadStep::Begin { above: 100, existing }));
+        assert!(accepts(
+            &mut machine,
+            id,
+            LoadStep::Begin { above: 100, existing, is_exclusive: false }
+        ));
         assert_eq!(machine.store().len(), keys);
     }
     write(&mut machine, WriteOp::Flush);
@@ -415,4 +419,40 @@ fn no_command_crashes_on_wrong_elements() {
         expire(&mut machine);
         assert_eq!(reloaded(&mut machine).digest(), machine.digest());
     }
+}
+
+#[test]
+fn an_exclusive_load_refuses_writes_across_a_snapshot_until_it_is_aborted_or_the_level_falls() {
+    let step = |machine: &mut Machine, id, step| {
+        let command = Load { id, step }.to_bytes();
+        assert_eq!(Command::level(&command), LEVEL_10);
+        apply(machine, Payload::Command(command.into())) == Some(Outcome::Swapped(true))
+    };
+    let set_level = |machine: &mut Machine, level| {
+        apply(machine, Payload::Members(Rc::new(Membership { level, ..Membership::default() })));
+    };
+    let takes_writes = |machine: &mut Machine| {
+        write(machine, WriteOp::Put { key: b"theirs", value: b"v" });
+        machine.store().stat(b"theirs").is_some()
+    };
+    let begin = |existing| LoadStep::Begin { above: 100, existing, is_exclusive: true };
+    let mut machine = machine();
+    set_level(&mut machine, LEVEL_10);
+    assert!(step(&mut machine, 1, begin(ExistingKeys::Refuse)));
+    assert!(accepts(&mut machine, 1, keys(b"old", Stay::FOREVER)));
+    let mut machine = reloaded(&mut machine);
+    assert!(!takes_writes(&mut machine));
+    assert!(
+        step(&mut machine, 2, begin(ExistingKeys::Refuse)),
+        "a refused write is in no one's way"
+    );
+    assert!(accepts(&mut machine, 2, keys(b"k", Stay::FOREVER)));
+
+    assert!(step(&mut machine, 3, LoadStep::Abort) && !step(&mut machine, 3, LoadStep::Abort));
+    assert!(!accepts(&mut machine, 2, keys(b"late", Stay::FOREVER)));
+    assert!(takes_writes(&mut machine) && machine.store().total_keys() == 2);
+
+    assert!(step(&mut machine, 4, begin(ExistingKeys::Replace)) && !takes_writes(&mut machine));
+    set_level(&mut machine, LEVEL_9);
+    assert!(takes_writes(&mut machine) && machine.is_incomplete());
 }

@@ -328,6 +328,7 @@ impl ReadOp {
         let ReadOp::Redis(read) = self else { return 0 };
         match &read.what {
             Reading::Command(encoded) => Invocation::level_of(encoded),
+            Reading::Typed(_, super::Sees::Digests) => crate::kv::LEVEL_10,
             Reading::Typed(..) => COLLECTIONS_LEVEL,
         }
     }

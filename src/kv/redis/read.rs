@@ -15,6 +15,7 @@ const STRINGS: u8 = 0;
 const KEYS: u8 = 1;
 const COMMAND: u8 = 2;
 const PAGE: u8 = 3;
+const DIGESTS: u8 = 4;
 
 /// What a reply takes for each element besides its bytes, roughly.
 const ELEMENT_REPLY_BYTES: usize = 16;
@@ -47,6 +48,9 @@ pub(crate) enum Sees {
     /// Like `Keys`, but for a range, whose result is the reply to `SCAN` with this cursor. Only nodes of
     /// version 8 know it, and the log never has it.
     Page(u64, Option<Type>),
+    /// Like `Keys`, but in place of its version each key has a hash of its name, its contents and its
+    /// lifetime. It needs feature level 10.
+    Digests,
 }
 
 impl Reading {
@@ -123,6 +127,10 @@ impl RedisRead {
                 put_option(out, *only, |out, only| put_u8(out, only as u8));
                 op.encode(out);
             }
+            Reading::Typed(op, Sees::Digests) => {
+                put_u8(out, DIGESTS);
+                op.encode(out);
+            }
             Reading::Command(bytes) => {
                 put_u8(out, COMMAND);
                 out.extend_from_slice(bytes);
@@ -142,6 +150,10 @@ impl RedisRead {
                 let sees = Sees::Page(reader.u64("cursor")?, read_type(reader)?);
                 let range = Some(read_typed(reader)?).filter(|op| matches!(op, ReadOp::Range(_)));
                 Reading::Typed(range.ok_or(Malformed("what to scan"))?, sees)
+            }
+            DIGESTS => {
+                let keys = Some(read_typed(reader)?).filter(|op| matches!(op, ReadOp::Versions(_)));
+                Reading::Typed(keys.ok_or(Malformed("keys to hash"))?, Sees::Digests)
             }
             COMMAND => {
                 let whole = reader.rest();
@@ -173,6 +185,11 @@ impl ReadOp {
                 level >= LEVEL_9 && store.next_expiry().is_some_and(|at_ms| at_ms <= now);
             let is_gone = |key: &[u8]| hides_keys && has_expired(store, key, now);
             return range.page(store.scan(cursor, range), only, is_gone, budget).map(Found::reply);
+        }
+        if let (ReadOp::Versions(keys), Sees::Digests) = (self, sees) {
+            let digest =
+                |key| store.strings().digest_of(key).or(store.collections().digest_of(key));
+            return Ok(Found::Versions(keys.iter().map(|key| digest(key).unwrap_or(0)).collect()));
         }
         let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
         match self {

@@ -58,10 +58,11 @@ pub(crate) struct Outline {
     pub bytes: u64,
 }
 
-/// A head and its `bytes` without the state of an import, a setback of the time and an exchange of
-/// databases, which no restore needs.
+/// A head and its `bytes` without the state of an import, a setback of the time, an exchange of
+/// databases and the mark of an exclusive load, which no restore needs.
 fn without_unneeded(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
     let loads = &mut head.figures.loads;
+    loads.is_exclusive = false;
     let dropped_bytes = loads.import.take().map_or(0, |_| FollowState::ENCODED_BYTES)
         + loads.setback.take().map_or(0, |_| super::Setback::ENCODED_BYTES)
         + loads.exchanged_at.take().map_or(0, |_| size_of::<u64>());
@@ -121,6 +122,7 @@ impl Downgrade {
                     if self.protocol < LEVEL_9 && head.figures.loads.import.is_some()
                         || head.figures.loads.setback.is_some()
                         || head.figures.loads.exchanged_at.is_some()
+                        || head.figures.loads.is_exclusive
                     {
                         let (head, shorter) = without_unneeded(head, bytes);
                         self.source_bytes =

@@ -11,8 +11,10 @@ use crate::kv::history::HistoryLoader;
 use crate::kv::level::members_count_versions;
 use crate::kv::redis::DATABASES;
 use crate::kv::store::databases::digests_of_database;
+use crate::kv::table::Meta;
 use crate::kv::{
-    Data, EntryMoment, Functions, Item, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Store, Users,
+    Data, EntryMoment, Functions, Item, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Stay, Store,
+    Users,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader};
@@ -44,6 +46,19 @@ impl SavedKey {
     /// Redis has no leases, so a key with one expires after the lease's time to live.
     pub fn end_lease_from(&mut self, now_ms: u64) {
         self.expires_at = self.lease_ms.map_or(self.expires_at, |ms| now_ms.saturating_add(ms));
+    }
+
+    /// What a read with `Sees::Digests` finds in a store that has just this key.
+    pub fn digest(&self) -> u64 {
+        let Data::String(value) = &self.data else {
+            return self.digests_of_collection().unwrap_or_default().new;
+        };
+        let meta = Meta { modified: 0, created: 0, version: 0, stay: self.stay() };
+        Item::with_meta(&self.key, value.clone(), meta).digests().new
+    }
+
+    pub fn stay(&self) -> Stay {
+        self.stat.as_ref().map_or(Stay::until(self.expires_at), |stat| stat.stay)
     }
 
     fn digests_of_collection(&self) -> Option<Digests> {

@@ -366,6 +366,11 @@ impl Table {
         item
     }
 
+    /// What a key adds to the digest from feature level 9 on.
+    pub(crate) fn digest_of(&self, key: &[u8]) -> Option<u64> {
+        self.get(key).map(|record| record.digests(xxh3_64(key)).new)
+    }
+
     /// The digests with all deferred hashes.
     #[inline]
     pub(super) fn complete_digests(&self) -> Digests {

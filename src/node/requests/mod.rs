@@ -487,8 +487,11 @@ impl Node {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let command = limits.decode_with(bytes, self.counts())?;
         // Apply would refuse it too. A node that is behind may have missed the cut-over.
-        if self.machine.is_read_only_for(&command) && self.has_applied_all_answered() {
-            return Err(Failure::read_only());
+        if let Some(refusal) = self.machine.refusal_by_load(&command)
+            && let Some(failure) = Failure::of_refusal(&refusal)
+            && self.has_applied_all_answered()
+        {
+            return Err(failure);
         }
         self.check_memory_for(&command, bytes.len(), measured_growth.is_some())?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;

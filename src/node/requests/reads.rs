@@ -214,6 +214,9 @@ impl Node {
         request: &Request,
         id: ReadId,
     ) -> Option<Wanted> {
+        if self.is_hidden_by_load(request) {
+            return Some(Wanted::Found(Answer::Failed(Failure::loading())));
+        }
         if let Request::Read(op) = request
             && let Some(command) = op.command()
         {
@@ -224,6 +227,15 @@ impl Node {
             Request::Read(op) if op.is_search() => None,
             request => Some(Wanted::Found(self.read_answer(request, id, usize::MAX).0)),
         }
+    }
+
+    /// Whether the request would see a part of an exclusive load. etcd's ranges have their own error.
+    #[inline]
+    fn is_hidden_by_load(&self, request: &Request) -> bool {
+        self.machine.is_loading_exclusively()
+            && matches!(request, Request::Get { .. } | Request::Read(_))
+            && !matches!(request, Request::Read(ReadOp::Etcd(_)))
+            && *request != Request::barrier()
     }
 
     /// The entry at this index has just been applied.
@@ -344,6 +356,7 @@ impl Node {
             };
             if let Request::Read(op) = &request
                 && let Some(range) = op.listed_range()
+                && !self.is_hidden_by_load(&request)
             {
                 let bytes_max = bytes_max.min(self.bounds_of_read().reply_bytes);
                 let listing = self.machine.begin_listing(range, bytes_max);
@@ -433,6 +446,7 @@ impl Node {
         let (index, leader) = (self.machine.applied(), raft::number(self.raft.id()));
         let (store, mut steps) = (self.machine.store(), 0);
         let answer = match request {
+            _ if self.is_hidden_by_load(request) => Answer::Failed(Failure::loading()),
             Request::Get { key } => match store.get(key) {
                 None if store.is_collection(key) => Answer::Failed(Failure::wrong_type()),
                 value => Answer::Value { value, index, leader },

@@ -338,7 +338,12 @@ impl Node {
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed
     /// one.
     pub(crate) fn read_for_script(&mut self, ticket: Ticket, read: Request, after: Index) {
-        self.begin_read(self.client_origin(ticket), read, after, None);
+        let origin = self.client_origin(ticket);
+        // The script has seen only a part of the keys.
+        if self.machine.is_loading_exclusively() {
+            return self.answer(origin, Answer::Failed(crate::kv::Failure::loading()));
+        }
+        self.begin_read(origin, read, after, None);
     }
 
     /// After a failure for this ticket: whether its script needs no answer, because it runs again.

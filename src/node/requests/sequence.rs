@@ -196,6 +196,7 @@ impl Node {
         self.term_in_charge().is_some()
             && self.raft.read_index() == Some(applied)
             && after.max(self.reads.floor) <= applied
+            && !self.machine.is_loading_exclusively()
     }
 
     /// Whether a new request is not held.

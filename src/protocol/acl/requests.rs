@@ -90,6 +90,10 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
             Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
         }
         Request::Digest => check_name(user, "digest"),
+        // A hash of a value can give that value away.
+        Request::Read(_) if request.reads_digests() => {
+            check_name(user, "dump").and(check_prefix(user, b""))
+        }
         Request::Read(op) => check_step(user, &op.step()),
         Request::Backup(_) => check_backup(user),
         Request::Member(request) => check_subcommand(user, "raft", member_subcommand(request)),
@@ -132,7 +136,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 LoadStep::Begin { .. } => ("flushall", "", None),
                 LoadStep::Leases(_) => ("lease", "grant", None),
                 LoadStep::Keys(keys) => ("mset", "", Some(keys.first()?.key)),
-                LoadStep::Records { .. } => ("restore", "", None),
+                LoadStep::Records { .. } | LoadStep::Abort => ("restore", "", None),
                 LoadStep::Follow(FollowStep::Functions(_)) => ("function", "restore", None),
                 LoadStep::Follow(FollowStep::KeepAlive) => return None,
                 LoadStep::Follow(_) => ("replicaof", "", None),

@@ -255,6 +255,7 @@ pub fn status_of_failure(failure: &Failure) -> RpcStatus {
         FailureCode::Overloaded if failure.is_store_full() => RpcStatus::NO_SPACE,
         // This node hears of the change in a moment.
         FailureCode::Overloaded if failure.is_about_users() => RpcStatus::NOT_DONE,
+        FailureCode::Overloaded if failure.is_loading() => described(Code::Unavailable),
         FailureCode::Overloaded => RpcStatus::TOO_MANY_REQUESTS,
         FailureCode::ShuttingDown => RpcStatus::STOPPED,
         FailureCode::NotPossible if failure.is_denial() => RpcStatus::PERMISSION_DENIED,

@@ -467,6 +467,7 @@ fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
         || failure.needs_login()
         || failure.is_wrong_type()
         || failure.is_read_only()
+        || failure.is_loading()
     {
         return put_error(out, &failure.message);
     }

@@ -162,6 +162,7 @@ impl View<'_> {
             ("maxmemory", &maxmemory),
             ("maxmemory_human", &human(maxmemory)),
             ("maxmemory_policy", &self.node.eviction_policy().name()),
+            ("evictable", self.node.evictable()),
             (
                 "mem_fragmentation_ratio",
                 &format_args!("{:.2}", resident as f64 / used.max(1) as f64),
@@ -333,7 +334,7 @@ impl View<'_> {
         let status = |is_ok| if is_ok { "ok" } else { "err" };
         let snapshot_status = status(storage.space == DiskSpace::Ok);
         let mut section = fields(&[
-            ("loading", &u8::from(node.is_loading())),
+            ("loading", &u8::from(node.is_loading() || node.machine().is_loading_exclusively())),
             ("async_loading", &0),
             ("rdb_changes_since_last_save", &(node.machine().applied() - snapshot_index)),
             ("rdb_bgsave_in_progress", &(is_taking_snapshot | u8::from(saves.is_wanted()))),

@@ -249,6 +249,10 @@ impl View<'_> {
                  `cltraft import --cut-over`, and add --force if Redis is lost"
             };
             add(ProblemKind::LoadIncomplete, what.to_string());
+        } else if node.machine().is_loading_exclusively() {
+            let what = "a restore or an import is incomplete, and clients are held: wait for it, run it \
+                again, or end it with `cltraft restore --abort`";
+            add(ProblemKind::LoadIncomplete, what.to_string());
         } else if node.machine().is_incomplete() {
             let what = "a restore or an import is incomplete: wait for it, run it again, or remove all \
                 keys (FLUSHALL)";

@@ -105,7 +105,7 @@ impl View<'_> {
 
     fn holds_clients(&self) -> Option<(ProblemKind, String)> {
         let what = match self.node.service() {
-            Service::Serving => return None,
+            Service::Serving | Service::Restoring => return None,
             Service::Starting if self.node.has_caught_up_once() => {
                 "the cluster does not have the password of --requirepass yet"
             }

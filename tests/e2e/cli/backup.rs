@@ -189,6 +189,8 @@ fn a_restore_that_was_killed_is_run_again() {
     assert_eq!(run(&mut cltraft(&cluster, &["backup", &file])).0, Some(0));
     let fresh = Cluster::start(1, &[]);
     fresh.await_leader();
+    // From level 10 on, no client can write after the interruption.
+    assert_eq!(run(&mut cltraft(&fresh, &["member", "level", "9"])).0, Some(0));
     let mut command = cltraft(&fresh, &["restore", &file]);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut client = fresh.client();
@@ -351,36 +353,4 @@ fn a_replacing_restore_that_was_killed_is_run_again() {
     wait_for_exit(&mut child);
     let (status, told, said) = run(&mut cltraft(&cluster, &["restore", "--replace", &file]));
     assert!(status == Some(0) && told.ends_with(", the same\n"), "{told}{said}");
-}
-
-#[test]
-fn clients_that_write_during_a_replacing_restore_keep_their_writes() {
-    let cluster = Cluster::start(1, &[]);
-    cluster.await_leader();
-    put_all(&mut cluster.client(), &many(3000));
-    let folder = Folder::new();
-    let (file, is_over) = (folder.file("b"), AtomicBool::new(false));
-    assert_eq!(run(&mut cltraft(&cluster, &["backup", &file])).0, Some(0));
-    let written = AtomicU64::new(0);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            let mut client = cluster.client();
-            while !is_over.load(Ordering::SeqCst) {
-                let number = written.load(Ordering::SeqCst) + 1;
-                client.put(b"theirs", number.to_string().as_bytes()).unwrap();
-                written.store(number, Ordering::SeqCst);
-            }
-        });
-        await_condition("the writer to write", || written.load(Ordering::SeqCst) > 0);
-        let (status, told, said) = run(&mut cltraft(&cluster, &["restore", "--replace", &file]));
-        is_over.store(true, Ordering::SeqCst);
-        assert!(status == Some(0) && told.ends_with(", not that of the backup\n"), "{told}{said}");
-        let explained =
-            "clients have written meanwhile, and 1 keys are as they wrote them: theirs\n";
-        assert_eq!(said, explained);
-    });
-    let mut client = cluster.client();
-    let last = written.load(Ordering::SeqCst).to_string();
-    assert_eq!(client.get(b"theirs").unwrap().value, Some(last.into()));
-    assert_eq!(client.digest().unwrap().keys, 3001);
 }

@@ -14,6 +14,7 @@ mod moving;
 mod port;
 mod rdb_transfers;
 mod refusals;
+mod restore_beside_clients;
 mod rewind;
 mod run_sh;
 mod single_node;

@@ -112,7 +112,7 @@ fn a_merge_counts_what_the_store_holds_on_the_way() {
     lines.extend(["RPUSH list @"; 8]);
     let cluster = started(&flags, &lines);
     let file = backup_of(&cluster);
-    Resp::connect(&cluster, 0).expect(&[("LSET a 0 new", "+OK")]);
+    Resp::connect(&cluster, 0).expect(&[("LSET a 0 new", "+OK"), ("RPUSH list more", ":9")]);
     is_refused(&cluster, &["restore", "--merge", &file], "until its replacement is whole");
     Resp::connect(&cluster, 0).expect(&[("DEL list", ":1")]);
     assert!(cltraft(&cluster, &["restore", "--merge", &file], 0).contains("the same"));

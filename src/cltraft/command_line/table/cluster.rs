@@ -158,7 +158,10 @@ files with other names. If the backup fails, all old ones stay. DIR needs disk s
 pub const RESTORE: CommandRow = CommandRow {
     name: "restore",
     synonyms: &["load"],
-    forms: &[("FILE", "write the keys of a backup or an archive into a cluster")],
+    forms: &[
+        ("FILE", "write the keys of a backup or an archive into a cluster"),
+        ("--abort", "end an interrupted restore or import"),
+    ],
     options: &[
         option("replace", "", "remove all keys of the cluster first"),
         option(
@@ -170,6 +173,7 @@ pub const RESTORE: CommandRow = CommandRow {
         option("db", "N", "restore only this database"),
         option("match", "PATTERN", "restore only the keys that fit this pattern, as in KEYS"),
         option("before", "WHEN", "the index of an entry, or a time such as 14:05 or '5m ago'"),
+        option("abort", "", "serve clients again, with the keys that have arrived"),
         option("with-users", "", "restore users and passwords, even if the cluster has its own"),
         option(
             "data-dir",
@@ -190,13 +194,14 @@ standard input.
 FILE may also be an archive, or a node's data directory. The command then restores their newest
 state, or the one that --before names. That needs as much memory as the data.
 
---keep-existing, --db and --match restore keys as new writes, and nothing else. They leave out
-the keys of leases, and then exit with 1.
+--keep-existing, --db and --match restore keys as new writes, and nothing else. They send only
+the keys that the cluster needs, and name those that they leave out. They exit with 1 if they
+leave out a key because its lease is gone.
 
---replace first removes all keys and leases, at one moment. Until the end, clients do not find
-keys that are not yet restored. They may write meanwhile. What they write stays, and the
-command names some of those keys. For an exact copy, stop the clients first. etcd's clients
-are refused until the end. After an interruption, run the command again.
+--replace first removes all keys and leases, at one moment. Until the end, the cluster holds
+the commands of its clients, and then answers LOADING. So does a restore into an empty cluster.
+After an interruption, run the command again, or end it with --abort. Below feature level 10
+clients are not held, and the command exits with 1 if they have written meanwhile.
 
 --data-dir lets a new cluster begin with a backup, so that no client can be faster. It writes
 the data directory of the first initial member, raft-0, before that node starts. The others

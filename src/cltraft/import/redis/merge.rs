@@ -11,7 +11,7 @@ use super::libraries::{LIST_LIBRARIES, has_namesake, library_name, listed_librar
 use super::session::Session;
 use super::snapshot::Counts;
 use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::capacity::{Footprint, KeyFootprint, key_in_words};
+use crate::cltraft::backup::capacity::{Capacity, Footprint, KeyFootprint, key_in_words};
 use crate::cltraft::backup::load::write_all;
 use crate::cltraft::backup::take;
 use crate::cltraft::command_line::import::OnConflict;
@@ -77,7 +77,7 @@ impl Counts {
         target: &Target,
     ) -> Result<(), CliError> {
         let Some(policy) = target.merge else { return Ok(()) };
-        self.footprint = self.merge.compare(client, policy).inspect_err(|_| {
+        self.footprint = self.merge.compare(client, &target.capacity, policy).inspect_err(|_| {
             complain(
                 "--merge needs a backup of the cluster to find conflicts: the import is not done",
             );
@@ -112,12 +112,17 @@ impl MergePlan {
         });
     }
 
-    fn compare(&mut self, client: &mut Client, policy: OnConflict) -> Result<Footprint, CliError> {
+    fn compare(
+        &mut self,
+        client: &mut Client,
+        capacity: &Capacity,
+        policy: OnConflict,
+    ) -> Result<Footprint, CliError> {
         let mut peak = Footprint::default();
         // The cluster holds a key until its replacement is whole, but only one such key at a time.
         let mut overlap: Option<KeyFootprint> = None;
         take(client, io::sink(), |present| {
-            let old = KeyFootprint::of(&present);
+            let old = capacity.lasting_footprint(&present);
             let Some(at) = self.positions.get(&name_hash(&present)) else { return peak.add(old) };
             let key = &mut self.keys[*at];
             let differs = key.fingerprint != fingerprint(&present);

@@ -267,7 +267,10 @@ impl Node {
     }
 
     fn may_serve_listed(&self) -> bool {
-        self.waiters.served.queues.has_listed() && !self.is_holding() && !self.defers_writes()
+        self.waiters.served.queues.has_listed()
+            && !self.is_holding()
+            && !self.defers_writes()
+            && !self.machine.is_loading_exclusively()
     }
 
     pub(super) fn has_pops_to_serve(&self) -> bool {

@@ -197,7 +197,7 @@ impl BinaryClient {
         }
         match body {
             // ACL rules are checked by the words of these, which only the Redis protocol has.
-            RequestBody::Ask(request) if request.needs_collections() => {
+            RequestBody::Ask(request) if request.is_only_for_nodes() => {
                 let message = "only a node may send this request; nothing was done".to_owned();
                 reply_failed(
                     context,

@@ -3,11 +3,13 @@
 //! Such a node answers questions about itself, and stale reads. Any other command stays unread until
 //! the node has started, for at most `--request-timeout`. `LOADING` ends the connection: libraries
 //! repeat a whole pipeline after that error, so no later command of it may run.
+//!
+//! During a restore, the same happens only to the commands that use keys.
 
 use super::RedisHandler;
 use super::commands::Words;
 use super::subscriptions::pubsub::concerns_log;
-use crate::kv::{FailureCode, is_pop};
+use crate::kv::{FailureCode, following, is_pop};
 use crate::node::{Node, Service};
 use crate::protocol::acl::{AclQuery, Credentials};
 use crate::protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
@@ -111,7 +113,11 @@ impl RedisHandler {
         if service == Service::Starting && is_taken_for_readiness(action, context.node) {
             return self.hold(context, words).err().map(Err);
         }
-        if service == Service::Serving || self.needs_no_service(action, context.node) {
+        if service == Service::Restoring && self.waits_for_restore(name, action) {
+            let held = self.hold(context, words);
+            return Some(held.and_then(|()| context.last_words(self, following::LOADING)));
+        }
+        if service.is_up_to_date() || self.needs_no_service(action, context.node) {
             self.end_hold(context, words)?;
             // The turns of a start are long, so the command may have lain in its socket all this time.
             let waited = context.now - context.shared.redis.opened_at;
@@ -146,6 +152,20 @@ impl RedisHandler {
             raft.term()
         );
         Some(self.refuse_command(context, words, &error))
+    }
+
+    fn waits_for_restore(&self, name: &str, action: &Action) -> bool {
+        match action {
+            Action::Local(local) => matches!(local, Local::Functions(_)),
+            Action::Transaction(command) => {
+                matches!(command, TransactionCommand::Exec(_) | TransactionCommand::Watch(_))
+            }
+            // `FLUSHALL` ends a restore.
+            _ if matches!(name, "flushall" | "publish" | "spublish") => {
+                self.collected.is_queueing()
+            }
+            _ => true,
+        }
     }
 
     fn needs_no_service(&self, action: &Action, node: &Node) -> bool {

@@ -51,6 +51,7 @@ impl GetRun {
     fn read_again(&self, answer: &Answer, form: Reply, node: &Node) -> Vec<u8> {
         let (machine, mut replies) = (node.machine(), Vec::new());
         let has_state = !machine.is_applying()
+            && !machine.is_loading_exclusively()
             && matches!(answer, Answer::Found { index, .. } if *index == machine.applied());
         let message = "the leader has changed; nothing was read, try again".to_owned();
         let changed =

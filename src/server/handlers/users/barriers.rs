@@ -7,7 +7,7 @@
 use super::Login;
 use crate::kv::{Answer, Request};
 use crate::net::ConnId;
-use crate::node::{Routing, Service};
+use crate::node::Routing;
 use crate::protocol::acl::Credentials;
 use crate::raft::Index;
 use crate::server::admission::{Pause, Step};
@@ -82,7 +82,7 @@ impl Context<'_> {
     }
 
     fn can_confirm_users(&self) -> bool {
-        self.node.service() == Service::Serving && !self.node.is_cut_off()
+        self.node.service().is_up_to_date() && !self.node.is_cut_off()
     }
 
     /// Whether a password may be right although it is still refused after [`Context::await_users`].

@@ -97,6 +97,9 @@ impl Waking<'_> {
                 let is_leaderless = failure.code == FailureCode::NotLeader;
                 let code = if is_leaderless { FailureCode::NoLeader } else { failure.code };
                 client.note_failure(code, self.held_pops);
+                if failure.is_loading() {
+                    client.leave();
+                }
                 waiter.command.reply_to(&Answer::Failed(failure))
             }
         };

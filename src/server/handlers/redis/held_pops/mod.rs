@@ -227,6 +227,10 @@ impl RedisHandler {
     ) -> bool {
         if let Answer::Failed(failure) = answer {
             self.note_failure(failure.code, held);
+            // `gate.rs` says why no later command may run.
+            if failure.is_loading() {
+                self.leave();
+            }
         }
         self.consumer.is_cut_off
     }

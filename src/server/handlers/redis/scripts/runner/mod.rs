@@ -504,7 +504,7 @@ impl ScriptRunner {
             let scope = Scope { db: db.unwrap_or(0), ..Scope::default() };
             let read = Request::Read(scope.read_here(ReadOp::Versions(keys)));
             node.read_for_script(ticket, read, after);
-            if !is_in_doubt && !node.machine().is_following() {
+            if !is_in_doubt && !node.machine().has_one_writer() {
                 self.reads.entry(source).or_default().push(ticket);
             }
             Awaited::Read { term, versions }
@@ -558,6 +558,11 @@ impl ScriptRunner {
             return Vec::new();
         };
         let end = match (awaits, &answer) {
+            // Running it again would meet the same restore.
+            (Awaited::Read { .. }, Answer::Failed(failure)) if failure.is_loading() => {
+                node.answer_script(job.request, answer);
+                return Vec::new();
+            }
             (Awaited::Read { term, versions }, answer) => {
                 let is_same = matches!(answer,
                     Answer::Found { found: Found::Versions(found), .. } if *found == versions);

@@ -33,7 +33,7 @@ impl ScriptRunner {
         // A write on top of a doubtful result gets the expected version in any case, so no watch of a
         // later script would notice the difference.
         let is_possible =
-            !self.in_flight.contains_key(&self.barrier) && !node.machine().is_following();
+            !self.in_flight.contains_key(&self.barrier) && !node.machine().has_one_writer();
         let indexes = self.unapplied.unexecuted.take();
         if !is_possible
             || !indexes.into_iter().all(|index| self.replay(index, node, pulse).is_some())
