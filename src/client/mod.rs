@@ -39,6 +39,8 @@ mod load;
 mod locks;
 mod login;
 pub mod owned;
+#[cfg(feature = "server")]
+mod past;
 mod patience;
 mod route;
 mod session;

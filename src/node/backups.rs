@@ -18,6 +18,10 @@ use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode};
 use crate::raft::{Index, Position, number};
 use std::rc::Rc;
 
+/// In a request for a piece, a term with this flag asks for the node's past (`replica/past.rs`).
+pub(crate) const PAST_TERM_FLAG: u64 = 1 << 63;
+/// This term then names the log. With the offset 1, only a leader that has caught up answers.
+pub(crate) const PAST_LOG_TERM: u64 = u64::MAX;
 /// Pieces read from the disk per turn.
 const READS_PER_TURN: usize = 4;
 /// Pieces of all clients that may wait to be read.
@@ -93,6 +97,15 @@ impl Node {
         if let BackupRequest::Piece { index, term: LOG_TERM, offset } = request {
             if self.answer_archiver(origin, index, offset) {
                 return;
+            }
+        } else if let BackupRequest::Piece { term: PAST_LOG_TERM, offset, .. } = request {
+            if offset == 1 && !self.raft.is_leader() {
+                return self.fail_not_leader(origin);
+            }
+            let applied_term = self.raft.log().term_at(self.machine.applied());
+            if offset == 1 && applied_term != Some(self.raft.term()) {
+                let what = "the leader has not applied its log yet".to_owned();
+                return self.answer(origin, Answer::Failed(overloaded(what)));
             }
         } else {
             self.backups.used_until_ticks = self.now_ticks + self.config.forward_timeout_ticks;

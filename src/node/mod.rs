@@ -57,6 +57,7 @@ mod users;
 pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX, OLDER_ARCHIVER};
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
+pub(crate) use backups::{PAST_LOG_TERM, PAST_TERM_FLAG};
 pub(crate) use cache::{CacheReport, CacheSettings, Configured};
 pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;

@@ -14,6 +14,7 @@
 mod leaving;
 mod logged_users;
 mod new_cluster;
+mod past;
 mod reading;
 mod receiving;
 mod taking;

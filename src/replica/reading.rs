@@ -95,6 +95,11 @@ impl<D: Disk> Replica<D> {
                 self.node.log_read_for_archiver(ticket, offset, &entries);
                 continue;
             }
+            if position.term >= crate::node::PAST_TERM_FLAG {
+                let bytes = self.read_past(read, bytes_max);
+                self.node.backup_read(ticket, read, bytes);
+                continue;
+            }
             let mut files = self.wal.snapshots().iter();
             let is_there =
                 files.any(|file| file.position == position && offset < file.payload_bytes);

@@ -98,12 +98,47 @@ impl<D: Disk> Wal<D> {
         bytes_max: usize,
     ) -> Result<Vec<Entry>, WalError> {
         let wanted = *wanted.start()..=self.standing.last.index.min(*wanted.end());
+        self.with_kept_files(|files| files.read(wanted, bytes_max))
+    }
+
+    fn with_kept_files<T>(&self, read: impl FnOnce(LogFiles<'_, D>) -> T) -> T {
         let name_of = |number| {
             let name = segment::file_name(number);
             if number < self.first_segment() { self.undo.present_name(name) } else { name }
         };
-        LogFiles { disk: &self.disk, places: &self.places, name_of: &name_of }
-            .read(wanted, bytes_max)
+        read(LogFiles { disk: &self.disk, places: &self.places, name_of: &name_of })
+    }
+
+    fn first_kept_segment(&self) -> u64 {
+        self.first_segment().saturating_sub(self.undo.readable_segments())
+    }
+
+    /// The last entry before the oldest segment that can be read.
+    pub(super) fn index_before_kept_log(&self) -> Index {
+        let mut numbers = self.first_kept_segment()..=self.first_segment();
+        let part = self.with_kept_files(|files| numbers.find_map(|it| files.open_part(it).ok()));
+        part.map_or(Index::MAX, |part| part.header.start.last.index)
+    }
+
+    /// A start reads none of the segments that are kept for an undo. If `index` is before all known
+    /// places, this finds those of one more segment, and returns true.
+    pub(crate) fn look_further_back(&mut self, index: Index) -> bool {
+        let Some(&front) = self.places.known.front().filter(|it| index < it.first) else {
+            return false;
+        };
+        let earlier = self.with_kept_files(|files| {
+            // The log before a snapshot from a leader may never have been committed.
+            files.places_in(front.segment, front.offset)?;
+            let mut numbers = (self.first_kept_segment()..front.segment).rev();
+            let has_entries =
+                |it: &Places| it.known.front().is_some_and(|it| it.first < front.first);
+            numbers.by_ref().map_while(|number| files.places_in(number, u64::MAX)).find(has_entries)
+        });
+        let Some(earlier) = earlier else { return false };
+        for place in earlier.known.into_iter().rev().filter(|it| it.first < front.first) {
+            self.places.known.push_front(place);
+        }
+        true
     }
 
     pub(super) fn first_segment(&self) -> u64 {
@@ -139,6 +174,35 @@ impl<D: Disk> LogFiles<'_, D> {
             }
         }
         Ok(found.entries)
+    }
+
+    /// The places of the batches of a segment up to this offset. `None`: the segment cannot be read, or
+    /// the log begins anew in it.
+    fn places_in(&self, segment: u64, last_offset: u64) -> Option<Places> {
+        let (mut part, mut places) = (self.open_part(segment).ok()?, Places::default());
+        let (salt, mut at) = (part.header.salt, 0);
+        while at <= last_offset
+            && let Some(head) = self.read_stream(&mut part, at, BATCH_HEADER_BYTES as u64).ok()?
+            && let Some(header) = BatchHeader::decode(head, salt)
+        {
+            let frame_bytes = header.frame_bytes() as u64;
+            let frame = self.read_stream(&mut part, at, frame_bytes).ok()?.unwrap_or_default();
+            let payload = frame.get(BATCH_HEADER_BYTES..).unwrap_or_default();
+            // A crash has torn the last batch.
+            if !header.covers(payload, salt) {
+                break;
+            }
+            let (mut first, mut last) = (Index::MAX, 0);
+            for record in BatchRecords::new(payload) {
+                let Record::Entry(entry) = record.ok()? else { return None };
+                (first, last) = (first.min(entry.index), entry.index);
+            }
+            if first <= last {
+                places.add(first..=last, segment, at);
+            }
+            at += frame_bytes;
+        }
+        Some(places)
     }
 
     /// Reads from one place up to the next.

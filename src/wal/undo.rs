@@ -1,4 +1,4 @@
-//! Segments and snapshots that the log no longer needs stay for a while, so that `cltraft rewind` can go
+//! Segments and snapshots that the log no longer needs stay for a while, so that `cltraft undo` can go
 //! back before a mistake.
 //!
 //! Such a file is renamed to `undo-<Unix time>-<bytes>-<its name>`, and a start reads none of them. A
@@ -6,8 +6,10 @@
 //! keeps every state of the last hour. The files count as free space, and the oldest go first.
 
 use super::active::{self, Spare};
+use super::snapshots::file::{self, SnapshotHeader};
 use super::{Disk, SPARES_MAX, Wal, WalError};
-use std::collections::VecDeque;
+use crate::raft::Position;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Files that are removed at once. After a long downtime all are due.
 const REMOVED_PER_CALL: usize = 2;
@@ -103,6 +105,28 @@ impl UndoFiles {
 }
 
 impl<D: Disk> Wal<D> {
+    /// The states from which the readable log leads to the present, oldest first. Index 0 is the empty
+    /// state.
+    pub(crate) fn kept_states(&self) -> Vec<Position> {
+        let kept = self.undo.files.iter().filter_map(|it| file::position_in(&it.former_name));
+        let own = self.snapshots().iter().map(|it| it.position);
+        let states: BTreeSet<_> = kept.chain(own).chain([Position { index: 0, term: 0 }]).collect();
+        let oldest = self.index_before_kept_log();
+        states.into_iter().filter(|it| it.index >= oldest).collect()
+    }
+
+    /// A piece of one of these snapshots. `None`: the file is gone or damaged.
+    pub(crate) fn read_kept_snapshot(
+        &self,
+        position: Position,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Option<Vec<u8>> {
+        let name = self.undo.present_name(file::file_name(position));
+        let header = SnapshotHeader::read_named(&self.disk, name.clone(), position).ok()?;
+        header.read_payload_named(&self.disk, &name, offset, bytes_max).ok()
+    }
+
     /// Sets the limits, and removes some of the files that exceed them.
     pub(crate) fn limit_undo(&mut self, limits: UndoLimits) -> Result<(), WalError> {
         self.undo.limits = limits;

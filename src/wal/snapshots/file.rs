@@ -140,7 +140,15 @@ impl SnapshotHeader {
 
     /// Reads the header of a snapshot by its name.
     pub fn read<D: Disk>(disk: &D, position: Position) -> Result<SnapshotHeader, SnapshotProblem> {
-        let name = file_name(position);
+        SnapshotHeader::read_named(disk, file_name(position), position)
+    }
+
+    /// The same for a file that was renamed.
+    pub(in crate::wal) fn read_named<D: Disk>(
+        disk: &D,
+        name: String,
+        position: Position,
+    ) -> Result<SnapshotHeader, SnapshotProblem> {
         let bytes = read_at(disk, &name, 0, HEADER_BYTES)?;
         let header = SnapshotHeader::decode(&bytes)
             .map_err(|malformed| SnapshotProblem::bad(0, malformed.to_string()))?
@@ -167,12 +175,13 @@ impl SnapshotHeader {
     fn read_blocks<D: Disk>(
         &self,
         disk: &D,
+        name: &str,
         first: u64,
         count: u64,
     ) -> Result<Vec<u8>, SnapshotProblem> {
         let at = offset_of(first);
         let wanted = (first..first + count).map(|block| self.bytes_in(block) + 8).sum();
-        let bytes = read_at(disk, &file_name(self.file.position), at, wanted)?;
+        let bytes = read_at(disk, name, at, wanted)?;
         let mut payload = Vec::with_capacity(bytes.len());
         for (block, frame) in (first..first + count).zip(bytes.chunks(FRAME_BYTES)) {
             let data =
@@ -197,13 +206,23 @@ impl SnapshotHeader {
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<u8>, SnapshotProblem> {
+        self.read_payload_named(disk, &self.file_name(), offset, bytes_max)
+    }
+
+    pub(in crate::wal) fn read_payload_named<D: Disk>(
+        &self,
+        disk: &D,
+        name: &str,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, SnapshotProblem> {
         let end = offset.saturating_add(bytes_max as u64).min(self.file.payload_bytes);
         if offset >= end {
             return Ok(Vec::new());
         }
         let first = offset / BLOCK_BYTES as u64;
         let count = end.div_ceil(BLOCK_BYTES as u64) - first;
-        let mut payload = self.read_blocks(disk, first, count)?;
+        let mut payload = self.read_blocks(disk, name, first, count)?;
         let skipped = (offset - first * BLOCK_BYTES as u64) as usize;
         payload.truncate(skipped + (end - offset) as usize);
         payload.drain(..skipped);
@@ -216,7 +235,10 @@ impl SnapshotHeader {
         let mut block = 0;
         while block < self.blocks() {
             let count = CHECK_BLOCKS.min(self.blocks() - block);
-            crc = crc32c::crc32c_append(crc, &self.read_blocks(disk, block, count)?);
+            crc = crc32c::crc32c_append(
+                crc,
+                &self.read_blocks(disk, &self.file_name(), block, count)?,
+            );
             block += count;
         }
         if crc != self.payload_crc {
