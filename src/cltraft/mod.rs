@@ -28,6 +28,7 @@ mod signals;
 pub mod status;
 mod streams;
 mod table;
+mod undo;
 mod users;
 mod verify;
 mod why;
@@ -111,6 +112,10 @@ pub fn main() -> ExitCode {
             return Exit::NotDone.into();
         }
     };
+    run_action(options, action, config)
+}
+
+fn run_action(options: Options, action: Action, config: ClientConfig) -> ExitCode {
     match action {
         Action::Command(command) => run(&options, &command, config),
         Action::Import(plan) => {
@@ -130,6 +135,12 @@ pub fn main() -> ExitCode {
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };
             exit_of(backup::rewind(&plan, &mut to), false).into()
         }
+        Action::Undo(plan) => {
+            with_client(&options, config, true, |client, to| undo::undo(client, &plan, to))
+        }
+        Action::History(plan) => {
+            with_client(&options, config, false, |client, to| undo::key_history(client, &plan, to))
+        }
         Action::Archive(plan) => {
             lines::stderr().set_patience(SLOW_READER_TIMEOUT);
             let signals = Signals::install().map(Arc::new).map_err(no_signals);
@@ -137,23 +148,33 @@ pub fn main() -> ExitCode {
             exit_of(signals.and_then(run), false).into()
         }
         Action::AbortRestore => {
-            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
-            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-            exit_of(backup::abort(&mut client, &mut to), true).into()
+            with_client(&options, config, true, |mut client, to| backup::abort(&mut client, to))
         }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::Queues(command) => {
-            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
-            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-            exit_of(command.run(&mut client, &mut to), command.is_write()).into()
+            with_client(&options, config, command.is_write(), |mut client, to| {
+                command.run(&mut client, to)
+            })
         }
         Action::User(command) => {
-            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
-            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-            exit_of(users::run(&mut client, &command, &mut to), command.is_write()).into()
+            with_client(&options, config, command.is_write(), |mut client, to| {
+                users::run(&mut client, &command, to)
+            })
         }
     }
+}
+
+/// `is_write`: the command may have changed something.
+fn with_client(
+    options: &Options,
+    config: ClientConfig,
+    is_write: bool,
+    run: impl FnOnce(Client, &mut commands::To<'_>) -> Result<Exit, commands::CliError>,
+) -> ExitCode {
+    let client = Client::new(config).on_change(tell_no_leader(options.lang));
+    let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+    exit_of(run(client, &mut to), is_write).into()
 }
 
 fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCode {

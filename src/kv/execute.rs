@@ -42,7 +42,7 @@ impl Store {
     pub(super) fn execute(&mut self, step: &Step<'_>, at: EntryMoment) -> Outcome {
         // A watch must not create its database, and `FlushAll` begins at the first one.
         let stays_here = step.db == 0 || matches!(step.op, Op::Watch { .. } | Op::FlushAll);
-        let store = if stays_here { self } else { self.database_mut(step.db) };
+        let store = if stays_here { &mut *self } else { self.database_mut(step.db) };
         if !store.collections().is_empty()
             && step.op.needs_string().is_some_and(|key| store.is_collection(key))
         {
@@ -80,10 +80,12 @@ impl Store {
                 Outcome::Counter(store.remove_due(None, keys_max, at).0)
             }
             Op::Flush => {
-                store.flush(at.index);
+                self.note_flush(Some(step.db));
+                self.database_mut(step.db).flush(at.index);
                 Outcome::Put
             }
             Op::FlushAll => {
+                store.note_flush(None);
                 store.flush_all(at.index);
                 Outcome::Put
             }

@@ -22,6 +22,8 @@
 
 pub(crate) mod following;
 mod intake;
+pub(crate) mod intents;
+pub(crate) mod undo;
 
 pub(super) use intake::Intake;
 pub(crate) use intake::{Destination, LOADED_RECORDS_MAX, Record};
@@ -60,6 +62,7 @@ const FOLLOW: u8 = 8;
 const MISSING_RECORDS: u8 = 9;
 const BEGIN_EXCLUSIVE: u8 = 10;
 const ABORT: u8 = 11;
+const UNDO: u8 = 16;
 
 /// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
 const HAS_OTHER_WRITES: u8 = 1;
@@ -112,6 +115,8 @@ pub(crate) enum LoadStep<'a> {
     /// records.
     Close,
     Follow(FollowStep<'a>),
+    /// It belongs to no load, and is refused while one is incomplete.
+    Undo(undo::Undo<'a>),
 }
 
 /// What a record does if its key exists.
@@ -283,6 +288,10 @@ impl<'a> Load<'a> {
                 put_u8(&mut out, FOLLOW);
                 step.encode(&mut out);
             }
+            LoadStep::Undo(undo) => {
+                put_u8(&mut out, UNDO);
+                undo.encode(&mut out);
+            }
         }
         out
     }
@@ -318,6 +327,7 @@ impl<'a> Load<'a> {
             },
             CLOSE => LoadStep::Close,
             FOLLOW => LoadStep::Follow(FollowStep::read(&mut reader)?),
+            UNDO => LoadStep::Undo(undo::Undo::read(&mut reader)?),
             _ => return Err(Malformed("step of a load")),
         };
         reader.finish("command: bytes after its end")?;
@@ -328,6 +338,7 @@ impl<'a> Load<'a> {
     pub fn longest_put(&self) -> Option<Command<'a>> {
         let of_records = self.records().iter().map(Record::key_and_string);
         let pairs = self.keys().iter().map(|it| (it.key, it.value)).chain(of_records);
+        let pairs = pairs.chain(self.patches().iter().map(undo::Patch::key_and_string));
         let key = pairs.clone().map(|(key, _)| key).max_by_key(|key| key.len())?;
         let value = pairs.map(|(_, value)| value).max_by_key(|value| value.len())?;
         Some(Command::Write { request: None, op: WriteOp::Put { key, value } })
@@ -347,14 +358,20 @@ impl<'a> Load<'a> {
         if let LoadStep::Records { records, .. } = &self.step { records } else { &[] }
     }
 
+    fn patches(&self) -> &[undo::Patch<'a>] {
+        if let LoadStep::Undo(undo) = &self.step { &undo.patches } else { &[] }
+    }
+
     /// The most bytes that it adds to the store.
     pub fn growth_bytes(&self) -> usize {
         let of_keys = self.keys().iter().map(|it| ITEM_BYTES + it.key.len() + it.value.len());
-        of_keys.chain(self.records().iter().map(Record::growth_bytes)).sum()
+        let of_patches = self.patches().iter().map(undo::Patch::growth_bytes);
+        of_keys.chain(self.records().iter().map(Record::growth_bytes)).chain(of_patches).sum()
     }
 
     pub fn needs(&self) -> Needs {
         let items = (self.keys().len() + self.records().len()).max(1) as u64;
+        let items = items + self.patches().iter().map(|it| it.elements.len() as u64).sum::<u64>();
         let work = items * OP_WORK + self.growth_bytes() as u64 / BYTES_PER_WORK;
         Needs { work, ..Needs::default() }
     }
@@ -475,6 +492,7 @@ impl Loads {
                 return Outcome::Swapped(self.apply_records(load, index, store));
             }
             LoadStep::Follow(_) | LoadStep::Abort => unreachable!("`apply` takes these steps"),
+            LoadStep::Undo(undo) => return self.apply_undo(undo, index, store),
             LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
             LoadStep::Begin { above, existing, is_exclusive } => {
                 let replaces = *existing == ExistingKeys::Replace;

@@ -115,11 +115,11 @@ pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCon
 pub use lifetime::{EntryMoment, Stay};
 pub(crate) use limits::Counts;
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
-pub(crate) use load::following;
 pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
     LoadedLease, OnExisting, Record,
 };
+pub(crate) use load::{following, intents, undo};
 pub use machine::Machine;
 pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;
@@ -153,6 +153,8 @@ pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
 pub(crate) use steps::moment_of;
 pub(crate) use store::CollectionSize;
+#[cfg(feature = "server")]
+pub(crate) use store::Flush;
 pub use store::Store;
 pub(crate) use store::{CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored};
 pub(crate) use table::{Data, KeyRecord};

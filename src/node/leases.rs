@@ -179,6 +179,7 @@ impl Node {
                 }
             }
             LoadStep::Keys(_)
+            | LoadStep::Undo(_)
             | LoadStep::Raise { .. }
             | LoadStep::Open
             | LoadStep::Records { .. }

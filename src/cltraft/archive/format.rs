@@ -194,7 +194,10 @@ impl LogName {
     }
 }
 
-pub(super) fn read_entries(first: Index, bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
+pub(in crate::cltraft) fn read_entries(
+    first: Index,
+    bytes: &[u8],
+) -> Result<Vec<Entry>, Malformed> {
     let (mut reader, mut entries) = (Reader::new(bytes), Vec::new());
     while !reader.is_empty() {
         let term = reader.u64("term of an entry")?;

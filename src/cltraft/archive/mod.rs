@@ -25,6 +25,8 @@ pub(super) use reading::Archive;
 pub(super) use run::run;
 pub(super) use target::is_place;
 
+pub(super) use format::read_entries;
+
 use super::commands::CliError;
 
 fn in_words(error: CliError) -> String {

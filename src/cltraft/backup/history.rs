@@ -6,12 +6,17 @@ use crate::cltraft::archive::{Archive, is_place};
 use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Envelope, FreeBudget, LEVEL_9, Loader, Machine};
+use crate::kv::{Envelope, FreeBudget, LEVEL_9, Loader, Machine, Outcome};
 use crate::raft::{Entry, Index, Position};
 use crate::util::stamp::{unix_ms, utc};
 use crate::wal::StoredHistory;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
+
+/// Without `--since`, a search reads at least so much of the end of the log.
+const WINDOW_MS: u64 = 3600 * 1000;
+/// The time of the log's end is sought among so many entries.
+const LAST_ENTRIES: u64 = 64;
 
 pub(in crate::cltraft) trait History {
     /// The indexes of the snapshots, oldest first. There is at least one.
@@ -31,6 +36,10 @@ pub(in crate::cltraft) trait History {
     }
     /// Forgets the oldest snapshots if their writer has removed them meanwhile. Returns whether it has.
     fn forget_removed(&mut self) -> bool;
+    /// Looks for older snapshots than the known ones. Returns whether it has found any.
+    fn reach_further(&mut self) -> bool {
+        false
+    }
     /// Why the log ends early.
     fn damage(&self) -> Option<&str> {
         None
@@ -94,7 +103,7 @@ pub(super) fn place_of(file: &FileName) -> Option<&Path> {
     }
 }
 
-pub(super) fn open(place: &Path) -> Result<Box<dyn History>, String> {
+pub(in crate::cltraft) fn open(place: &Path) -> Result<Box<dyn History>, String> {
     open_at(place, None)
 }
 
@@ -118,12 +127,34 @@ pub(in crate::cltraft) fn shown(time_ms: u64) -> String {
     }
 }
 
+pub(in crate::cltraft) fn apply(
+    machine: &mut Machine,
+    entry: &Entry,
+) -> Result<Option<Outcome>, String> {
+    let executed = machine.apply(entry).map_err(|why| format!("entry {}: {why}", entry.index))?;
+    // A node frees what an entry has removed over its next turns.
+    machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
+    Ok(executed.map(|it| it.outcome))
+}
+
 /// Applies the entries before `end`, or up to a gap. `visit` gets each one, and the state after it.
-pub(super) fn replay(
+fn replay(
     history: &mut dyn History,
     machine: &mut Machine,
     end: Index,
     visit: &mut dyn FnMut(&Entry, &Machine),
+) -> Result<(), String> {
+    replay_with(history, machine, end, &mut |entry, machine| {
+        apply(machine, entry).map(|_| visit(entry, machine))
+    })
+}
+
+/// Like [`replay`], but the caller applies each entry.
+pub(in crate::cltraft) fn replay_with(
+    history: &mut dyn History,
+    machine: &mut Machine,
+    end: Index,
+    apply: &mut dyn FnMut(&Entry, &mut Machine) -> Result<(), String>,
 ) -> Result<(), String> {
     let (mut progress, first) = (ProgressLine::on_stderr(), machine.applied() + 1);
     let total = end.min(history.last_index() + 1).saturating_sub(first);
@@ -134,10 +165,7 @@ pub(super) fn replay(
                 break;
             }
             for entry in entries.iter().take_while(|entry| entry.index < end) {
-                machine.apply(entry).map_err(|why| format!("entry {}: {why}", entry.index))?;
-                // A node frees what an entry has removed over its next turns.
-                machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
-                visit(entry, machine);
+                apply(entry, machine)?;
             }
             progress.bar_or_log(machine.applied() + 1 - first, total, |it| format!("{it} entries"));
         }
@@ -146,6 +174,108 @@ pub(super) fn replay(
     let applied = apply_all();
     progress.end();
     applied
+}
+
+/// The first time that the log has after this entry.
+fn time_after(history: &mut dyn History, index: Index) -> Result<Option<u64>, String> {
+    let mut next = index + 1;
+    while next <= history.last_index() {
+        let entries = history.entries(next)?;
+        let time_ms = entries.iter().find_map(|it| Envelope::time_of(&it.payload));
+        match entries.last() {
+            Some(last) if time_ms.is_none() => next = last.index + 1,
+            _ => return Ok(time_ms),
+        }
+    }
+    Ok(None)
+}
+
+/// The newest snapshot after which the log has all entries from this moment on.
+pub(in crate::cltraft) fn state_preceding(
+    history: &mut dyn History,
+    moment: Before,
+) -> Result<Option<Index>, String> {
+    loop {
+        let known = match moment {
+            Before::Index(index) | Before::IndexOrTime { index, .. } => {
+                Some(index.saturating_sub(1))
+            }
+            Before::Time(time_ms) => history.known_before(time_ms.saturating_sub(1)),
+        };
+        for state in history.states().into_iter().rev() {
+            let precedes = match (known, moment) {
+                (None, Before::Time(time_ms)) if state > 0 => {
+                    time_after(history, state)?.is_some_and(|it| it < time_ms)
+                }
+                _ => state <= known.unwrap_or(0),
+            };
+            if precedes {
+                return Ok(Some(state));
+            }
+        }
+        if !history.reach_further() {
+            return Ok(None);
+        }
+    }
+}
+
+/// The entries that a search has read.
+#[derive(Debug, Default)]
+pub(in crate::cltraft) struct Window {
+    pub first: Index,
+    pub last: Index,
+    pub first_ms: u64,
+    pub last_ms: u64,
+    pub has_gap: bool,
+}
+
+/// Applies an entry with this time.
+type ApplyDated<'a> = &'a mut dyn FnMut(&Entry, u64, &mut Machine) -> Result<(), String>;
+
+/// Gives `apply_wanted` the entries from `since` on. Without that, it begins at the newest snapshot that
+/// is an hour older than the end of the log, so a long history is as quick as a short one.
+pub(in crate::cltraft) fn replay_window(
+    history: &mut dyn History,
+    since: Option<Before>,
+    apply_wanted: ApplyDated<'_>,
+) -> Result<Window, String> {
+    let last = history.last_index();
+    let since = since.map(|it| it.among(1..=last));
+    let start = since.unwrap_or_else(|| {
+        let near_end = last.saturating_sub(LAST_ENTRIES).max(history.states()[0]);
+        let end_ms = time_after(history, near_end).ok().flatten().unwrap_or(u64::MAX);
+        Before::Time(end_ms.min(unix_ms()).saturating_sub(WINDOW_MS))
+    });
+    let base = state_preceding(history, start)?.unwrap_or(history.states()[0]);
+    let (mut window, mut reached) = (Window { first: base + 1, last, ..Window::default() }, None);
+    for state in history.states().into_iter().filter(|it| *it >= base) {
+        if reached.is_some_and(|index| state <= index || index >= last) {
+            continue;
+        }
+        let (_, mut machine) = history.load(state)?;
+        replay_with(history, &mut machine, last + 1, &mut |entry, machine| {
+            window.last_ms = Envelope::time_of(&entry.payload).unwrap_or(window.last_ms);
+            let is_early = match since {
+                Some(Before::Index(index)) => entry.index < index,
+                Some(Before::Time(time_ms)) => window.last_ms < time_ms,
+                Some(Before::IndexOrTime { .. }) | None => false,
+            };
+            if is_early && window.first == entry.index {
+                window.first += 1;
+                return apply(machine, entry).map(drop);
+            }
+            if window.first_ms == 0 {
+                window.first_ms = window.last_ms;
+            }
+            apply_wanted(entry, window.last_ms, machine)
+        })?;
+        reached = Some(machine.applied());
+        if machine.applied() < last {
+            complain(&format!("the log has a gap after entry {}", machine.applied()));
+            window.has_gap = true;
+        }
+    }
+    Ok(window)
 }
 
 /// The snapshots before the entry `wanted` are of no help: they have been tried.
@@ -193,7 +323,10 @@ fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
 }
 
 /// The newest snapshot before the entry `end` that can be read.
-fn load_base(history: &mut dyn History, end: Index) -> Result<(Position, Machine), String> {
+pub(in crate::cltraft) fn load_base(
+    history: &mut dyn History,
+    end: Index,
+) -> Result<(Position, Machine), String> {
     let (states, last) = (history.states(), history.last_index());
     let mut bases = states.iter().rev().filter(|index| **index < end && end <= last + 1).peekable();
     while let Some(base) = bases.next() {

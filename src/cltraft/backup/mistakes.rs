@@ -1,147 +1,291 @@
-//! Finds the entries of a log that may be mistakes, by what they are and by what they remove.
+//! Lists the entries of a log that may be mistakes, by what they are and by what they remove.
 
-use super::history::{self, History};
-use crate::cltraft::complain;
-use crate::kv::op::Op;
-use crate::kv::{
-    AddPolicy, Command, Envelope, Eviction, FunctionsChange, Load, Machine, RemoveDue,
-};
+use super::history::{self, History, Window, shown};
+use crate::cltraft::command_line::backups::Before;
+use crate::cltraft::command_line::units::format_bytes;
+use crate::cltraft::commands::{CliError, To, nothing_done};
+use crate::cltraft::undo::changes::{DbKey, EntryChange, KeyChange, keys_in};
+use crate::cltraft::undo::report::{key_objects, shown_examples};
+use crate::cltraft::{Exit, table};
+use crate::json::Object;
+use crate::kv::intents::IntentKind;
+use crate::kv::redis::Db;
+use crate::kv::{AddPolicy, Envelope, FunctionsChange, Load, Machine, Stored};
 use crate::raft::{Entry, Index};
+use std::collections::BTreeMap;
 
 /// An entry that removes so many keys, or so many bytes, is listed whatever its command is. So is a
-/// series that removes so many keys more than it creates.
+/// series that removes so many keys.
 const LISTED_KEYS_MIN: usize = 100;
 const LISTED_BYTES_MIN: usize = 64 * 1024;
 /// A series ends when it has removed no further key for this long.
 const SERIES_PAUSE_MS: u64 = 2000;
+/// Removals of keys with different prefixes are one series only if their mean interval is below this.
+const MIXED_INTERVAL_MS_MAX: u64 = 100;
+/// A key that is removed within so many entries after its last write was a temporary one.
+const TEMPORARY_ENTRIES_MAX: u64 = 2;
+const EXAMPLES: usize = 3;
+const FUNCTION_FLUSH: &str = "FUNCTION FLUSH";
 
-/// An entry, or the first of a series, and what that has removed.
-pub(super) struct Destruction {
-    pub index: Index,
-    pub time_ms: u64,
-    pub what: &'static str,
-    pub keys: usize,
-    pub bytes: usize,
-}
-
-#[derive(Default)]
-pub(super) struct Listing {
-    pub found: Vec<Destruction>,
-    pub first_ms: u64,
-    pub last_ms: u64,
-    pub has_gap: bool,
-}
-
-#[derive(Clone, Copy)]
-struct StoreSize {
+/// An entry or a series of entries, and what that has removed.
+#[derive(Debug, Default)]
+struct Destruction {
+    index: Index,
+    last_index: Index,
+    time_ms: u64,
+    what: &'static str,
     keys: usize,
     bytes: usize,
+    examples: Vec<DbKey>,
+    /// All keys of a series have this database and this prefix.
+    group: Option<Group>,
 }
 
-impl StoreSize {
-    fn of(machine: &Machine) -> Self {
-        StoreSize { keys: machine.store().total_keys(), bytes: machine.store().total_bytes() }
-    }
-}
+type Group = (Db, String);
 
 /// Small removals that follow each other, as those of `redis-cli --scan | xargs redis-cli del`.
+#[derive(Debug)]
 struct Series {
-    /// At its deepest point.
     removed: Destruction,
-    deepest_ms: u64,
-    /// The keys that it has removed, less those that were created meanwhile.
-    missing_keys: usize,
+    last_ms: u64,
+    /// Keys that were written after this revision do not count: the application makes and removes those.
+    first_revision: Index,
 }
 
-impl Listing {
-    fn add(
+#[derive(Debug, Default)]
+struct Search {
+    found: Vec<Destruction>,
+    /// One for each prefix, so that the application's own removals of other keys stay out of it.
+    open: BTreeMap<Group, Series>,
+    /// The series that were too short by themselves.
+    short: Vec<Series>,
+    swept_ms: u64,
+}
+
+/// Up to the first `:` or `/`. It is empty unless a pattern and a shell take it literally.
+fn prefix_of(key: &[u8]) -> String {
+    let is_plain = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
+    let start = usize::from(key.first() == Some(&b'/'));
+    let end = start + key[start..].iter().take_while(is_plain).count();
+    let has_prefix = matches!(key.get(end), Some(b':' | b'/'));
+    if has_prefix { String::from_utf8_lossy(&key[..=end]).into_owned() } else { String::new() }
+}
+
+impl Destruction {
+    fn add_examples(&mut self, keys: impl Iterator<Item = DbKey>) {
+        self.examples.extend(keys.take(EXAMPLES - self.examples.len()));
+    }
+
+    /// The arguments of `cltraft undo` for it. Functions are no keys, so only a restore has them.
+    fn undo(&self) -> Option<String> {
+        let Destruction { index, last_index, .. } = self;
+        let range = format!("--from {index} --to {last_index}");
+        Some(match &self.group {
+            _ if self.what == FUNCTION_FLUSH => return None,
+            _ if index == last_index => format!("cltraft undo {index}"),
+            Some((0, prefix)) if !prefix.is_empty() => {
+                format!("cltraft undo {range} --match '{prefix}*'")
+            }
+            Some((db, prefix)) if !prefix.is_empty() => {
+                format!("cltraft undo {range} --db {db} --match '{prefix}*'")
+            }
+            _ => format!("cltraft undo {range}"),
+        })
+    }
+}
+
+impl Search {
+    fn apply(&mut self, entry: &Entry, time_ms: u64, machine: &mut Machine) -> Result<(), String> {
+        use IntentKind::*;
+        if time_ms.abs_diff(self.swept_ms) >= SERIES_PAUSE_MS / 4 {
+            self.end_series(|it| time_ms.abs_diff(it.last_ms) > SERIES_PAUSE_MS);
+            self.swept_ms = time_ms;
+        }
+        let (store, index) = (machine.store(), entry.index);
+        let mut change = EntryChange::before(entry, store, &|it| {
+            !matches!(it.kind, Increment | PushLeft | PushRight | Set)
+        });
+        let mut removed =
+            Destruction { index, last_index: index, time_ms, ..Destruction::default() };
+        for &db in change.flushed.keys() {
+            removed.add_examples(keys_in(store, db).map(|key| (db, key.into())));
+        }
+        let (keys_before, bytes_before) = (store.total_keys(), store.total_bytes());
+        change.apply(entry, machine)?;
+        let (store, command) = (machine.store(), Envelope::command_in(&entry.payload));
+        let gone =
+            || change.keys.iter().filter(|(_, it)| it.before.is_some() && it.after.is_none());
+        if change.flushed.is_empty() {
+            removed.keys = gone().count();
+            removed.add_examples(gone().map(|(key, _)| key.clone()));
+        } else {
+            removed.keys = keys_before.saturating_sub(store.total_keys());
+        }
+        // Expiry and eviction name no keys.
+        if !change.keys.is_empty() || !change.flushed.is_empty() {
+            removed.bytes = bytes_before.saturating_sub(store.total_bytes());
+        }
+        if let Some(what) = name_of(command, &change, &removed) {
+            if removed.examples.is_empty() {
+                removed.add_examples(
+                    change.keys.into_iter().filter(|(_, it)| it.is_changed).map(|it| it.0),
+                );
+            }
+            self.found.push(Destruction { what, ..removed });
+        } else if !change.keys.values().flat_map(|it| &it.intents).any(|it| it.kind == Take) {
+            for (key, of_key) in gone() {
+                self.add_to_series(key, of_key, &removed, machine.revision_of(index));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_to_series(
         &mut self,
-        entry: &Entry,
-        before: StoreSize,
-        after: StoreSize,
-        series: &mut Option<Series>,
+        key: &DbKey,
+        change: &KeyChange,
+        entry: &Destruction,
+        revision: Index,
     ) {
-        self.last_ms = Envelope::time_of(&entry.payload).unwrap_or(self.last_ms);
-        if self.first_ms == 0 {
-            self.first_ms = self.last_ms;
+        let (group, index, time_ms) = ((key.0, prefix_of(&key.1)), entry.index, entry.time_ms);
+        let series = self.open.get_mut(&group);
+        let is_temporary = match &series {
+            Some(series) => change.modified_before > series.first_revision,
+            None => revision.saturating_sub(change.modified_before) <= TEMPORARY_ENTRIES_MAX,
+        };
+        if is_temporary {
+            return series.into_iter().for_each(|it| it.removed.last_index = index);
         }
-        let (command, index, time_ms) =
-            (Envelope::command_in(&entry.payload), entry.index, self.last_ms);
-        if Command::removes_expired(command)
-            || RemoveDue::is_one(command)
-            || Eviction::is_one(command)
-        {
-            return;
-        }
-        let (keys, bytes) =
-            (before.keys.saturating_sub(after.keys), before.bytes.saturating_sub(after.bytes));
-        let what = name_of(command, keys, bytes);
-        self.end(series.take_if(|it| {
-            what.is_some() || it.missing_keys == 0 || time_ms > it.deepest_ms + SERIES_PAUSE_MS
-        }));
-        if let Some(what) = what {
-            return self.found.push(Destruction { index, time_ms, what, keys, bytes });
-        }
-        if keys > 0 && series.is_none() {
-            let removed =
-                Destruction { index, time_ms, what: "series of removals", keys: 0, bytes: 0 };
-            *series = Some(Series { removed, deepest_ms: time_ms, missing_keys: 0 });
-        }
-        let Some(series) = series else { return };
-        series.missing_keys = (series.missing_keys + before.keys).saturating_sub(after.keys);
-        if series.missing_keys > series.removed.keys {
-            series.removed.keys = series.missing_keys;
-            series.removed.bytes += bytes;
-            series.deepest_ms = time_ms;
+        let series = self.open.entry(group).or_insert_with_key(|group| {
+            let (what, group) = ("series of removals", Some(group.clone()));
+            let removed = Destruction { index, time_ms, what, group, ..Destruction::default() };
+            Series { removed, last_ms: time_ms, first_revision: revision }
+        });
+        let bytes = |it: &Stored| key.1.len() + it.data.bytes(crate::kv::LEVEL_10);
+        series.last_ms = time_ms;
+        series.removed.last_index = index;
+        series.removed.keys += 1;
+        series.removed.bytes += change.before.as_ref().map_or(0, bytes);
+        series.removed.add_examples([key.clone()].into_iter());
+    }
+
+    fn end_series(&mut self, has_ended: impl Fn(&Series) -> bool) {
+        for (_, series) in self.open.extract_if(.., |_, it| has_ended(it)) {
+            if series.removed.keys >= LISTED_KEYS_MIN {
+                self.found.push(series.removed);
+            } else {
+                self.short.push(series);
+            }
         }
     }
 
-    fn end(&mut self, series: Option<Series>) {
-        self.found.extend(series.map(|it| it.removed).filter(|it| it.keys >= LISTED_KEYS_MIN));
+    /// Joins short series that follow each other quickly, as when a script removes keys of all kinds.
+    fn finish(mut self) -> Vec<Destruction> {
+        self.end_series(|_| true);
+        self.short.sort_by_key(|it| it.removed.index);
+        let mut joined: Vec<Series> = Vec::new();
+        for Series { removed, last_ms, first_revision } in self.short {
+            let is_quick = |it: &&mut Series| {
+                let allowed_ms = (it.removed.keys as u64 + 1) * MIXED_INTERVAL_MS_MAX;
+                removed.time_ms
+                    <= (it.last_ms + SERIES_PAUSE_MS).min(it.removed.time_ms + allowed_ms)
+            };
+            let Some(series) = joined.last_mut().filter(is_quick) else {
+                joined.push(Series {
+                    removed: Destruction { group: None, ..removed },
+                    last_ms,
+                    first_revision,
+                });
+                continue;
+            };
+            series.last_ms = series.last_ms.max(last_ms);
+            series.removed.last_index = series.removed.last_index.max(removed.last_index);
+            series.removed.keys += removed.keys;
+            series.removed.bytes += removed.bytes;
+            series.removed.add_examples(removed.examples.into_iter());
+        }
+        self.found.extend(
+            joined.into_iter().map(|it| it.removed).filter(|it| it.keys >= LISTED_KEYS_MIN),
+        );
+        self.found.sort_by_key(|it| it.index);
+        self.found
     }
 }
 
 /// What to call an entry that has removed this much, if it may be a mistake by itself.
-fn name_of(command: &[u8], keys: usize, bytes: usize) -> Option<&'static str> {
-    let mut name = None;
-    match Command::decode(command) {
-        Ok(Command::Write { op, .. }) => op.ops().for_each_step(|step| match step.op {
-            Op::FlushAll => name = Some("FLUSHALL"),
-            Op::Flush => name = name.or(Some("FLUSHDB")),
-            Op::Command(it) if it.row.signature.name == "swapdb" => name = name.or(Some("SWAPDB")),
-            _ => {}
-        }),
-        Ok(Command::Txn(_)) if keys > 1 => name = Some("etcd delete"),
-        _ => {}
-    }
+fn name_of(command: &[u8], change: &EntryChange, removed: &Destruction) -> Option<&'static str> {
+    let flushes = [("flushall", "FLUSHALL"), ("flushdb", "FLUSHDB"), ("swapdb", "SWAPDB")];
+    let flush = flushes.into_iter().find(|(name, _)| change.flushed.values().any(|it| it == name));
+    let mut intents = change.keys.values().flat_map(|it| &it.intents);
+    let is_of_etcd = removed.keys > 1 && intents.any(|it| it.command == "etcd delete");
     let flushes_functions = FunctionsChange::is_one(command)
         && matches!(
             FunctionsChange::decode(command),
             Ok(FunctionsChange::Add(AddPolicy::Flush, _))
         );
+    let is_large = removed.keys >= LISTED_KEYS_MIN || removed.bytes >= LISTED_BYTES_MIN;
     let large = if Load::is_one(command) { "restore or import" } else { "removal" };
-    name.or(flushes_functions.then_some("FUNCTION FLUSH"))
-        .or((keys >= LISTED_KEYS_MIN || bytes >= LISTED_BYTES_MIN).then_some(large))
+    flush
+        .map(|(_, shown)| shown)
+        .or(is_of_etcd.then_some("etcd delete"))
+        .or(flushes_functions.then_some(FUNCTION_FLUSH))
+        .or(is_large.then_some(large))
 }
 
-pub(super) fn search(history: &mut (dyn History + 'static)) -> Result<Listing, String> {
-    let (mut listing, mut reached) = (Listing::default(), None);
-    for state in history.states() {
-        if reached.is_some_and(|index| state <= index) {
-            continue;
-        }
-        let (_, mut machine) = history.load(state)?;
-        let (mut size, mut series) = (StoreSize::of(&machine), None);
-        history::replay(history, &mut machine, Index::MAX, &mut |entry, machine| {
-            let before = std::mem::replace(&mut size, StoreSize::of(machine));
-            listing.add(entry, before, size, &mut series);
-        })?;
-        listing.end(series);
-        reached = Some(machine.applied());
-        if machine.applied() < history.last_index() {
-            complain(&format!("the log has a gap after entry {}", machine.applied()));
-            listing.has_gap = true;
-        }
-    }
-    Ok(listing)
+/// Without `since`, it reads at least the last hour of the log.
+pub(in crate::cltraft) fn list(
+    history: &mut (dyn History + 'static),
+    since: Option<Before>,
+    to: &mut To<'_>,
+) -> Result<Exit, CliError> {
+    let searched = history::despite_removals(history, |history| {
+        let mut search = Search::default();
+        let apply = &mut |entry: &Entry, time_ms, machine: &mut Machine| {
+            search.apply(entry, time_ms, machine)
+        };
+        Ok((history::replay_window(history, since, apply)?, search.finish()))
+    });
+    let (Window { first, last, first_ms, last_ms, has_gap }, found) =
+        searched.map_err(nothing_done)?;
+    let (from, until) = (shown(first_ms), shown(last_ms));
+    let text = || {
+        let head =
+            ["INDEX", "TIME", "ENTRY", "KEYS", "BYTES", "UNDO", "EXAMPLES"].map(str::to_owned);
+        let rows = found.iter().map(|it| {
+            let (index, keys, bytes) = (it.index.to_string(), it.keys.to_string(), it.bytes as u64);
+            let undo = it.undo().unwrap_or_else(|| table::MISSING.to_owned());
+            let examples = shown_examples(&it.examples);
+            vec![
+                index,
+                shown(it.time_ms),
+                it.what.to_owned(),
+                keys,
+                format_bytes(bytes),
+                undo,
+                examples,
+            ]
+        });
+        let rows: Vec<_> = [head.to_vec()].into_iter().chain(rows).collect();
+        let listed = if found.is_empty() {
+            "none of them is destructive\n".to_owned()
+        } else {
+            table::aligned(&rows)
+        };
+        let older = if first > history.states()[0] + 1 { "; --since reads older ones" } else { "" };
+        format!(
+            "the log has the entries {first} to {last}, from {from} to {until}{older}\n{listed}"
+        )
+    };
+    let json = || {
+        let entries = found.iter().map(|it| {
+            let entry = Object::default().with("index", it.index).with("time", &shown(it.time_ms));
+            let entry = entry.with("entry", it.what).with("keys", it.keys).with("bytes", it.bytes);
+            let entry = entry.with("last_index", it.last_index).with("undo", it.undo().as_ref());
+            entry.with_all("examples", key_objects(&it.examples))
+        });
+        let object = Object::default().with("first_index", first).with("last_index", last);
+        object.with("from", &from).with("until", &until).with_all("destructive", entries)
+    };
+    to.say(text, json)?;
+    Ok(if has_gap || history.damage().is_some() { Exit::No } else { Exit::Done })
 }

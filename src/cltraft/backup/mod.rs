@@ -9,7 +9,7 @@ mod functions;
 pub(super) mod history;
 pub(super) mod load;
 mod merge;
-mod mistakes;
+pub(super) mod mistakes;
 mod partial;
 mod queues;
 pub(super) mod records;

@@ -2,14 +2,12 @@
 //! of the state before it.
 
 use super::file::BackupWriter;
-use super::history::{self, History, shown};
-use super::mistakes::{Listing, search};
-use super::{LACKS_KEYS, refuse_existing, tell, to_standard_output, write_whole};
+use super::{
+    LACKS_KEYS, history, mistakes, refuse_existing, tell, to_standard_output, write_whole,
+};
+use crate::cltraft::Exit;
 use crate::cltraft::command_line::backups::{FileName, RewindPlan};
-use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To};
-use crate::cltraft::{Exit, table};
-use crate::json::Object;
 use crate::kv::{Machine, SnapshotSummary};
 use crate::node::SNAPSHOT_PIECE_BYTES;
 use crate::protocol::binary::backup::BackupHeader;
@@ -25,7 +23,11 @@ fn not_done(why: impl Display) -> CliError {
 
 pub(crate) fn rewind(plan: &RewindPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
     let Some(target) = &plan.target else {
-        return list(&mut *history::open(&plan.source).map_err(not_done)?, to);
+        return mistakes::list(
+            &mut *history::open(&plan.source).map_err(not_done)?,
+            plan.since,
+            to,
+        );
     };
     let state = || history::state_before(&plan.source, Some(target.before)).map_err(not_done);
     let FileName::Path(path) = &target.file else {
@@ -38,37 +40,6 @@ pub(crate) fn rewind(plan: &RewindPlan, to: &mut To<'_>) -> Result<Exit, CliErro
         write_whole(path, "no backup was made", |out, _| write_state(out, position, &mut machine))?;
     tell(to.output, &path.display().to_string(), &header, &summary, to.out)?;
     Ok(Exit::Done)
-}
-
-fn list(history: &mut (dyn History + 'static), to: &mut To<'_>) -> Result<Exit, CliError> {
-    let Listing { found, first_ms, last_ms, has_gap } =
-        history::despite_removals(history, search).map_err(not_done)?;
-    let (first, last) = (history.states()[0] + 1, history.last_index());
-    let (from, until) = (shown(first_ms), shown(last_ms));
-    let text = || {
-        let head = ["INDEX", "TIME", "ENTRY", "KEYS", "BYTES"].map(str::to_owned).to_vec();
-        let rows = found.iter().map(|it| {
-            let (index, keys, bytes) = (it.index.to_string(), it.keys.to_string(), it.bytes as u64);
-            vec![index, shown(it.time_ms), it.what.to_owned(), keys, format_bytes(bytes)]
-        });
-        let rows: Vec<_> = [head].into_iter().chain(rows).collect();
-        let listed = if found.is_empty() {
-            "none of them is destructive\n".to_owned()
-        } else {
-            table::aligned(&rows)
-        };
-        format!("the log has the entries {first} to {last}, from {from} to {until}\n{listed}")
-    };
-    let json = || {
-        let entries = found.iter().map(|it| {
-            let entry = Object::default().with("index", it.index).with("time", &shown(it.time_ms));
-            entry.with("entry", it.what).with("keys", it.keys).with("bytes", it.bytes)
-        });
-        let object = Object::default().with("first_index", first).with("last_index", last);
-        object.with("from", &from).with("until", &until).with_all("destructive", entries)
-    };
-    to.say(text, json)?;
-    Ok(if has_gap || history.damage().is_some() { Exit::No } else { Exit::Done })
 }
 
 /// Writes a state as a backup. Its header has its length, so it is encoded twice.

@@ -57,6 +57,8 @@ pub(crate) enum Action {
     Import(ImportPlan),
     Export(ExportPlan),
     Rewind(super::backups::RewindPlan),
+    Undo(super::undo::UndoPlan),
+    History(super::undo::HistoryPlan),
     Archive(super::backups::ArchiveCommand),
     AbortRestore,
     /// Prints this text.
@@ -309,6 +311,8 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
         ("rewind", words) => super::backups::rewind(words, given).map(Action::Rewind),
+        ("undo", words) => super::undo::undo(words, given).map(Action::Undo),
+        ("history", words) => super::undo::history(words, given).map(Action::History),
         ("archive", words) => super::backups::archive(words, given).map(Action::Archive),
         ("restore", words) if given.has("abort") => {
             super::backups::check_abort(words, given).map(|()| Action::AbortRestore)

@@ -80,6 +80,8 @@ pub(crate) struct RewindPlan {
     pub source: PathBuf,
     /// `None`: the destructive entries are listed.
     pub target: Option<RewindTarget>,
+    /// Where that list begins.
+    pub since: Option<Before>,
 }
 
 #[derive(Debug)]
@@ -216,11 +218,12 @@ pub(super) fn archive(words: &[Vec<u8>], given: &Given) -> Result<ArchiveCommand
 }
 
 pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {
+    let since = super::undo::since(given)?;
     match (words, before(given)?) {
-        ([source], None) => Ok(RewindPlan { source: path_of(source), target: None }),
-        ([source, file], Some(before)) => {
+        ([source], None) => Ok(RewindPlan { source: path_of(source), target: None, since }),
+        ([source, file], Some(before)) if since.is_none() => {
             let target = RewindTarget { before, file: file_of(file), force: given.has("force") };
-            Ok(RewindPlan { source: path_of(source), target: Some(target) })
+            Ok(RewindPlan { source: path_of(source), target: Some(target), since })
         }
         _ => Err("needs DIR, or DIR FILE --before INDEX|TIME".to_owned()),
     }

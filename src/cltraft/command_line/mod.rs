@@ -22,6 +22,7 @@ pub mod table;
 mod times;
 pub mod tls;
 mod typed;
+pub(crate) mod undo;
 pub mod units;
 mod url;
 pub(crate) mod users;

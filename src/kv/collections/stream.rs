@@ -336,6 +336,62 @@ impl Collection {
     }
 }
 
+/// For an undo, which brings back single elements of a stream (`kv/load/undo.rs`).
+impl Collection {
+    pub fn entry_key(id: EntryId) -> Vec<u8> {
+        id.after(&[ENTRY])
+    }
+
+    pub fn group_key(name: &[u8]) -> Vec<u8> {
+        [&[GROUP], name].concat()
+    }
+
+    pub fn pending_key(group: &[u8], id: EntryId) -> Vec<u8> {
+        id.after(&PendingList::of_group(group).0)
+    }
+
+    /// Whether [`Collection::merge_element`] makes the element with this key out of another one.
+    pub fn is_derived_key(key: &[u8]) -> bool {
+        key.first() == Some(&OWNED)
+    }
+
+    /// Changes whenever a group reads a new entry. It is 0 without groups.
+    pub fn groups_hash(&self) -> u64 {
+        let hash = xxhash_rust::xxh3::xxh3_64_with_seed;
+        self.iter(self.section(&[GROUP]))
+            .fold(0, |seed, (key, value)| hash(&value, hash(&key, seed)))
+    }
+
+    /// Adds an element that this stream once had. The first element adds up with the present one.
+    pub fn merge_element(&mut self, key: &[u8], value: &[u8]) {
+        let mut top = self.top();
+        match *key {
+            [TOP] => {
+                top.last = top.last.max(EntryId::at(value, 0));
+                top.highest_deleted = top.highest_deleted.max(EntryId::at(value, 16));
+                top.added = top.added.saturating_add(number_at(value, 32)).min(i64::MAX as u64);
+            }
+            [PENDING, ..] => {
+                let group = key.get(5..key.len().saturating_sub(16)).unwrap_or_default();
+                let (id, pending) = (EntryId::of_key(key), Pending::of_value(value));
+                match pending.consumer {
+                    _ if self.pending(group, id).is_some() => {}
+                    [] => self.set_unowned(group, id, pending.deliveries),
+                    _ => self.set_pending(group, id, pending),
+                }
+            }
+            [GROUP | CONSUMER, ..] => drop(self.put(key, value)),
+            [ENTRY, ..] => {
+                let id = EntryId::of_key(key);
+                self.put(&Collection::entry_key(id), value);
+                top.last = top.last.max(id);
+            }
+            _ => {}
+        }
+        self.set_top(top);
+    }
+}
+
 fn skip(bytes: &[u8], count: usize) -> &[u8] {
     bytes.get(count..).unwrap_or_default()
 }

@@ -148,6 +148,7 @@ impl Load<'_> {
                 });
                 of_records.min()
             }
+            LoadStep::Undo(undo) => Some(undo.earliest_expiry()),
             _ => None,
         };
         earliest.unwrap_or(NEVER_MS)

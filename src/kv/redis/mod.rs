@@ -36,7 +36,7 @@ pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
 pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered, lowered_level};
-pub(crate) use numbers::database;
+pub(crate) use numbers::{add_floats, database};
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use row::Row;

@@ -129,6 +129,11 @@ pub(super) fn long_double(text: &[u8]) -> Option<LongDouble> {
     (!is_lost && !parsed.status.contains(Status::OVERFLOW)).then_some(parsed.value)
 }
 
+/// The sum of two numbers as `INCRBYFLOAT` gives it.
+pub(crate) fn add_floats(one: &[u8], other: &[u8]) -> Option<String> {
+    add_long_doubles(long_double(one)?, long_double(other)?).ok()
+}
+
 /// The sum without an exponent, and without zeros at the end of its fraction.
 pub(super) fn add_long_doubles(one: LongDouble, other: LongDouble) -> Result<String, String> {
     let sum = (one + other).value;

@@ -54,6 +54,18 @@ pub(crate) struct LoggedMessage {
     pub message: Rc<[u8]>,
 }
 
+/// An entry that has emptied one database, or all.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Flush {
+    pub index: Index,
+    pub db: Option<Db>,
+    pub keys: usize,
+}
+
+impl Flush {
+    pub const KEPT_MAX: usize = 32;
+}
+
 /// How many events and messages were kept before a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EventsMark {
@@ -80,6 +92,8 @@ struct Published {
     messages: Option<Vec<LoggedMessage>>,
     /// There was a message, whether or not it is kept, or a stream has changed.
     has_news: bool,
+    /// The newest ones, oldest first. They are kept whether or not somebody listens.
+    flushes: Vec<Flush>,
 }
 
 #[derive(Default)]
@@ -146,6 +160,8 @@ impl Events {
         if let Some(messages) = &mut self.published.messages {
             messages.truncate(mark.messages);
         }
+        let Published { flushes, index, .. } = &mut self.published;
+        flushes.retain(|flush| flush.index != *index);
     }
 }
 
@@ -168,6 +184,23 @@ impl Store {
             let (index, channel, message) = (published.index, channel.into(), message.into());
             messages.push(LoggedMessage { index, events_before, channel, message });
         }
+    }
+
+    /// This entry is about to empty that database, or all.
+    #[cold]
+    pub(in crate::kv) fn note_flush(&mut self, db: Option<Db>) {
+        let keys = db.map_or(self.total_keys(), |db| self.database(db).map_or(0, Store::key_count));
+        let Published { flushes, index, .. } = &mut self.events.published;
+        if keys > 0 {
+            flushes.drain(..(flushes.len() + 1).saturating_sub(Flush::KEPT_MAX));
+            flushes.push(Flush { index: *index, db, keys });
+        }
+    }
+
+    #[cfg(feature = "server")]
+    #[inline]
+    pub(crate) fn newest_flushes(&self) -> &[Flush] {
+        &self.events.published.flushes
     }
 
     /// Whether something was published, or added to a stream, since the last call.

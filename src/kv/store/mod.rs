@@ -19,6 +19,8 @@ mod views;
 
 pub(super) use super::table::Data;
 pub(crate) use creations::CreationWatch;
+#[cfg(feature = "server")]
+pub(crate) use events::Flush;
 pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
 pub(crate) use scan::Scanned;
 pub(crate) use scratch::Held;

@@ -18,6 +18,7 @@ mod placed_reads;
 pub(in crate::node) mod reads;
 pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
+mod undo;
 pub(in crate::node) mod waiters;
 
 use crate::kv::{
@@ -599,6 +600,10 @@ impl Node {
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
         {
             return self.answer_written(origin, executed);
+        }
+        if crate::kv::undo::Undo::of(&command).is_some_and(|undo| self.is_overtaken(&undo)) {
+            let (index, outcome) = (self.machine.applied(), crate::kv::Outcome::Swapped(false));
+            return self.answer_written(origin, Executed { index, outcome });
         }
         let mut level = Command::level(&command);
         if let Some(lowered) = self.lowered(&command, level) {

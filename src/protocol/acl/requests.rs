@@ -136,7 +136,9 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 LoadStep::Begin { .. } => ("flushall", "", None),
                 LoadStep::Leases(_) => ("lease", "grant", None),
                 LoadStep::Keys(keys) => ("mset", "", Some(keys.first()?.key)),
-                LoadStep::Records { .. } | LoadStep::Abort => ("restore", "", None),
+                LoadStep::Records { .. } | LoadStep::Abort | LoadStep::Undo(_) => {
+                    ("restore", "", None)
+                }
                 LoadStep::Follow(FollowStep::Functions(_)) => ("function", "restore", None),
                 LoadStep::Follow(FollowStep::KeepAlive) => return None,
                 LoadStep::Follow(_) => ("replicaof", "", None),

@@ -24,6 +24,7 @@ type RoleAndLeader = (Role, Term, Option<NodeId>);
 
 #[derive(Debug, Default)]
 pub struct LogLines {
+    pub(crate) flushes: super::page::flushes::Flushes,
     seen: Option<RoleAndLeader>,
     /// Since when there has been no leader.
     leaderless_since: Option<Instant>,
@@ -60,6 +61,7 @@ impl LogLines {
         } else if before != Some(state) {
             self.tell_place(config, raft.membership(), state);
         }
+        self.flushes.look(node);
         self.look_at_members(config, node, now);
         self.look_at_disk_handover(config, node);
         if raft.leader().is_some() || !raft.is_founded() || peers.is_removed() {

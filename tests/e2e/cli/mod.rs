@@ -18,5 +18,6 @@ mod restore_beside_clients;
 mod rewind;
 mod run_sh;
 mod single_node;
+mod undo;
 mod users;
 mod verify;

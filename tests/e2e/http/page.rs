@@ -254,6 +254,22 @@ fn samples_count_what_a_second_brought_and_events_what_happened() {
 }
 
 #[test]
+fn every_node_lists_the_flushes_with_the_index_that_undoes_them() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_leader();
+    cluster.nc(leader, "SET a 1\nSET b 1\nFLUSHDB\nSET a 1\nFLUSHALL\n");
+    let index = cluster.client().digest().unwrap().index;
+    for node in 0..3 {
+        await_condition("both flushes", || status(&cluster, node).at("flushes").list().len() == 2);
+        let status = status(&cluster, node);
+        let flushes = status.at("flushes").list();
+        let figures = flushes.iter().map(|it| [it.at("index").number(), it.at("keys").number()]);
+        assert_eq!(figures.collect::<Vec<_>>(), [[index, 1], [index - 2, 2]]);
+        assert!(flushes[0].at("at_ms").number() > 0 && flushes[1].at("db").number() == 0);
+    }
+}
+
+#[test]
 fn snapshots_are_events_with_their_origin() {
     let flags = ["--heartbeat", "20ms", "--election", "150ms", "--snapshot-log-bytes", "64KiB"];
     let mut cluster = Cluster::start(3, &flags);

@@ -66,6 +66,41 @@ fn no_acknowledged_job_is_lost_in_twenty_kills_and_partitions_of_the_leader() {
     println!("{report}");
 }
 
+fn runs_each_job_once_after_an_undo(library: &str) {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let servers: Vec<_> = (0..3).map(|node| cluster.address(node)).collect();
+    let mut script = python("undo_jobs.py");
+    script
+        .arg(library)
+        .env("CLTRAFT", env!("CARGO_BIN_EXE_cltraft"))
+        .env("SERVERS", servers.join(","));
+    script
+        .env("STORE", &servers[(leader + 1) % 3])
+        .env("LEADER_PID", cluster.process_id(leader).to_string());
+    let (status, report, errors) = run(&mut script);
+    assert_eq!(status, Some(0), "{report}{errors}");
+    println!("{report}");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq and celery, and sidekiq"]
+fn sidekiq_runs_each_job_once_after_a_flush_and_its_interrupted_undo() {
+    runs_each_job_once_after_an_undo("sidekiq");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq and celery"]
+fn celery_runs_each_job_once_after_a_flush_and_its_interrupted_undo() {
+    runs_each_job_once_after_an_undo("celery");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq and celery"]
+fn bullmq_runs_each_job_once_after_a_flush_and_its_interrupted_undo() {
+    runs_each_job_once_after_an_undo("bullmq");
+}
+
 fn loses_no_popped_job(library: &str) {
     let arguments =
         ["raftkv", env!("CARGO_BIN_EXE_srvraft"), "--faults", "4", "--library", library];

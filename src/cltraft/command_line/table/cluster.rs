@@ -379,7 +379,7 @@ by HTTPS_PROXY.
 
 pub(super) const REWIND: CommandRow = CommandRow {
     name: "rewind",
-    synonyms: &["undo"],
+    synonyms: &[],
     forms: &[
         ("DIR", "list the destructive entries in a data directory or an archive"),
         ("DIR FILE --before WHEN", "write a backup of the state before an entry or a time"),
@@ -387,6 +387,7 @@ pub(super) const REWIND: CommandRow = CommandRow {
     options: &[
         option("before", "WHEN", "the index of an entry, or a time such as 14:05 or '5m ago'"),
         option("force", "", "replace FILE if it exists"),
+        super::undo::SINCE,
     ],
     about: "\
 Finds a mistake, such as FLUSHALL, in the log of a node, and writes the state before it into a

@@ -4,6 +4,7 @@ mod cluster;
 mod keys;
 mod load;
 mod locks;
+mod undo;
 mod users;
 
 /// A command.
@@ -38,6 +39,8 @@ pub const FILE: &str = "FILE";
 /// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
 const MORE_COMMANDS: &[&CommandRow] = &[
     &cluster::ARCHIVE,
+    &undo::UNDO,
+    &undo::HISTORY,
     &cluster::REWIND,
     &cluster::IMPORT,
     &cluster::EXPORT,

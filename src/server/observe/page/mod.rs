@@ -1,5 +1,6 @@
 //! The page at `/`: one file without anything from elsewhere, and what it shows as JSON.
 
+pub(crate) mod flushes;
 mod samples;
 mod status;
 
@@ -15,6 +16,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-gBqzVZI7GTu9SNXGgv8m2chP3nstP149j2Cn5nzSotI='; \
-    style-src 'sha256-zfToPOOmtv9pwIiFbA21AqTQb4qh/uH6vyTSuKU9SJE='; \
+    script-src 'sha256-sYqYmkjD1OJ5Hr1FI+nmP3+IdTNrjNjKkTfQu8QHTo0='; \
+    style-src 'sha256-uOdGSAbYfi58SqmcYObfIIRFpj7hDnxTlYqfEI01HzQ='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";

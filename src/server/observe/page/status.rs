@@ -192,5 +192,5 @@ fn with_events(object: Object, view: &View<'_>) -> Object {
             .with("kind", event.kind.name())
             .with("text", &event.text)
     });
-    object.with_all("events", events)
+    object.with_all("events", events).with_all("flushes", view.records.log_lines.flushes.json())
 }

@@ -1,4 +1,4 @@
-# The jobs of sidekiq_jobs.py and full_store.py. Sidekiq finds the store in REDIS_URL.
+# The jobs of sidekiq_jobs.py, full_store.py and undo_jobs.py. Sidekiq finds the store in REDIS_URL.
 require "sidekiq"
 
 # By default, the first look for scheduled jobs comes after 10 to 15 seconds.
@@ -43,7 +43,7 @@ end
 class Numbered
   include Sidekiq::Worker
 
-  def perform(number)
+  def perform(number, _padding = nil)
     File.write(ENV.fetch("JOURNAL"), "#{number}\n", mode: "a")
   end
 end

@@ -1,0 +1,66 @@
+//! The commands that find a mistake and undo it.
+
+use super::{CommandRow, OptionRow, option};
+
+pub(super) const SINCE: OptionRow =
+    option("since", "WHEN", "read the log from this index or time on, such as 24h (the last hour)");
+const SOURCE: OptionRow =
+    option("source", "DIR", "read the past from this archive or data directory, or s3://...");
+
+pub(super) const UNDO: CommandRow = CommandRow {
+    name: "undo",
+    synonyms: &["revert"],
+    forms: &[
+        ("", "list the likely mistakes"),
+        ("INDEX", "bring back what this entry has destroyed"),
+        ("--from WHEN [--to WHEN]", "the same for a range of entries"),
+    ],
+    options: &[
+        option("from", "WHEN", "the first entry: its index, or a time such as 14:05 or '5m ago'"),
+        option("to", "WHEN", "the last entry (the newest)"),
+        option("db", "N", "only this database"),
+        option("match", "PATTERN", "only the keys that fit this pattern, as in KEYS"),
+        option(
+            "on-conflict",
+            "keep|overwrite|refuse",
+            "for keys that were set to something else since (keep)",
+        ),
+        option("dry-run", "", "only print the plan"),
+        option("yes", "", "do not ask"),
+        SINCE,
+        SOURCE,
+    ],
+    about: "\
+Undoes a mistake, such as FLUSHALL, while the application runs, and keeps all that was written
+since: old jobs join the new ones, a counter gets its old value added, and what a client has
+deleted since stays deleted. It prints its plan, and asks. A second run adds nothing twice, so
+repeat it after an interruption. The status is 1 if there are conflicts.
+
+It needs the rights of backup and restore. The nodes keep their log for --undo-time.
+",
+    examples: &[
+        "cltraft undo",
+        "cltraft undo 4711",
+        "cltraft undo --from 14:05 --to 14:20 --match 'user:*' --dry-run",
+    ],
+};
+
+pub(super) const HISTORY: CommandRow = CommandRow {
+    name: "history",
+    synonyms: &["blame"],
+    forms: &[
+        ("KEY", "show which commands have changed a key, and when"),
+        ("--match PATTERN", "the same for all keys that fit a pattern"),
+    ],
+    options: &[
+        option("match", "PATTERN", "the keys that fit this pattern, as in KEYS"),
+        option("db", "N", "only this database"),
+        SINCE,
+        SOURCE,
+    ],
+    about: "\
+Prints a line for each change, with the index that 'cltraft undo' takes. It needs the rights of
+backup, or with --source no cluster.
+",
+    examples: &["cltraft history user:7", "cltraft history --match 'user:*' --since 10m"],
+};

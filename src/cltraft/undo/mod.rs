@@ -1,0 +1,205 @@
+//! `cltraft undo` brings back what some entries have destroyed, and keeps all that was written since.
+//!
+//! It replays the log from a snapshot before the mistake (`source.rs`). `damage.rs` notes what the
+//! mistake destroys, as a `loss.rs` for each key, and follows the later entries for those keys.
+//! `patches.rs` compares each loss with the present key, and `steps.rs` sends the patches, which
+//! `kv/load/undo.rs` applies. `key_history.rs` is `cltraft history`.
+
+pub(super) mod changes;
+mod damage;
+mod elements;
+mod key_history;
+mod loss;
+mod patches;
+pub(super) mod report;
+mod source;
+mod steps;
+
+use super::backup::history::{self, History, shown};
+use super::backup::mistakes;
+use super::command_line::args::Output;
+use super::command_line::backups::Before;
+use super::command_line::import::OnConflict;
+use super::command_line::undo::{HistoryPlan, UndoPlan, UndoRange};
+use super::commands::{CliError, To, nothing_done};
+use super::{Exit, complain};
+use crate::client::Client;
+use crate::json::Object;
+use crate::kv::{LEVEL_10, Machine};
+use crate::raft::Index;
+use damage::{Damage, Mistake};
+use report::{Report, Verdict};
+use source::ClusterHistory;
+use std::path::Path;
+use steps::Replayed;
+
+/// For commands that only read. With a source they need no cluster.
+fn open(client: Client, source: Option<&Path>) -> Result<Box<dyn History>, CliError> {
+    let of_cluster = || ClusterHistory::open(client, None).map(|it| Box::new(it) as _);
+    source.map_or_else(of_cluster, history::open).map_err(nothing_done)
+}
+
+pub(super) fn key_history(
+    client: Client,
+    plan: &HistoryPlan,
+    to: &mut To<'_>,
+) -> Result<Exit, CliError> {
+    key_history::show(&mut *open(client, plan.source.as_deref())?, plan, to)
+}
+
+pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let Some(range) = plan.range else {
+        return mistakes::list(&mut *open(client, plan.source.as_deref())?, plan.since, to);
+    };
+    let stored = plan.source.as_deref().map(history::open).transpose().map_err(nothing_done)?;
+    let mut history = ClusterHistory::open(client, stored).map_err(nothing_done)?;
+    let (machine, damage) =
+        history::despite_removals(&mut history, |it| find_damage(it, range, plan))
+            .map_err(nothing_done)?;
+    let Some(entries) = damage.entries.filter(|_| !damage.keys.is_empty()) else {
+        return nothing_lost(&damage, range, to);
+    };
+    let overwrites = plan.on_conflict == OnConflict::Overwrite;
+    let mut replayed =
+        Replayed { history: &mut history, machine, damage, overwrites, may_have_written: false };
+    let report = replayed.plan();
+    let refuses = plan.on_conflict == OnConflict::Refuse && report.keys(Verdict::Conflict) > 0;
+    if plan.is_dry_run || refuses || !report.needs_patches() {
+        let end = if plan.is_dry_run || refuses {
+            "nothing was changed"
+        } else {
+            "nothing is left to undo"
+        };
+        let exit = tell(&report, entries, end, plan, to)?;
+        if report.needs_patches() && !refuses {
+            replayed.check_fit().map_err(nothing_done)?;
+        }
+        return Ok(if refuses { Exit::NotDone } else { exit });
+    }
+    replayed.check_writable().map_err(nothing_done)?;
+    if replayed.machine.membership().level < LEVEL_10 {
+        return Err(nothing_done(
+            "an undo needs feature level 10; `cltraft restore` does not".to_owned(),
+        ));
+    }
+    complain(&format!("the plan for {}:\n{}", in_words(entries), report.table().trim_end()));
+    replayed.check_fit().map_err(nothing_done)?;
+    if !plan.is_confirmed && !is_confirmed() {
+        return Err(nothing_done("the undo was not confirmed: answer y, or add --yes".to_owned()));
+    }
+    let report = replayed.run(&report).map_err(|why| {
+        if !replayed.may_have_written {
+            return nothing_done(why);
+        }
+        CliError::Unknown(format!(
+            "{why}\nA part may be undone. The same command goes on from there"
+        ))
+    })?;
+    tell(&report, entries, "undone", plan, to)
+}
+
+fn is_confirmed() -> bool {
+    complain("undo this? [y/N]");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).is_ok()
+        && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+fn in_words([first, last]: [Index; 2]) -> String {
+    if first == last { format!("entry {first}") } else { format!("the entries {first} to {last}") }
+}
+
+/// Replays the log from the newest snapshot before the mistake up to the present.
+fn find_damage(
+    history: &mut ClusterHistory,
+    range: UndoRange,
+    plan: &UndoPlan,
+) -> Result<(Machine, Damage), String> {
+    let last_max = history.last_index();
+    let resolve = |end: Before| end.among(1..=last_max);
+    let (from, to) = (resolve(range.from), range.to.map_or(Before::Index(last_max), resolve));
+    match (from, to) {
+        (Before::Index(index), _) if !(1..=last_max).contains(&index) => {
+            return Err(format!("the log has no entry {index}: it ends at {last_max}"));
+        }
+        (Before::Time(ms), _) if ms > history.time_ms => {
+            return Err(format!("{} has not come yet", shown(ms)));
+        }
+        (Before::Index(from), Before::Index(to)) | (Before::Time(from), Before::Time(to))
+            if from > to =>
+        {
+            return Err("--from is after --to".to_owned());
+        }
+        _ => {}
+    }
+    let Some(base) = history::state_preceding(history, from)? else {
+        let first = history.states()[0] + 1;
+        let advice = if plan.source.is_some() { "" } else { ": name an archive with --source" };
+        return Err(format!("the log does not reach back that far, only to entry {first}{advice}"));
+    };
+    let (_, mut machine) = history::load_base(history, base + 1)?;
+    let mistake = Mistake { from, to, is_single: range.is_single, last_max };
+    let (mut damage, cluster) = (Damage::new(mistake, plan.selection.clone()), history.cluster);
+    let check_cluster = |machine: &Machine| match machine.membership().cluster_id {
+        own if own == 0 || own == cluster => Ok(()),
+        own => Err(format!(
+            "the source is of the cluster {own:016x}, not {cluster:016x}: use `cltraft restore`"
+        )),
+    };
+    check_cluster(&machine)?;
+    history::replay_with(history, &mut machine, last_max + 1, &mut |entry, machine| {
+        damage.apply(entry, machine).and_then(|()| check_cluster(machine))
+    })?;
+    if machine.applied() < last_max {
+        let missing = machine.applied() + 1;
+        return Err(format!(
+            "the log has a gap at entry {missing}, and an undo needs all of it up to the present: use \
+             `cltraft restore --before`"
+        ));
+    }
+    Ok((machine, damage))
+}
+
+/// One entry without a loss is most likely a wrong index. A range may well be harmless.
+fn nothing_lost(damage: &Damage, range: UndoRange, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let why = match damage.entries {
+        Some(entries) => format!("no such key has lost anything by {}", in_words(entries)),
+        None => "the log has no entry in that range".to_owned(),
+    };
+    if range.is_single {
+        return Err(nothing_done(format!("{why}; `cltraft undo` lists the likely mistakes")));
+    }
+    to.say(|| format!("{why}\n"), || json_of(&Report::default(), damage.entries, false))?;
+    Ok(Exit::Done)
+}
+
+fn json_of(report: &Report, entries: Option<[Index; 2]>, is_dry_run: bool) -> Object {
+    let object = Object::default().with("first_index", entries.map(|it| it[0]));
+    let object = object.with("last_index", entries.map(|it| it[1])).with("dry_run", is_dry_run);
+    object.with_all("verdicts", report.json())
+}
+
+fn tell(
+    report: &Report,
+    entries: [Index; 2],
+    end: &str,
+    plan: &UndoPlan,
+    to: &mut To<'_>,
+) -> Result<Exit, CliError> {
+    let text =
+        || format!("{}{}{}: {end}\n", report.table(), report.named_keys(), in_words(entries));
+    to.say(text, || json_of(report, Some(entries), plan.is_dry_run))?;
+    if report.keys(Verdict::Counter) > 0 && to.output == Output::Table {
+        complain(
+            "a counter that makes ids may have given out some of them twice since the mistake",
+        );
+    }
+    let conflicts = report.keys(Verdict::Conflict);
+    if conflicts > 0 {
+        complain(&format!(
+            "{conflicts} keys were set to something else since, and stay as they are; --on-conflict \
+             overwrite gives them their old values"
+        ));
+    }
+    Ok(if conflicts > 0 { Exit::No } else { Exit::Done })
+}

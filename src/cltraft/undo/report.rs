@@ -1,0 +1,153 @@
+//! The plan and the result of an undo: how many keys have each verdict, and which.
+
+use super::changes::DbKey;
+use crate::cltraft::table;
+use crate::json::Object;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+const EXAMPLES: usize = 3;
+const EXAMPLE_CHARS_MAX: usize = 40;
+
+/// What an undo does with a loss.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    Missing,
+    Reverted,
+    List,
+    Members,
+    Stream,
+    Counter,
+    Lifetime,
+    Overwritten,
+    /// This one and the following ones need no patch.
+    Conflict,
+    Deleted,
+    Expired,
+    Present,
+}
+
+impl Verdict {
+    pub fn needs_patch(self) -> bool {
+        self < Verdict::Conflict
+    }
+
+    /// For programs, and for people.
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Verdict::Missing => ("missing", "keys that come back"),
+            Verdict::Reverted => ("reverted", "values that are set back"),
+            Verdict::List => ("list", "lists that get elements back"),
+            Verdict::Members => ("members", "keys that get fields or members back"),
+            Verdict::Stream => ("stream", "streams that are merged"),
+            Verdict::Counter => ("counter", "counters that get their old value added"),
+            Verdict::Lifetime => ("expiry", "keys that get their expiry time back"),
+            Verdict::Overwritten => ("overwritten", "conflicts: the old value wins"),
+            Verdict::Conflict => ("conflict", "conflicts: the present key stays"),
+            Verdict::Deleted => ("deleted", "left out: deleted since"),
+            Verdict::Expired => ("expired", "left out: expired, or their lease has ended"),
+            Verdict::Present => ("present", "back already"),
+        }
+    }
+
+    /// The application may need repair where these keys are concerned, so each one is named.
+    fn label(self) -> Option<&'static str> {
+        matches!(self, Verdict::Counter | Verdict::Overwritten | Verdict::Conflict)
+            .then(|| self.names().0)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    keys: usize,
+    elements: usize,
+    named: Vec<DbKey>,
+    last: Option<DbKey>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Report(BTreeMap<Verdict, Tally>);
+
+/// Safe for a terminal.
+pub(in crate::cltraft) fn shown_key(key: &[u8]) -> String {
+    table::cell(&String::from_utf8_lossy(key))
+}
+
+pub(in crate::cltraft) fn shown_examples(keys: &[DbKey]) -> String {
+    let shown = keys.iter().take(EXAMPLES).map(|(db, key)| {
+        let whole = shown_key(key);
+        let mut name: String = whole.chars().take(EXAMPLE_CHARS_MAX).collect();
+        if name.len() < whole.len() {
+            name.push_str("...");
+        }
+        if *db == 0 { name } else { format!("{name} (db {db})") }
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+pub(in crate::cltraft) fn key_objects(keys: &[DbKey]) -> impl Iterator<Item = Object> {
+    keys.iter().map(|(db, key)| Object::default().with("db", u32::from(*db)).bytes("key", key))
+}
+
+impl Report {
+    /// The losses of one key count as one key if they follow each other.
+    pub fn add(&mut self, verdict: Verdict, key: &DbKey, elements: usize) {
+        let tally = self.0.entry(verdict).or_default();
+        tally.elements += elements;
+        if tally.last.replace(key.clone()).as_ref() != Some(key) {
+            tally.keys += 1;
+            if tally.named.len() < EXAMPLES || verdict.label().is_some() {
+                tally.named.push(key.clone());
+            }
+        }
+    }
+
+    pub fn keys(&self, verdict: Verdict) -> usize {
+        self.0.get(&verdict).map_or(0, |it| it.keys)
+    }
+
+    pub fn needs_patches(&self) -> bool {
+        self.0.keys().any(|verdict| verdict.needs_patch())
+    }
+
+    /// A key that only gets its expiry time back counts as one.
+    pub fn patched_elements(&self) -> usize {
+        let patched = self.0.iter().filter(|(verdict, _)| verdict.needs_patch());
+        patched.map(|(_, it)| it.elements.max(it.keys)).sum()
+    }
+
+    pub fn table(&self) -> String {
+        let head = ["WHAT", "KEYS", "ELEMENTS", "EXAMPLES"].map(str::to_owned).to_vec();
+        let rows = self.0.iter().map(|(verdict, it)| {
+            let elements =
+                if it.elements == 0 { table::MISSING.to_owned() } else { it.elements.to_string() };
+            vec![
+                verdict.names().1.to_owned(),
+                it.keys.to_string(),
+                elements,
+                shown_examples(&it.named),
+            ]
+        });
+        table::aligned(&[head].into_iter().chain(rows).collect::<Vec<_>>())
+    }
+
+    /// A line for each counter and each conflict.
+    pub fn named_keys(&self) -> String {
+        let mut text = String::new();
+        for (label, tally) in self.0.iter().filter_map(|(verdict, it)| Some((verdict.label()?, it)))
+        {
+            for (db, key) in &tally.named {
+                writeln!(text, "{label}: db {db}, {}", shown_key(key))
+                    .expect("a String takes everything");
+            }
+        }
+        text
+    }
+
+    pub fn json(&self) -> impl Iterator<Item = Object> {
+        self.0.iter().map(|(verdict, it)| {
+            let row = Object::default().with("verdict", verdict.names().0).with("keys", it.keys);
+            row.with("elements", it.elements).with_all("names", key_objects(&it.named))
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! `cltraft undo` and `cltraft history`.
+
+mod live;
+mod model;
+mod steps;
+mod verdicts;
+
+use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::resp::Resp;
+use std::process::Command;
+
+fn command(cluster: &Cluster, line: &str) -> Command {
+    let servers: Vec<_> = (0..cluster.size()).map(|node| cluster.address(node)).collect();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    command.args(["--servers", &servers.join(","), "--timeout", "30s"]).args(line.split(' '));
+    command
+}
+
+/// Returns the standard output.
+#[track_caller]
+fn exits(status: i32, cluster: &Cluster, line: &str) -> String {
+    let (exit, out, error) = run(&mut command(cluster, line));
+    assert_eq!(exit, Some(status), "{line}: {out}{error}");
+    out
+}
+
+fn single_node(flags: &[&str]) -> (Cluster, Resp) {
+    let cluster = Cluster::start(1, &[&STEADY[..], flags].concat());
+    cluster.await_leader();
+    let client = Resp::connect(&cluster, 0);
+    (cluster, client)
+}
+
+#[track_caller]
+fn send(client: &mut Resp, lines: impl IntoIterator<Item = impl AsRef<str>>) {
+    let lines: Vec<_> = lines.into_iter().collect();
+    for part in lines.chunks(500) {
+        let part: Vec<&str> = part.iter().map(AsRef::as_ref).collect();
+        for (line, reply) in part.iter().zip(client.pipeline(&part)) {
+            assert!(!reply.starts_with('-'), "{line}: {reply}");
+        }
+    }
+}
+
+/// The words of a flat array.
+fn words(reply: &str) -> Vec<String> {
+    reply.trim_matches(['[', ']']).split_whitespace().map(str::to_owned).collect()
+}
+
+fn last_index(cluster: &Cluster) -> u64 {
+    cluster.client().digest().expect("a digest").index
+}
+
+/// Sends these commands, and returns the options that name their entries.
+fn mistake(cluster: &Cluster, client: &mut Resp, lines: &[&str]) -> String {
+    let first = last_index(cluster) + 1;
+    send(client, lines);
+    format!("--from {first} --to {}", last_index(cluster))
+}
+
+/// The command that the list of mistakes offers in its last row with this text.
+fn listed_undo(cluster: &Cluster, text: &str) -> String {
+    let listed = exits(0, cluster, "undo");
+    let row = listed.lines().rfind(|line| line.contains(text)).expect(&listed);
+    let offered = row.split("  ").find_map(|cell| cell.trim().strip_prefix("cltraft ")).expect(row);
+    offered.replace('\'', "")
+}
