@@ -6,7 +6,7 @@
 //! and results are sure to fit (`needs.rs`), and is given up otherwise. In `LRANGE a 0 -1; DEL a` or
 //! `ZUNIONSTORE c 2 a b; DEL a b`, a step that failed alone would lose the data.
 //!
-//! For the same reason, a pop with a count takes less than that only if its transaction does nothing else.
+//! For the same reason, a pop takes less than its count only if its transaction does nothing else.
 //!
 //! Every figure here is the same at every node, and part of the log's format. The size of the old
 //! versions only grows, and the decision uses nothing else of the present step, so pauses do not change
