@@ -62,14 +62,14 @@ impl HttpAnswer {
 
 pub(super) struct HttpClient {
     direct: Agent,
-    /// For `http://` and for `https://`.
-    proxied: [Option<Agent>; 2],
+    /// For `http://` and for `https://`. A proxy of another kind is an error only where it is needed.
+    proxied: [Option<Result<Agent, String>>; 2],
     /// Only its list of `NO_PROXY` is used, because `ureq` takes one proxy for both schemes.
     exceptions: Option<Proxy>,
 }
 
 impl HttpClient {
-    pub fn new(ca_file: Option<String>) -> Result<Self, String> {
+    pub fn new(ca_file: Option<String>) -> Self {
         let tls = TlsConnector::new(ca_file);
         let agent = |proxy| {
             let config = Agent::config_builder()
@@ -86,17 +86,15 @@ impl HttpClient {
             connector::agent(config.build(), tls.clone())
         };
         let proxied = |names: [&str; 2]| {
-            let Some(url) = variable(&[names[0], names[1], "all_proxy", "ALL_PROXY"]) else {
-                return Ok(None);
-            };
+            let url = variable(&[names[0], names[1], "all_proxy", "ALL_PROXY"])?;
             // The URL may have a password, so the message leaves it out.
             let proxy = Proxy::new(&url).ok().filter(|_| !url.starts_with("socks"));
             let bad = format!("{} or ALL_PROXY names no HTTP proxy", names[1]);
-            proxy.map(|it| Some(agent(Some(it)))).ok_or(bad)
+            Some(proxy.map(|it| agent(Some(it))).ok_or(bad))
         };
         let proxied =
-            [proxied(["http_proxy", "HTTP_PROXY"])?, proxied(["https_proxy", "HTTPS_PROXY"])?];
-        Ok(HttpClient { direct: agent(None), proxied, exceptions: Proxy::try_from_env() })
+            [proxied(["http_proxy", "HTTP_PROXY"]), proxied(["https_proxy", "HTTPS_PROXY"])];
+        HttpClient { direct: agent(None), proxied, exceptions: Proxy::try_from_env() }
     }
 
     pub fn call(&self, request: &HttpRequest<'_>) -> Result<HttpAnswer, String> {
@@ -104,7 +102,8 @@ impl HttpClient {
         let is_excepted = self.exceptions.as_ref().is_some_and(|it| it.is_no_proxy(&uri));
         let proxied = self.proxied[usize::from(uri.scheme_str() == Some("https"))].as_ref();
         match proxied.filter(|_| !is_excepted) {
-            Some(agent) => repeat(agent, &uri, request).map_err(|why| why + ", through a proxy"),
+            Some(Err(why)) => Err(why.clone()),
+            Some(Ok(agent)) => repeat(agent, &uri, request).map_err(|why| why + ", through a proxy"),
             None => repeat(&self.direct, &uri, request),
         }
     }

@@ -92,7 +92,7 @@ impl S3Target {
             endpoint: profile.setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
             region: Mutex::new(region.unwrap_or_else(|| DEFAULT_REGION.to_owned())),
             credentials: CredentialCache::default(),
-            http: HttpClient::new(profile.setting(&["AWS_CA_BUNDLE"], "ca_bundle"))?,
+            http: HttpClient::new(profile.setting(&["AWS_CA_BUNDLE"], "ca_bundle")),
         })
     }
 

@@ -31,7 +31,8 @@ impl Profile {
                 Err(error) => return Err(format!("cannot read {path}: {error}")),
             }
         }
-        if named.is_some() && name != "default" && profile.0.is_empty() {
+        // Keys in the environment need no profile.
+        if name != "default" && profile.0.is_empty() && variable(&["AWS_ACCESS_KEY_ID"]).is_none() {
             return Err(format!("the files of AWS have no profile {name}"));
         }
         Ok(profile)

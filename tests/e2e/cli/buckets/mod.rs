@@ -83,7 +83,8 @@ fn a_proxy_tunnels_tls_and_is_left_out_where_the_environment_says_so() {
     for variables in [
         [("AWS_ENDPOINT_URL", &plain[..]), ("http_proxy", &bucket.url)],
         [("HTTP_PROXY", &plain), ("NO_PROXY", "localhost,127.0.0.1")],
-        [("HTTPS_PROXY", &plain), ("NO_PROXY", "")],
+        [("HTTPS_PROXY", &plain), ("AWS_PROFILE", "unused")],
+        [("ALL_PROXY", &format!("socks5://{closed}")), ("NO_PROXY", "127.0.0.1")],
     ] {
         bucket.archive(&[KEYS, variables].concat()).succeeds(&cluster, "check", &[]);
     }
