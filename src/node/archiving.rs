@@ -206,6 +206,12 @@ impl Node {
         first..=self.machine.applied()
     }
 
+    /// The archiver asks again after a pause, in which the node serves its clients.
+    pub(crate) fn defer_archiver(&mut self, ticket: BackupTicket) {
+        let what = "the leader is searching the log from before its start".to_owned();
+        self.answer(ticket.0, Answer::Failed(overloaded(what)));
+    }
+
     /// Answers an archiver with what the disk had. "Begun" tells it to begin with a snapshot.
     pub(crate) fn log_read_for_archiver(
         &mut self,

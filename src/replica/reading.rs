@@ -86,6 +86,10 @@ impl<D: Disk> Replica<D> {
         for (ticket, read) in self.node.take_backup_reads() {
             let BackupRead { position, offset } = read;
             if position.term == LOG_TERM {
+                if self.wal.look_further_back(position.index) {
+                    self.node.defer_archiver(ticket);
+                    continue;
+                }
                 let wanted = self.node.applied_from(position.index);
                 let entries =
                     self.wal.read_kept_entries(wanted, LOG_PIECE_BYTES).unwrap_or_else(|error| {

@@ -233,7 +233,7 @@ fn an_archiver_without_the_password_does_not_blame_the_version() {
 
 #[test]
 fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
-    let (cluster, mut client) = single_node(&SHORT_LOG);
+    let (mut cluster, mut client) = single_node(&SHORT_LOG);
     let archive = Archive::beside(&cluster);
     let archiver = archive.follow(&cluster, &[]);
     archive.await_complete(&cluster);
@@ -242,6 +242,12 @@ fn an_archiver_catches_up_from_the_files_that_a_node_keeps_for_an_undo() {
     client.expect(&[("SETRANGE large 5000000 x", ":5000001")]);
     let long = format!("SET long {}", "x".repeat(100_000));
     (0..8).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
+    // A start reads none of these files.
+    assert!(cluster.terminate(0).success());
+    cluster.start_node(0);
+    cluster.await_leader();
+    client = Resp::connect(&cluster, 0);
+    (0..4).for_each(|_| client.expect(&[(&long, "+OK"), ("SAVE", "+OK")]));
     let archiver = archive.follow(&cluster, &[]);
     archive.await_complete(&cluster);
     assert_eq!(metrics(&cluster, 0)["raftkv_archive_gaps_total"], 0.0);

@@ -103,7 +103,9 @@ impl HttpClient {
         let proxied = self.proxied[usize::from(uri.scheme_str() == Some("https"))].as_ref();
         match proxied.filter(|_| !is_excepted) {
             Some(Err(why)) => Err(why.clone()),
-            Some(Ok(agent)) => repeat(agent, &uri, request).map_err(|why| why + ", through a proxy"),
+            Some(Ok(agent)) => {
+                repeat(agent, &uri, request).map_err(|why| why + ", through a proxy")
+            }
             None => repeat(&self.direct, &uri, request),
         }
     }
