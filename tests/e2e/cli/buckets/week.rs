@@ -127,6 +127,7 @@ fn a_moment_of_the_last_hours_needs_only_the_log_from_the_snapshot_before_it() {
     let (archive, (cluster, mut client)) = (bucket.archive(&KEYS), single_node(&[]));
     traffic.measure("the newest state", || archive.succeeds(&cluster, "restore", &[]));
     client.expect(&[("GET n", &PIECES.to_string())]);
+    traffic.measure("the last hour", || archive.succeeds(&cluster, "rewind", &["--since", "1h"]));
     // This is the worst case: the last entry before a snapshot.
     let time = utc(UNIX_EPOCH + Duration::from_millis(begin_ms + 2000 * 300_000 + 1));
     traffic.measure("80 minutes ago", || {
