@@ -9,7 +9,7 @@ use super::keeper::Keeper;
 use super::lineage;
 use super::run::ClientSource;
 use super::states::{CopiedState, Size, copy_state};
-use super::target::PutError;
+use super::target::{PutError, Stored};
 use crate::client::{Client, ClientError, ErrorCause, is_about_access};
 use crate::cltraft::command_line::backups::ArchivePlan;
 use crate::cltraft::command_line::units::format_bytes;
@@ -483,10 +483,14 @@ impl<'a> Archiver<'a> {
                 }
                 return Ok(None);
             }
-            let mut put = |name: &str, object: &[u8]| Ok(keeper.put(name, object)?);
+            let mut parts = Vec::new();
+            let mut put = |name: &str, object: &[u8]| {
+                parts.push(Stored { name: name.to_owned(), bytes: object.len() as u64 });
+                Ok(keeper.put(name, object)?)
+            };
             copy_state(&mut Client::new(config), cluster, &mut put).map(Some).inspect_err(|_| {
                 // The log needs the space. If this fails too, a later pruning removes the parts.
-                let _ = keeper.drop_unfinished();
+                let _ = keeper.drop_parts(&parts);
             })
         }));
     }

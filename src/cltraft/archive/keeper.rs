@@ -191,8 +191,12 @@ impl Keeper {
         let _removing = self.removing.lock();
         let holdings = self.list()?;
         let parts: Vec<_> = holdings.catalogs.iter().flat_map(Catalog::unfinished).collect();
+        self.drop_parts(&parts)
+    }
+
+    pub fn drop_parts(&self, parts: &[Stored<impl ToString>]) -> Result<(), String> {
         let others = parts.iter().map(|it| it.name.to_string()).collect();
-        self.remove(&Removal { others, bytes: bytes_of(&parts), ..Removal::default() })
+        self.remove(&Removal { others, bytes: bytes_of(parts), ..Removal::default() })
     }
 
     /// The end of the log that has these bytes, newest first. Without it, the rest has no gap.

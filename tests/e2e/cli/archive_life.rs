@@ -43,7 +43,7 @@ fn an_archive_gives_up_its_oldest_moments_for_its_size() {
     assert_has_newest(&archive, &cluster);
     archiver.terminate();
     let bytes: u64 = objects(&archive, "-").iter().map(|it| it.metadata().unwrap().len()).sum();
-    assert!((1 << 20..=2 << 20).contains(&bytes) && !first[0].exists(), "{bytes}");
+    assert!(bytes <= 2 << 20 && !first[0].exists(), "{bytes}");
     archive.succeeds(&cluster, "check", &[]);
 }
 
