@@ -151,7 +151,6 @@ impl Node {
     /// Returns whether the end is committed. Until then the client asks again.
     fn end_archive(&mut self) -> bool {
         self.archiving.watch = None;
-        self.archiving.complete_ms = 0;
         let (logged, is_applied) = (self.logged_archive(), self.has_applied_archive());
         if let Some(value) = logged.filter(|_| is_applied) {
             self.propose_archive(SettingChange::Remove, value);
