@@ -263,13 +263,18 @@ impl Damage {
         for (at, loss) in losses.iter_mut().enumerate().skip(if only_last { last } else { 0 }) {
             loss.note_presence(change.before.is_some());
             let continued = scope.filter(|_| at == last && loss.is_open());
+            // Each entry that takes from a list is a loss of its own, and the mistake continues all.
+            let is_own_list = scope.is_some() && !loss.is_flush && loss.key_type == Type::List;
+            if is_own_list && change.is_changed {
+                loss.note_usurper(change);
+            }
             for intent in &change.intents {
                 let is_mistaken = match intent.kind {
                     // Only a key that a flush has removed can be missing without the mistake knowing it.
                     Remove | RemoveEqual(_) | RemoveRange => {
                         scope.is_some() && (!loss.is_flush || change.is_changed)
                     }
-                    Set | Replace | Expire => continued.is_some(),
+                    Set | Replace | Expire => continued.is_some() || is_own_list,
                     _ => false,
                 };
                 if !is_mistaken {

@@ -89,8 +89,7 @@ impl Loss {
         let key_type = before.key_type();
         let after = data_of(&change.after, key_type);
         let mut loss = Loss::empty(before, *stay, index);
-        loss.usurper =
-            change.after.as_ref().map(|it| it.data.key_type()).filter(|it| *it != key_type);
+        loss.note_usurper(change);
         if after.is_none() && matches!(scope, Scope::Whole) {
             return Some(Loss { whole: Some(before.clone()), is_whole: true, ..loss });
         }
@@ -232,10 +231,15 @@ impl Loss {
             }
         }
         self.mistake[1] = index;
-        self.usurper =
-            change.after.as_ref().map(|it| it.data.key_type()).filter(|it| *it != key_type);
+        self.note_usurper(change);
         self.left_stay =
             change.after.as_ref().map(|it| it.stay).filter(|it| sets_stay && *it != self.stay);
+    }
+
+    /// After an entry of the mistake.
+    pub fn note_usurper(&mut self, change: &KeyChange) {
+        let left = change.after.as_ref().map(|it| it.data.key_type());
+        self.usurper = left.filter(|it| *it != self.key_type);
     }
 
     /// Before each use of the key. Only expiry and eviction remove a key without naming it.

@@ -202,6 +202,16 @@ fn a_range_spares_the_work_of_the_application() {
     client.expect(&[("LRANGE jobs 0 -1", "[d c]"), ("GET hits", "11")]);
 }
 
+/// The model found this: the last entry made the first loss a conflict.
+#[test]
+fn a_list_that_a_range_has_shortened_and_then_overwritten_is_no_conflict() {
+    let (cluster, mut client) = single_node(&[]);
+    send(&mut client, ["RPUSH l a b c"]);
+    let range = mistake(&cluster, &mut client, &["LREM l 0 b", "DEL l", "SET l bad"]);
+    exits(0, &cluster, &format!("undo {range} --on-conflict refuse --yes"));
+    client.expect(&[("LRANGE l 0 -1", "[a b c]")]);
+}
+
 #[test]
 fn overlapping_undos_bring_everything_back_once() {
     let (cluster, mut client) = single_node(&[]);
