@@ -79,6 +79,12 @@ impl Catalog {
         &from[..from.partition_point(|it| it.name.state == state)]
     }
 
+    /// Whether all parts before this last one are there.
+    pub fn has_parts_before(&self, last: PartName) -> bool {
+        let parts = self.parts_of(last.state).iter();
+        parts.filter(|it| it.name.number < last.number).count() as u64 == last.number
+    }
+
     /// The piece with this entry, and the later ones. Empty if no piece has it.
     pub fn logs_from(&self, index: Index) -> &[Stored<LogName>] {
         let begun = &self.logs[..self.logs.partition_point(|it| it.name.first <= index)];

@@ -33,8 +33,11 @@ const BYTES_PER_STATE: u64 = 256 << 20;
 const STEPS_PER_CAPACITY: u64 = 8;
 /// The longest time between two prunings, and between two attempts to copy a snapshot.
 const UPKEEP_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// The longest time between two looks at whether the archive still has what was stored.
+const AUDIT_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// The longest time between two attempts to replace an archive that fills its volume.
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
+const NO_STATE_FITS: &str = "no new snapshot fits: free some space, or make the volume larger";
 
 /// The leader's answer.
 pub(super) struct Fetched {
@@ -162,6 +165,9 @@ pub(super) struct Archiver<'a> {
     copy_pause: Duration,
     /// The same for a snapshot that has to replace all else, for which the log is waiting.
     next_renewal: Instant,
+    next_audit: Instant,
+    /// Why a restore would not find this cluster. The log is still stored, but counts for nothing.
+    pub fault: Option<String>,
 }
 
 impl<'a> Archiver<'a> {
@@ -170,9 +176,10 @@ impl<'a> Archiver<'a> {
         keeper: Arc<Keeper>,
         clients: &'a ClientSource<'a>,
     ) -> Result<Self, String> {
-        let newest_cluster = keeper.list()?.catalogs.pop();
+        let newest_cluster = keeper.take_over()?.catalogs.pop();
         let cluster = newest_cluster.as_ref().map(|it| it.cluster);
         let mut catalog = newest_cluster.unwrap_or_default();
+        keeper.note_cluster(catalog.cluster);
         catalog.list_newest(&*keeper.target)?;
         let reach = catalog.newest_state().map(|it| catalog.reach_from(it.index));
         let newest = match reach.and_then(|index| catalog.log_with(index)) {
@@ -205,13 +212,15 @@ impl<'a> Archiver<'a> {
             next_pruning: now,
             next_copy: now,
             next_renewal: now,
+            next_audit: now,
+            fault: None,
             copy_pause: ERROR_PAUSE,
         })
     }
 
-    /// How far the archive was behind at the last answer. `None`: it lacks a snapshot.
+    /// How far the archive was behind at the last answer. `None`: it cannot be restored.
     pub fn lag(&self) -> Option<Duration> {
-        self.base.as_ref()?;
+        self.base.as_ref().filter(|_| self.fault.is_none())?;
         Some(Duration::from_millis(self.time_ms.saturating_sub(self.complete_ms)))
     }
 
@@ -258,7 +267,10 @@ impl<'a> Archiver<'a> {
                 self.do_upkeep(false);
                 return Err(error.into());
             };
-            self.begin_anew().map_err(|also| format!("{why}, and {also}"))?;
+            self.begin_anew().map_err(|also| {
+                let also = if also.contains(&why) { NO_STATE_FITS } else { &also };
+                format!("{why}, and {also}")
+            })?;
         }
         if self.is_in_doubt {
             self.compare_newest()?;
@@ -268,11 +280,32 @@ impl<'a> Archiver<'a> {
             Interruption::Passing(_) => self.store().map_err(Into::into).and(Err(interruption)),
             Interruption::Final(_) => Err(interruption),
         })?;
+        self.audit();
         if self.unstored.bytes.is_empty() {
             self.note_complete();
         }
         self.do_upkeep(true);
         Ok(if is_behind { Duration::ZERO } else { POLL_INTERVAL })
+    }
+
+    /// People and the rules of buckets remove objects, and a recovered copy may take the archive over.
+    fn audit(&mut self) {
+        let Some(cluster) = self.cluster.filter(|_| Instant::now() >= self.next_audit) else {
+            return;
+        };
+        let reaches = self.keeper.reaches(cluster, self.unstored.first);
+        self.next_audit = Instant::now() + (self.plan.keep_for / 4).min(AUDIT_INTERVAL_MAX);
+        if reaches == Ok(false) && self.base.take().is_some() {
+            complain("the archive has lost its snapshot or log after it: a new snapshot is copied");
+            self.unbroken_from = self.unstored.first;
+        }
+        let fault = reaches.err();
+        match &fault {
+            _ if fault == self.fault => {}
+            Some(why) => complain(&format!("the archive counts as stopped: {why}")),
+            None => complain("the archive can be read again"),
+        }
+        self.fault = fault;
     }
 
     fn ask(&mut self, first: Index) -> Result<Option<Fetched>, Interruption> {
@@ -285,6 +318,7 @@ impl<'a> Archiver<'a> {
             self.successor = Some(fetched.cluster);
             return Err("another cluster answers".to_owned().into());
         }
+        self.keeper.note_cluster(fetched.cluster);
         if fetched.applied + 1 < self.unstored.next {
             let (applied, last) = (fetched.applied, self.unstored.next - 1);
             return Err(
@@ -385,6 +419,10 @@ impl<'a> Archiver<'a> {
 
     fn put_last_part(&mut self) -> Result<(), PutError> {
         let Some(CopiedState { last, ref last_object, size }) = self.copied else { return Ok(()) };
+        if !self.keeper.has_parts_before(last).map_err(PutError::Other)? {
+            self.copied = None;
+            return Err(PutError::Other("parts of the new snapshot were removed".to_owned()));
+        }
         self.keeper.put(&last.to_string(), last_object)?;
         self.keeper.note_new_state();
         let (plain, stored) = (format_bytes(size.plain_bytes), format_bytes(size.stored_bytes));
@@ -398,44 +436,45 @@ impl<'a> Archiver<'a> {
         Ok(())
     }
 
-    /// The only snapshot and its log fill the volume, so a new snapshot replaces them both. It takes
-    /// the space of the log's end, whose writes it has, but only once it is known to fit.
+    /// The only snapshot and its log fill the volume, so a new snapshot replaces them both. They go
+    /// only once it is whole: if it does not fit beside them, the archive stops.
     fn begin_anew(&mut self) -> Result<(), String> {
         self.await_upkeep();
         let Some(cluster) = self.cluster.filter(|_| Instant::now() >= self.next_renewal) else {
-            return Err("no new snapshot has fitted".to_owned());
+            return Err(NO_STATE_FITS.to_owned());
         };
         self.delay_next_copy();
         self.next_renewal = Instant::now() + self.copy_pause.min(RENEWAL_PAUSE_MAX);
-        if self.copied.is_none() {
-            self.keeper.drop_unfinished()?;
-        }
-        let wanted_bytes = match &self.copied {
-            Some(copied) => copied.last_object.len() as u64,
-            None => copy_state(&mut self.client, cluster, &mut |_, _| Ok(()))?.size.stored_bytes,
-        };
-        // A quota does not show in the free bytes, but a write of this length has just failed.
-        let failed_bytes = self.unstored.bytes.len().max(OBJECT_BYTES) as u64;
-        let free_bytes = self.keeper.target.free_bytes().unwrap_or(0).min(failed_bytes);
-        // The state may grow until it is copied.
-        let logs = self
-            .keeper
-            .newest_logs((wanted_bytes + wanted_bytes / 16).saturating_sub(free_bytes))?;
-        self.continue_at(0);
-        logs.iter().try_for_each(|name| self.keeper.target.remove(name))?;
-        if self.copied.is_none() {
-            let mut put = |name: &str, object: &[u8]| Ok(self.keeper.put(name, object)?);
-            self.copied = Some(copy_state(&mut self.client, cluster, &mut put)?);
-        }
-        self.continue_at(self.copied.as_ref().map_or(0, |it| it.last.state.index + 1));
-        self.put_last_part()?;
+        let index = self.put_whole_state(cluster).inspect_err(|_| {
+            self.copied = None;
+            // If this fails too, the next attempt removes the parts.
+            let _ = self.keeper.drop_unfinished();
+        })?;
+        let base = self.base.take();
+        self.continue_at(index + 1);
+        self.base = base;
         self.next_copy = Instant::now();
         self.next_renewal = self.next_copy;
         complain("for lack of space, the archive now begins at that snapshot");
         self.keeper.prune(u64::MAX)
     }
 
-    /// Gives up the fetched entries, so the log needs a new snapshot. 0 stands for the present.
+    /// Returns the snapshot's index.
+    fn put_whole_state(&mut self, cluster: u64) -> Result<Index, String> {
+        let copied = match self.copied.take() {
+            Some(copied) => copied,
+            None => {
+                self.keeper.drop_unfinished()?;
+                let mut put = |name: &str, object: &[u8]| Ok(self.keeper.put(name, object)?);
+                copy_state(&mut self.client, cluster, &mut put)?
+            }
+        };
+        let index = self.copied.insert(copied).last.state.index;
+        self.put_last_part()?;
+        Ok(index)
+    }
+
+    /// Gives up the fetched entries, so the log needs a new snapshot.
     fn continue_at(&mut self, next: Index) {
         self.unstored = Unstored { first: next, next, ..Unstored::default() };
         self.unbroken_from = next;
@@ -444,7 +483,7 @@ impl<'a> Archiver<'a> {
     }
 
     fn note_complete(&mut self) {
-        if self.base.is_some() {
+        if self.base.is_some() && self.fault.is_none() {
             // The cluster's time may have been set back.
             let is_void = self.caught_up_ms > 0 && self.complete_ms > self.time_ms;
             self.complete_ms = self.caught_up_ms.max(if is_void { 0 } else { self.complete_ms });

@@ -4,15 +4,15 @@
 //! and its log at a time, the oldest first, and the newest snapshot always stays.
 
 use super::catalog::{Catalog, bytes_of};
-use super::format::{LinkName, ObjectName, StateName};
+use super::format::{LinkName, ObjectName, PartName, StateName};
 use super::holdings::{Depth, Holdings};
 use super::target::{PutError, Stored, TEMPORARY, Target};
 use crate::cltraft::backup::history::shown;
-use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::complain;
+use crate::raft::Index;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 
 /// The archiver's two threads share it.
@@ -25,6 +25,10 @@ pub(super) struct Keeper {
     may_shrink: AtomicBool,
     /// Held while objects are removed, so that two threads do not make space for the same write.
     removing: Mutex<()>,
+    /// The archiver's cluster, or 0 while that is unknown.
+    cluster: AtomicU64,
+    /// What was unfinished at the archiver's start. Later writes may be in flight, also another's.
+    inherited: OnceLock<Vec<String>>,
 }
 
 /// Objects to remove. An interruption leaves no gap, because the last part of a snapshot goes first.
@@ -89,14 +93,81 @@ fn leftovers(catalog: &Catalog, holdings: &Holdings) -> impl Iterator<Item = Str
     })
 }
 
+/// The whole snapshots. One that has lost a part replaces no older one.
 fn states_of(holdings: &Holdings) -> impl DoubleEndedIterator<Item = StateName> {
-    holdings.catalogs.iter().flat_map(|it| it.states()).map(|it| it.state)
+    let catalogs = holdings.catalogs.iter();
+    catalogs.flat_map(|it| it.states().filter(|last| it.has_parts_before(*last))).map(|it| it.state)
+}
+
+/// The parts of unfinished snapshots, and the temporary files.
+fn unfinished(holdings: &Holdings) -> impl Iterator<Item = Stored<String>> {
+    let parts = holdings.catalogs.iter().flat_map(Catalog::unfinished);
+    let temporaries = holdings.temporaries.iter().filter_map(|it| match it.name {
+        ObjectName::Log(log) => Some(format!("{log}{TEMPORARY}")),
+        ObjectName::Part(part) => Some(format!("{part}{TEMPORARY}")),
+        ObjectName::Link(_) => None,
+    });
+    // Temporary files do not count for the archive's size.
+    let parts = parts.map(|it| Stored { name: it.name.to_string(), bytes: it.bytes });
+    parts.chain(temporaries.map(|name| Stored { name, bytes: 0 }))
 }
 
 impl Keeper {
     pub fn new(target: Arc<dyn Target>, bytes_max: Option<u64>) -> Self {
-        let (used_bytes, may_shrink) = (AtomicU64::new(0), AtomicBool::new(true));
-        Keeper { target, bytes_max, used_bytes, may_shrink, removing: Mutex::new(()) }
+        Keeper {
+            target,
+            bytes_max,
+            used_bytes: AtomicU64::new(0),
+            may_shrink: AtomicBool::new(true),
+            removing: Mutex::new(()),
+            cluster: AtomicU64::new(0),
+            inherited: OnceLock::new(),
+        }
+    }
+
+    /// The listing with which an archiver begins.
+    pub fn take_over(&self) -> Result<Holdings, String> {
+        let holdings = self.list()?;
+        self.inherited.get_or_init(|| unfinished(&holdings).map(|it| it.name).collect());
+        Ok(holdings)
+    }
+
+    pub fn note_cluster(&self, cluster: u64) {
+        self.cluster.store(cluster, Relaxed);
+    }
+
+    /// Leaves out the successors of the archiver's cluster, whose snapshots do not replace its own.
+    fn without_successors(&self, mut holdings: Holdings) -> Holdings {
+        if let own @ 1.. = self.cluster.load(Relaxed) {
+            let at = holdings.catalogs.iter().position(|it| it.cluster == own);
+            holdings.catalogs.truncate(at.map_or(0, |at| at + 1));
+        }
+        holdings
+    }
+
+    /// Whether the newest snapshot and the log after it restore all entries before `next`.
+    /// It is an error if a restore would not read this cluster.
+    pub fn reaches(&self, cluster: u64, next: Index) -> Result<bool, String> {
+        let newest = Holdings::list(&*self.target, Depth::Snapshots)?.catalogs.pop();
+        let Some(mut catalog) = newest else { return Ok(false) };
+        if catalog.cluster != cluster {
+            return Err(format!(
+                "the cluster {:016x} has taken over the archive: archive to a new directory or prefix",
+                catalog.cluster
+            ));
+        }
+        catalog.list_newest(&*self.target)?;
+        let last = catalog.states().next_back().filter(|it| catalog.has_parts_before(*it));
+        Ok(last.is_some_and(|it| catalog.reach_from(it.state.index) + 1 >= next))
+    }
+
+    /// Whether the parts before this last one are still there.
+    pub fn has_parts_before(&self, last: PartName) -> Result<bool, String> {
+        if last.number == 0 {
+            return Ok(true);
+        }
+        let holdings = Holdings::list(&*self.target, Depth::Snapshots)?;
+        Ok(holdings.catalogs.iter().any(|it| it.has_parts_before(last)))
     }
 
     /// Lists the whole log only if its size matters.
@@ -149,7 +220,7 @@ impl Keeper {
     /// Removes what no moment from this time on needs.
     pub fn prune(&self, since_ms: u64) -> Result<(), String> {
         let _removing = self.removing.lock();
-        let mut holdings = self.list()?;
+        let mut holdings = self.without_successors(self.list()?);
         let base = states_of(&holdings).rfind(|it| it.time_ms <= since_ms);
         if let Some(base) = base {
             for catalog in &mut holdings.catalogs {
@@ -171,6 +242,12 @@ impl Keeper {
         let _removing = self.removing.lock();
         let holdings = Holdings::list(&*self.target, Depth::Everything)?;
         self.used_bytes.store(holdings.bytes(), Relaxed);
+        let holdings = self.without_successors(holdings);
+        let is_inherited = |name: &String| self.inherited.get().is_some_and(|it| it.contains(name));
+        let abandoned: Vec<_> = unfinished(&holdings).filter(|it| is_inherited(&it.name)).collect();
+        if !abandoned.is_empty() {
+            return self.drop_parts(&abandoned).map(|()| true);
+        }
         // What lies before the oldest snapshot restores nothing, so it goes first.
         for (at, base) in states_of(&holdings).take(2).enumerate() {
             let removal = Removal::before(Some(base), &holdings);
@@ -189,7 +266,7 @@ impl Keeper {
     /// Removes the parts of all snapshots that were not finished. None may be in flight.
     pub fn drop_unfinished(&self) -> Result<(), String> {
         let _removing = self.removing.lock();
-        let holdings = self.list()?;
+        let holdings = self.without_successors(self.list()?);
         let parts: Vec<_> = holdings.catalogs.iter().flat_map(Catalog::unfinished).collect();
         self.drop_parts(&parts)
     }
@@ -197,22 +274,6 @@ impl Keeper {
     pub fn drop_parts(&self, parts: &[Stored<impl ToString>]) -> Result<(), String> {
         let others = parts.iter().map(|it| it.name.to_string()).collect();
         self.remove(&Removal { others, bytes: bytes_of(parts), ..Removal::default() })
-    }
-
-    /// The end of the log that has these bytes, newest first. Without it, the rest has no gap.
-    pub fn newest_logs(&self, mut bytes: u64) -> Result<Vec<String>, String> {
-        let holdings = Holdings::list(&*self.target, Depth::Everything)?;
-        let mut logs = holdings.catalogs.iter().flat_map(|it| &it.logs).rev();
-        let mut names = Vec::new();
-        while bytes > 0 {
-            let log = logs.next().ok_or_else(|| {
-                let lacking = format_bytes(bytes);
-                format!("the volume lacks {lacking} for a second snapshot: make it larger")
-            })?;
-            bytes = bytes.saturating_sub(log.bytes);
-            names.push(log.name.to_string());
-        }
-        Ok(names)
     }
 
     fn remove(&self, removal: &Removal) -> Result<(), String> {
@@ -232,10 +293,9 @@ impl Keeper {
 
 #[cfg(test)]
 mod tests {
-    use super::super::format::{LogName, PartName};
+    use super::super::format::LogName;
     use super::super::target::testing::Memory;
     use super::*;
-    use crate::raft::Index;
 
     fn log(cluster: u64, first: Index, last: Index) -> String {
         LogName { first, last, time_ms: 10 * last, cluster }.to_string()
@@ -278,7 +338,40 @@ mod tests {
         assert_eq!(memory.take_removed(), earlier);
         keeper.put(&log(1, 10, 10), &[0; 100]).unwrap();
         assert_eq!(memory.take_removed(), older);
-        assert_eq!(keeper.newest_logs(101).unwrap(), [log(1, 10, 10), log(1, 9, 9)]);
-        assert!(keeper.newest_logs(121).unwrap_err().contains("make it larger"));
+    }
+
+    #[test]
+    fn a_lost_part_or_piece_of_the_newest_state_is_noticed() {
+        let names = [part(1, 2, 0, false), part(1, 2, 1, true), log(1, 3, 4), log(1, 5, 6)];
+        assert_eq!(keeper(&names, None).1.reaches(1, 7), Ok(true));
+        assert_eq!(keeper(&[], None).1.reaches(1, 7), Ok(false));
+        for name in &names {
+            let (memory, keeper) = keeper(&names, None);
+            memory.remove(name).unwrap();
+            assert_eq!(keeper.reaches(1, 7), Ok(false), "{name}");
+        }
+    }
+
+    #[test]
+    fn neither_a_successor_nor_a_snapshot_without_its_first_part_replaces_the_own_snapshot() {
+        let own = [part(1, 2, 0, true), log(1, 3, 4), part(1, 4, 1, true)];
+        let foreign = [LinkName { cluster: 2, earlier: 1 }.to_string(), part(2, 9, 0, true)];
+        let (memory, keeper) = keeper(&[&own[..], &foreign].concat(), None);
+        keeper.note_cluster(1);
+        keeper.prune(u64::MAX).unwrap();
+        assert_eq!(keeper.drop_oldest(), Ok(false));
+        assert!(memory.take_removed().is_empty());
+        assert!(keeper.reaches(1, 5).unwrap_err().contains("has taken over"));
+    }
+
+    #[test]
+    fn the_parts_that_a_killed_archiver_has_left_go_before_any_moment() {
+        let good = [part(1, 2, 0, true), log(1, 3, 4), part(1, 4, 0, true)];
+        let left = [part(1, 5, 0, false), format!("{}{TEMPORARY}", part(1, 5, 1, false))];
+        let (memory, keeper) = keeper(&[&good[..], &left].concat(), Some(50));
+        keeper.take_over().unwrap();
+        keeper.put(&part(1, 6, 0, false), &[0; 10]).unwrap();
+        keeper.put(&log(1, 5, 6), &[0; 10]).unwrap();
+        assert_eq!(memory.take_removed(), left);
     }
 }

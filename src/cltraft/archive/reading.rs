@@ -95,13 +95,32 @@ fn begins_before(catalog: &Catalog, moment: Before) -> bool {
     })
 }
 
+/// Fails if a cluster went on after a copy of it was recovered. Only the user knows which one counts.
+fn refuse_fork(place: &Path, target: &dyn Target, catalogs: &mut [Catalog]) -> Result<(), String> {
+    for at in 1..catalogs.len() {
+        catalogs[at - 1].list_newest(target)?;
+        let (earlier, later) = (&catalogs[at - 1], &catalogs[at]);
+        let begun_ms = later.states().next().map_or(u64::MAX, |it| it.state.time_ms);
+        if earlier.ends().any(|(_, time_ms)| time_ms > begun_ms) {
+            let (place, earlier, later) = (place.display(), earlier.cluster, later.cluster);
+            return Err(format!(
+                "the cluster went on after a copy of it was recovered: name {place}@{earlier:016x} \
+                 for the original, or {place}@{later:016x} for the copy"
+            ));
+        }
+    }
+    Ok(())
+}
+
 impl Archive {
     /// After a `recover`, it reads the newest cluster that has this moment.
     pub fn open(place: &Path, moment: Option<Before>) -> Result<Self, String> {
         let target = target::open(target::split_cluster(place).0)?;
         let mut catalogs = usable_catalogs(place, &*target, Depth::Snapshots)?;
         let fits = |it: &Catalog| moment.is_none_or(|moment| begins_before(it, moment));
-        let mut catalog = catalogs.remove(catalogs.iter().rposition(fits).unwrap_or(0));
+        let chosen = catalogs.iter().rposition(fits).unwrap_or(0);
+        refuse_fork(place, &*target, &mut catalogs[..=chosen])?;
+        let mut catalog = catalogs.remove(chosen);
         for other in &catalogs {
             let from = shown(other.states().next().map_or(0, |it| it.state.time_ms));
             complain(&format!(

@@ -66,6 +66,9 @@ pub(in crate::cltraft) fn run(
                     complain("archiving goes on");
                 }
                 readiness.note_lag(archiver.lag());
+                if let Some(why) = &archiver.fault {
+                    readiness.note_error(why);
+                }
                 pause
             }
             Err(Interruption::Passing(why)) => {

@@ -7,7 +7,7 @@ use crate::support::processes::{
     Cluster, PATIENCE, QUICK, await_condition, free_ports, run, skip_outside_ci,
 };
 use crate::support::resp::Resp;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
@@ -49,7 +49,7 @@ fn an_archive_gives_up_its_oldest_moments_for_its_size() {
 
 #[test]
 #[ignore = "needs unshare with user namespaces"]
-fn a_full_volume_costs_the_oldest_moments_even_if_it_has_only_one_snapshot() {
+fn a_full_volume_costs_the_oldest_moments_and_never_the_newest() {
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--mount", "sh", "-c"]);
@@ -63,18 +63,24 @@ fn a_full_volume_costs_the_oldest_moments_even_if_it_has_only_one_snapshot() {
     let script =
         "mount -t tmpfs -o size=4m tmpfs \"$1\" && exec \"$0\" --servers \"$2\" archive \"$1\"";
     let words = [script, env!("CARGO_BIN_EXE_cltraft"), &volume, &cluster.address(0)];
-    let archiver = Archiver(unshare().args(words).spawn().unwrap());
+    let log = format!("{volume}.log");
+    let archiver =
+        Archiver(unshare().args(words).stderr(File::create(&log).unwrap()).spawn().unwrap());
     let place = format!("/proc/{}/root{volume}", archiver.0.id());
     let archive = Archive { place, variables: Vec::new() };
     archive.await_complete(&cluster);
-    overwrite(&mut client, 4);
+    overwrite(&mut client, 2);
     archive.await_complete(&cluster);
+    let stored = client.ask("GET a");
 
     // Something else takes all that is left, and then gives it back.
     let ballast = format!("{}/ballast", archive.place);
     assert!(fs::write(&ballast, vec![0; 4 << 20]).is_err());
     overwrite(&mut client, 1);
-    assert_has_newest(&archive, &cluster);
+    await_said(&log, "no new snapshot fits");
+    let (other, mut reader) = single_node(&[]);
+    archive.succeeds(&other, "restore", &[]);
+    assert!(reader.ask("GET a") == stored, "the newest stored write is lost");
     fs::remove_file(ballast).unwrap();
     overwrite(&mut client, 150);
     assert_has_newest(&archive, &cluster);
@@ -87,6 +93,51 @@ fn is_ready(address: &str) -> bool {
         stream.read_to_string(&mut answer)
     });
     asked.is_ok() && answer.starts_with("HTTP/1.1 200")
+}
+
+fn await_said(log: &str, text: &str) {
+    await_condition(text, || fs::read_to_string(log).unwrap().contains(text));
+}
+
+#[test]
+fn an_archiver_replaces_what_was_removed_and_notices_a_foreign_successor() {
+    let (cluster, mut client) = single_node(&[]);
+    let archive = Archive::beside(&cluster);
+    let (log, listen) =
+        (format!("{}.log", archive.place), format!("127.0.0.1:{}", free_ports(1)[0]));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    command.args(["--servers", &cluster.address(0), "archive", &archive.place]);
+    command.args(["--keep-for", "8s", "--listen", &listen]).stderr(File::create(&log).unwrap());
+    client.expect(&[("SET a 1", "+OK")]);
+    let _archiver = Archiver(command.spawn().unwrap());
+    await_condition("the archiver is ready", || is_ready(&listen));
+    // A snapshot that is due for its age could hide one removal.
+    await_condition("the loss is noticed", || {
+        objects(&archive, "-end").iter().for_each(|it| drop(fs::remove_file(it)));
+        fs::read_to_string(&log).unwrap().contains("has lost its snapshot")
+    });
+    await_condition("a new snapshot", || !objects(&archive, "-end").is_empty());
+    assert_has_newest(&archive, &cluster);
+
+    let name = objects(&archive, "-end")[0].file_name().unwrap().to_str().unwrap().to_owned();
+    let (own, copy) = (&name[..16], format!("{}/{:016x}", archive.place, 7));
+    fs::write(format!("{copy}-after-{own}"), "").unwrap();
+    fs::write(format!("{copy}-state-{:020}-1-000000-end", 1), "").unwrap();
+    await_said(&log, "has taken over the archive");
+    await_condition("the archiver is not ready", || !is_ready(&listen));
+    let (other, mut client) = single_node(&[]);
+    let (status, said) = archive.run(&other, "restore", &[]);
+    assert!(status == Some(3) && said.contains(&format!("@{own} for the original")), "{said}");
+    let place = format!("{}@{own}", archive.place);
+    Archive { place, variables: Vec::new() }.succeeds(&other, "restore", &[]);
+    client.expect(&[("GET a", "1")]);
+}
+
+#[test]
+fn the_help_of_archive_has_no_line_of_one_word() {
+    let help = run(Command::new(env!("CARGO_BIN_EXE_cltraft")).args(["archive", "--help"])).1;
+    let is_stray = |line: &str| !line.is_empty() && !line.contains([' ', ':', '.']);
+    assert!(help.contains("AWS_REGION") && !help.lines().any(is_stray), "{help}");
 }
 
 #[test]

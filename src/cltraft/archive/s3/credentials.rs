@@ -134,7 +134,7 @@ fn assume_role(
         .append_pair("RoleSessionName", session.as_deref().unwrap_or("cltraft"))
         .append_pair("WebIdentityToken", &read_token(token_file)?)
         .finish();
-    let given = profile.setting(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
+    let given = profile.endpoint("sts");
     let url = &given.unwrap_or_else(|| amazon_endpoint("sts", region));
     let headers = &[("content-type", "application/x-www-form-urlencoded")];
     let body = body_of(http.call(&HttpRequest {

@@ -2,6 +2,7 @@
 //! asks for that.
 
 use super::connector::{self, TlsConnector};
+use super::no_proxy;
 use super::settings::variable;
 use super::xml;
 use std::io::Read;
@@ -64,8 +65,8 @@ pub(super) struct HttpClient {
     direct: Agent,
     /// For `http://` and for `https://`. A proxy of another kind is an error only where it is needed.
     proxied: [Option<Result<Agent, String>>; 2],
-    /// Only its list of `NO_PROXY` is used, because `ureq` takes one proxy for both schemes.
-    exceptions: Option<Proxy>,
+    /// The list in `NO_PROXY`.
+    exceptions: String,
 }
 
 impl HttpClient {
@@ -94,12 +95,13 @@ impl HttpClient {
         };
         let proxied =
             [proxied(["http_proxy", "HTTP_PROXY"]), proxied(["https_proxy", "HTTPS_PROXY"])];
-        HttpClient { direct: agent(None), proxied, exceptions: Proxy::try_from_env() }
+        let exceptions = variable(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
+        HttpClient { direct: agent(None), proxied, exceptions }
     }
 
     pub fn call(&self, request: &HttpRequest<'_>) -> Result<HttpAnswer, String> {
         let uri = uri_of(request)?;
-        let is_excepted = self.exceptions.as_ref().is_some_and(|it| it.is_no_proxy(&uri));
+        let is_excepted = no_proxy::covers(&self.exceptions, &uri);
         let proxied = self.proxied[usize::from(uri.scheme_str() == Some("https"))].as_ref();
         match proxied.filter(|_| !is_excepted) {
             Some(Err(why)) => Err(why.clone()),

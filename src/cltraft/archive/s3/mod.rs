@@ -3,6 +3,7 @@
 mod connector;
 mod credentials;
 mod http;
+mod no_proxy;
 mod settings;
 mod xml;
 
@@ -89,7 +90,7 @@ impl S3Target {
                 .filter(|it| !it.is_empty())
                 .flat_map(|it| [it, "/"])
                 .collect(),
-            endpoint: profile.setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
+            endpoint: profile.endpoint("s3"),
             region: Mutex::new(region.unwrap_or_else(|| DEFAULT_REGION.to_owned())),
             credentials: CredentialCache::default(),
             http: HttpClient::new(profile.setting(&["AWS_CA_BUNDLE"], "ca_bundle")),

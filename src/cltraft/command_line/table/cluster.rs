@@ -370,9 +370,9 @@ restores any moment of the archive, and 'cltraft check TARGET' verifies it. An a
 to one cluster, and follows it through 'srvraft recover'. For another cluster, the exit status
 is 3. If the archiver stops, 'cltraft status' warns until it runs again, or until --ended.
 
-S3 is configured as for AWS's tools: by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile in
-~/.aws, or the role of a service account; by AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE; and
-by HTTPS_PROXY.
+S3 is configured as for AWS's tools: by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a
+profile in ~/.aws, or the role of a service account; by AWS_REGION, AWS_ENDPOINT_URL and
+AWS_CA_BUNDLE; and by HTTPS_PROXY.
 ",
     examples: &["cltraft archive /archive", "cltraft archive s3://backups/raftkv --keep-for 48h"],
 };
