@@ -22,6 +22,7 @@ pub enum CliError {
 
 /// A refusal before the first change.
 pub(super) fn nothing_done(why: String) -> CliError {
+    let why = why.strip_suffix("; nothing was done").unwrap_or(&why);
     CliError::Input(format!("{why}; nothing was done"))
 }
 

@@ -76,12 +76,13 @@ impl Destruction {
         self.examples.extend(keys.take(EXAMPLES - self.examples.len()));
     }
 
-    /// The arguments of `cltraft undo` for it. Functions are no keys, so only a restore has them.
+    /// The arguments of `cltraft undo` for it. Functions are no keys, so only a restore has them. A swap
+    /// is undone by another one.
     fn undo(&self) -> Option<String> {
         let Destruction { index, last_index, .. } = self;
-        let range = format!("--from {index} --to {last_index}");
+        let range = format!("--from {index} --to {last_index} --only-removals");
         Some(match &self.group {
-            _ if self.what == FUNCTION_FLUSH => return None,
+            _ if [FUNCTION_FLUSH, "SWAPDB"].contains(&self.what) => return None,
             _ if index == last_index => format!("cltraft undo {index}"),
             Some((0, prefix)) if !prefix.is_empty() => {
                 format!("cltraft undo {range} --match '{prefix}*'")
@@ -267,7 +268,10 @@ pub(in crate::cltraft) fn list(
         });
         let rows: Vec<_> = [head.to_vec()].into_iter().chain(rows).collect();
         let listed = if found.is_empty() {
-            "none of them is destructive\n".to_owned()
+            format!(
+                "none of them is destructive\nthis list leaves out overwritten values, and removals of \
+                 fewer than {LISTED_KEYS_MIN} keys: see `cltraft history`\n"
+            )
         } else {
             table::aligned(&rows)
         };

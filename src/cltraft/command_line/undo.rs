@@ -29,6 +29,9 @@ pub(crate) struct UndoRange {
     pub to: Option<Before>,
     /// It was given as one index.
     pub is_single: bool,
+    pub only_removals: bool,
+    /// What the range has itself created counts as lost too.
+    pub with_new: bool,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,24 @@ fn moment(given: &Given, option: &str) -> Result<Option<Before>, String> {
     given.text(option).map(parse).transpose()
 }
 
+/// A time that ends a range includes its whole minute or second.
+fn range_end(given: &Given) -> Result<Option<Before>, String> {
+    let text = given.text("to").unwrap_or_default();
+    let clock =
+        text.split(|it: char| !it.is_ascii_digit() && it != ':').find(|it| it.contains(':'));
+    let unit_ms = match clock.map(|it| it.matches(':').count()) {
+        _ if text.contains('.') => 1,
+        Some(1) => 60_000,
+        Some(_) => 1000,
+        None if text.starts_with('@') => 1000,
+        None => 1,
+    };
+    Ok(moment(given, "to")?.map(|end| match end {
+        Before::Time(ms) if ms.is_multiple_of(1000) => Before::Time(ms.saturating_add(unit_ms - 1)),
+        end => end,
+    }))
+}
+
 /// As `kubectl logs` does, it also takes a duration.
 pub(super) fn since(given: &Given) -> Result<Option<Before>, String> {
     let text = given.text("since").filter(|it| it.ends_with(char::is_alphabetic));
@@ -60,21 +81,24 @@ pub(super) fn since(given: &Given) -> Result<Option<Before>, String> {
 }
 
 pub(super) fn undo(words: &[Vec<u8>], given: &Given) -> Result<UndoPlan, String> {
-    let range = match (words, moment(given, "from")?, moment(given, "to")?) {
+    let (only_removals, with_new) = (given.has("only-removals"), given.has("with-new"));
+    let range = |from, to, is_single| UndoRange { from, to, is_single, only_removals, with_new };
+    let range = match (words, moment(given, "from")?, range_end(given)?) {
         ([], None, None) => None,
-        ([], Some(from), to) => Some(UndoRange { from, to, is_single: false }),
+        ([], Some(from), to) => Some(range(from, to, false)),
         ([], None, Some(_)) => return Err("needs --from with --to".to_owned()),
         ([word], None, None) => {
             let index = std::str::from_utf8(word).ok().and_then(|it| it.parse().ok());
             let index = Before::Index(
                 index.ok_or("needs a number as INDEX; a directory follows --source")?,
             );
-            Some(UndoRange { from: index, to: Some(index), is_single: true })
+            Some(range(index, Some(index), true))
         }
         _ => return Err("takes one INDEX, or --from and --to".to_owned()),
     };
-    let of_undo =
-        ["db", "match", "on-conflict", "dry-run", "yes"].into_iter().find(|it| given.has(it));
+    let of_undo = ["db", "match", "only-removals", "with-new", "on-conflict", "dry-run", "yes"]
+        .into_iter()
+        .find(|it| given.has(it));
     match (range, of_undo) {
         (None, Some(option)) => return Err(format!("needs INDEX or --from with --{option}")),
         (Some(_), _) if given.has("since") => {

@@ -7,12 +7,13 @@ use super::changes::{DbKey, EntryChange, KeyChange, keys_in};
 use super::elements::{Element, collection_of, value_in};
 use super::loss::{Loss, Scope};
 use super::patches::Pushes;
+use super::report::{Report, Verdict};
 use crate::cltraft::command_line::backups::{Before, Selection};
 use crate::kv::collections::Type;
 use crate::kv::intents::{IntentKind, visit_intents};
 use crate::kv::redis::Db;
 use crate::kv::undo::Undo;
-use crate::kv::{Envelope, Machine, Store, Stored, TimeShift};
+use crate::kv::{Envelope, Machine, Stay, Store, Stored, TimeShift};
 use crate::raft::{Entry, Index};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +27,9 @@ pub(super) struct Mistake {
     pub to: Before,
     /// One entry was named, so whatever it has taken away counts, even a pop.
     pub is_single: bool,
+    /// These two are as in the command line.
+    pub only_removals: bool,
+    pub with_new: bool,
     /// The newest entry when the undo began.
     pub last_max: Index,
 }
@@ -55,10 +59,14 @@ pub(super) struct Damage {
     pub entries: Option<[Index; 2]>,
     /// The elements that undos have brought back since. A patch without any counts as one.
     pub patched: u64,
+    /// The first step of an undo among the entries of the mistake.
+    pub earlier_undo: Option<Index>,
+    /// The keys that the mistake has deleted or replaced, and that do not count as lost.
+    pub left_out: BTreeMap<DbKey, (Verdict, Stay)>,
     time_ms: u64,
     /// What the keys that the mistake has written held before it.
     originals: BTreeMap<DbKey, Option<Stored>>,
-    /// The lists into which workers move their jobs.
+    /// The lists and sorted sets into which workers move their jobs.
     processing: BTreeSet<DbKey>,
 }
 
@@ -70,6 +78,8 @@ impl Damage {
             keys: BTreeMap::new(),
             entries: None,
             patched: 0,
+            earlier_undo: None,
+            left_out: BTreeMap::new(),
             time_ms: 0,
             originals: BTreeMap::new(),
             processing: BTreeSet::new(),
@@ -84,6 +94,7 @@ impl Damage {
             self.entries = Some([self.entries.map_or(entry.index, |it| it[0]), entry.index]);
         }
         if let Some(undo) = Undo::of(command) {
+            self.earlier_undo = self.earlier_undo.or(is_within.then_some(entry.index));
             return self.apply_undo(&undo, entry, machine);
         }
         let is_watching = !self.mistake.is_single && (is_within || self.entries.is_none());
@@ -115,14 +126,39 @@ impl Damage {
             if is_within && change.flushed.contains_key(&key.0) {
                 self.note_flushed_key(key, &of_key, entry.index);
             } else if is_within {
-                self.originals.entry(key.clone()).or_insert_with(|| of_key.before.clone());
-                let scope = self.scope_of(&of_key).filter(|_| !is_workers);
-                self.note_write(key, &of_key, scope.as_ref(), entry.index);
+                self.note_mistake(key, &of_key, is_workers, entry.index);
             } else {
                 self.note_write(key, &of_key, None, entry.index);
             }
         }
         Ok(())
+    }
+
+    /// An entry of the mistake has named this key.
+    fn note_mistake(&mut self, key: DbKey, change: &KeyChange, is_workers: bool, index: Index) {
+        if self.mistake.with_new || !self.originals.contains_key(&key) {
+            self.originals.insert(key.clone(), change.before.clone());
+        }
+        let counts = !self.mistake.only_removals || change.after.is_none();
+        let scope = self.scope_of(change).filter(|_| counts);
+        let replaced = change
+            .before
+            .as_ref()
+            .filter(|_| change.is_changed && matches!(scope, Some(Scope::Whole)));
+        if let Some(before) = replaced.filter(|_| is_workers || self.originals[&key].is_none()) {
+            let verdict = if is_workers { Verdict::OfWorker } else { Verdict::New };
+            self.left_out.insert(key.clone(), (verdict, before.stay));
+        }
+        self.note_write(key, change, scope.as_ref().filter(|_| !is_workers), index);
+    }
+
+    /// Adds the keys that the undo does not touch. A lock that has ended anyway is not worth a word.
+    pub fn report_left_out(&self, report: &mut Report, now_ms: u64) {
+        for (key, (verdict, stay)) in &self.left_out {
+            if !stay.is_over(now_ms) && !self.keys.contains_key(key) {
+                report.add(*verdict, key, 0);
+            }
+        }
     }
 
     /// After clocks that were ahead, the log reaches some times twice, and the second pass counts.
@@ -143,13 +179,25 @@ impl Damage {
     /// Whether an entry takes or acknowledges a job. Whatever else it removes belongs to that job.
     fn is_workers(&mut self, command: &[u8], store: &Store) -> bool {
         let (mut takes, mut acknowledges, mut intents, mut members) = (false, false, 0, Vec::new());
+        let (mut unschedules, mut pushes) = (false, false);
         visit_intents(command, &mut |intent| {
             let key = || (intent.db, intent.key.into());
             intents += 1;
+            unschedules |= intent.command.starts_with("zrem");
+            pushes |= matches!(intent.kind, IntentKind::PushLeft | IntentKind::PushRight);
             match intent.kind {
                 IntentKind::Take => takes = true,
                 IntentKind::PushLeft | IntentKind::PushRight if takes => {
                     self.processing.insert(key());
+                }
+                // Laravel keeps the jobs that run in a sorted set.
+                IntentKind::Set if takes && intent.command == "zadd" => {
+                    self.processing.insert(key());
+                }
+                IntentKind::Remove
+                    if intent.command == "zrem" && self.processing.contains(&key()) =>
+                {
+                    takes = true;
                 }
                 IntentKind::RemoveEqual(_) => {
                     acknowledges = true;
@@ -169,7 +217,7 @@ impl Damage {
         let is_due = |ms: f64| (-1000.0..DUE_JOB_AGE_MS).contains(&(self.time_ms as f64 - ms));
         let is_due = |score: f64| self.time_ms > 0 && (is_due(score) || is_due(score * 1000.0));
         let schedules = matches!(members[..], [Some(score)] if is_due(score));
-        takes || schedules || (acknowledges && intents > 1)
+        takes || schedules || (unschedules && pushes) || (acknowledges && intents > 1)
     }
 
     /// `None`: the entry only adds to the key.

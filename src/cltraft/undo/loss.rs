@@ -59,6 +59,8 @@ pub(super) struct Loss {
     pub usurper: Option<Type>,
     /// A client has replaced the whole collection since.
     pub is_replaced: bool,
+    /// A client has removed elements since without naming them.
+    pub is_taken_from: bool,
     /// The lifetime that the mistake has given to the key, while the key has it.
     pub left_stay: Option<Stay>,
     /// What the key holds meanwhile. It is lost too if that lifetime ends.
@@ -134,6 +136,7 @@ impl Loss {
             is_flush: false,
             usurper: None,
             is_replaced: false,
+            is_taken_from: false,
             left_stay: None,
             doomed: None,
             groups: groups.map(|(name, group)| (name.to_vec(), group.last_delivered)).collect(),
@@ -292,6 +295,7 @@ impl Loss {
                     self.left_stay.filter(|_| intent.kind == Extend || self.has_elements());
                 self.mark(b"", Since::Set);
             }
+            (Take | Trim, _) => self.is_taken_from = true,
             (Replace, _) => self.is_replaced |= change.after.is_some(),
             _ => {}
         }

@@ -56,7 +56,14 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
     let (machine, damage) =
         history::despite_removals(&mut history, |it| find_damage(it, range, plan))
             .map_err(nothing_done)?;
-    let Some(entries) = damage.entries.filter(|_| !damage.keys.is_empty()) else {
+    if let Some(index) = damage.earlier_undo.filter(|_| range.to.is_none()) {
+        return Err(nothing_done(format!(
+            "entry {index} is a step of an undo, and a range up to the present would also revert what \
+             clients have written since: add --to"
+        )));
+    }
+    let has_keys = !damage.keys.is_empty() || !damage.left_out.is_empty();
+    let Some(entries) = damage.entries.filter(|_| has_keys) else {
         return nothing_lost(&damage, range, to);
     };
     let overwrites = plan.on_conflict == OnConflict::Overwrite;
@@ -91,8 +98,14 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         if !replayed.may_have_written {
             return nothing_done(why);
         }
+        let [first, last] = entries;
+        let ends = if range.is_single {
+            String::new()
+        } else {
+            format!(" with --from {first} --to {last}")
+        };
         CliError::Unknown(format!(
-            "{why}\nA part may be undone. The same command goes on from there"
+            "{why}\nA part may be undone. The same command{ends} goes on from there"
         ))
     })?;
     tell(&report, entries, "undone", plan, to)
@@ -138,7 +151,8 @@ fn find_damage(
         return Err(format!("the log does not reach back that far, only to entry {first}{advice}"));
     };
     let (_, mut machine) = history::load_base(history, base + 1)?;
-    let mistake = Mistake { from, to, is_single: range.is_single, last_max };
+    let UndoRange { is_single, only_removals, with_new, .. } = range;
+    let mistake = Mistake { from, to, is_single, only_removals, with_new, last_max };
     let (mut damage, cluster) = (Damage::new(mistake, plan.selection.clone()), history.cluster);
     let check_cluster = |machine: &Machine| match machine.membership().cluster_id {
         own if own == 0 || own == cluster => Ok(()),

@@ -69,6 +69,10 @@ impl Loss {
             (Type::Stream, ..) => Decision::Skip,
             (_, Some(Since::Set), None) => Decision::Skip,
             (_, Some(Since::Incremented), None) => Decision::Add(lost.value.clone()),
+            // The mistake has only changed its score, and a worker has taken it since.
+            (Type::SortedSet, None, None) if self.is_taken_from && lost.left.is_some() => {
+                Decision::Skip
+            }
             (_, None, None) => Decision::Put,
             (_, Some(Since::Incremented), Some(now)) => {
                 let missing = difference(key_type, &lost.value, lost.left.as_deref());

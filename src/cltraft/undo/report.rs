@@ -24,6 +24,8 @@ pub(super) enum Verdict {
     Conflict,
     Deleted,
     Expired,
+    New,
+    OfWorker,
     Present,
 }
 
@@ -46,6 +48,10 @@ impl Verdict {
             Verdict::Conflict => ("conflict", "conflicts: the present key stays"),
             Verdict::Deleted => ("deleted", "left out: deleted since"),
             Verdict::Expired => ("expired", "left out: expired, or their lease has ended"),
+            Verdict::New => ("new", "left out: created in the range (see --with-new)"),
+            Verdict::OfWorker => {
+                ("worker", "left out: changed with the taking of a job (name its INDEX)")
+            }
             Verdict::Present => ("present", "back already"),
         }
     }

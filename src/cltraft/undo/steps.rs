@@ -55,6 +55,7 @@ impl Replayed<'_> {
                 }
             }
         }
+        self.damage.report_left_out(&mut report, now_ms);
         report
     }
 
@@ -144,6 +145,7 @@ impl Replayed<'_> {
             })
         });
         progress.end();
+        self.damage.report_left_out(&mut report, self.history.time_ms);
         sent.map(|()| report)
     }
 

@@ -20,6 +20,8 @@ pub(super) const UNDO: CommandRow = CommandRow {
         option("to", "WHEN", "the last entry (the newest)"),
         option("db", "N", "only this database"),
         option("match", "PATTERN", "only the keys that fit this pattern, as in KEYS"),
+        option("only-removals", "", "only the keys that were deleted, not what was overwritten"),
+        option("with-new", "", "also what the range has first created, and then destroyed"),
         option(
             "on-conflict",
             "keep|overwrite|refuse",

@@ -2,6 +2,7 @@
 
 mod live;
 mod model;
+mod ranges;
 mod steps;
 mod verdicts;
 
