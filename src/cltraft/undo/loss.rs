@@ -61,6 +61,8 @@ pub(super) struct Loss {
     pub is_replaced: bool,
     /// A client has removed elements since without naming them.
     pub is_taken_from: bool,
+    /// A client has chosen a lifetime for the key since, even one without an end.
+    pub has_new_lifetime: bool,
     /// The lifetime that the mistake has given to the key, while the key has it.
     pub left_stay: Option<Stay>,
     /// What the key holds meanwhile. It is lost too if that lifetime ends.
@@ -137,6 +139,7 @@ impl Loss {
             usurper: None,
             is_replaced: false,
             is_taken_from: false,
+            has_new_lifetime: false,
             left_stay: None,
             doomed: None,
             groups: groups.map(|(name, group)| (name.to_vec(), group.last_delivered)).collect(),
@@ -275,6 +278,9 @@ impl Loss {
         let is_removed = change.is_changed && change.after.is_none();
         let after = data_of(&change.after, self.key_type).filter(|_| intent.is_for(self.key_type));
         let has_written = |name| value_in(after, name).is_some();
+        self.has_new_lifetime |= matches!(intent.kind, Expire | Replace)
+            && intent.element.is_none()
+            && change.after.is_some();
         match (intent.kind, intent.element.as_deref()) {
             (Remove, None) => self.delete_all(),
             (Expire | RemoveRange, None) if is_removed => self.delete_all(),

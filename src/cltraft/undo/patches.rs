@@ -7,7 +7,7 @@ use super::loss::{Loss, LostElement, Since};
 use super::report::Verdict;
 use crate::kv::collections::{Collection, EntryId, Pair, Type};
 use crate::kv::undo::{ListPlace, Patch, PatchElement, sum_of};
-use crate::kv::{Data, Store, Stored};
+use crate::kv::{Data, Stay, Store, Stored};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// The encoding of an element besides its name and value, and of a patch besides its key, at most.
@@ -312,8 +312,14 @@ impl Loss {
             let (value, is_added) = (added.unwrap_or(value), added.is_some());
             PatchElement { name, value, is_added, expires_at: *expires_at }
         });
-        let restores_stay =
-            self.left_stay.is_some() || (is_forced && self.key_type == Type::String);
+        // `HSET` or `INCR` has made the key again, and would have kept its expiry time.
+        let lacks_expiry = self.is_whole
+            && !self.has_new_lifetime
+            && self.stay.expires_at() > 0
+            && held.as_ref().is_some_and(|it| it.stay == Stay::FOREVER);
+        let restores_stay = self.left_stay.is_some()
+            || lacks_expiry
+            || (is_forced && self.key_type == Type::String);
         let patch = Patch {
             db,
             key,

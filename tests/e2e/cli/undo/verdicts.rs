@@ -55,6 +55,22 @@ fn a_flush_that_nobody_has_followed_is_undone_exactly_and_only_after_a_yes() {
 }
 
 #[test]
+fn a_key_that_was_made_again_gets_its_expiry_time_unless_a_client_has_chosen_one() {
+    let (cluster, mut client) = single_node(&[]);
+    let keys = ["session", "kept", "later"];
+    send(&mut client, keys.map(|key| format!("HSET {key} user 1")));
+    send(&mut client, keys.map(|key| format!("EXPIREAT {key} 9000000000")));
+    send(&mut client, ["SET count 5 EXAT 9000000000", "FLUSHALL", "INCR count"]);
+    send(&mut client, keys.map(|key| format!("HSET {key} seen 1")));
+    send(&mut client, ["PERSIST kept", "EXPIREAT later 9000000001"]);
+    exits(0, &cluster, &(listed_undo(&cluster, "FLUSHALL") + " --yes"));
+    let times =
+        ["session", "count", "kept", "later"].map(|key| client.ask(&format!("EXPIRETIME {key}")));
+    assert_eq!(times, [":9000000000", ":9000000000", ":-1", ":9000000001"]);
+    client.expect(&[("GET count", "6"), ("HLEN session", ":2")]);
+}
+
+#[test]
 fn streams_merge_by_id_unless_a_group_has_passed_entries_that_it_never_got() {
     let (cluster, mut client) = single_node(&[]);
     for key in ["merged", "regrouped", "passed"] {
