@@ -86,7 +86,7 @@ search_fuzz() {
 
 search_soak() { scripts/soak.sh "$(awk -v seconds="$DURATION_SECONDS" 'BEGIN { print seconds / 3600 }')"; }
 
-# The commands of docs/kubernetes.md on a real Kubernetes, after moving it from etcd to raftkv.
+# The commands of docs/guides/kubernetes.md on a real Kubernetes, after moving it from etcd to raftkv.
 search_kubernetes() { tests/interop/kubernetes/cluster/run.sh; }
 
 # Mixed clusters with every release. Each change is tried only with the two newest.

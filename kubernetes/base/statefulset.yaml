@@ -140,7 +140,8 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
-          # have about three quarters of the memory limit: see docs/sizing.md. Request as much as you expect to use.
+          # have about three quarters of the memory limit: see docs/guides/sizing.md. Request as much as you expect to
+          # use.
           resources:
             requests:
               cpu: 50m

@@ -1,5 +1,5 @@
 # helm install raft kubernetes/chart --values kubernetes/chart/values-production.yaml --wait
-# values.yaml explains each value. docs/kubernetes.md says how a running release takes these.
+# values.yaml explains each value. docs/guides/kubernetes.md says how a running release takes these.
 
 # Clients need the password in the Secret `raft-auth`.
 auth:

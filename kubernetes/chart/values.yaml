@@ -39,7 +39,7 @@ resources:
   limits:
     memory: 1Gi
 
-# Kubernetes cannot change these in a StatefulSet. docs/kubernetes.md says how a volume grows.
+# Kubernetes cannot change these in a StatefulSet. docs/guides/kubernetes.md says how a volume grows.
 storage:
   # Three times the data, and 0.4 GiB. Empty: what the running StatefulSet has, or 4Gi for a new one. `helm template`
   # and Argo CD cannot see the cluster: there, write the size here. Up to 0.4.0, the default was 1Gi.
@@ -47,7 +47,8 @@ storage:
   className: "" # empty: the cluster's default
   ephemeral: false # true: no volumes, and a pod's data lives as long as the pod
 
-# Queues that lose no popped job in a failover, such as [sidekiq] or [celery, "celery:emails"]. See docs/queues.md.
+# Queues that lose no popped job in a failover, such as [sidekiq] or [celery, "celery:emails"]. See
+# docs/guides/queues.md.
 protectQueues: []
 
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.

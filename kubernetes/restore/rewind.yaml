@@ -1,4 +1,5 @@
-# Has the volume of the running node raft-0, read-only, for `cltraft rewind`. docs/kubernetes.md has the commands.
+# Has the volume of the running node raft-0, read-only, for `cltraft rewind`. docs/guides/kubernetes.md has the
+# commands.
 apiVersion: v1
 kind: Pod
 metadata:

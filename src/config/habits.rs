@@ -1,5 +1,5 @@
 //! What people type who know redis-server or etcd. A flag that means the same here works, and the
-//! others get an error that names their counterpart. docs/redis-settings.md has the table.
+//! others get an error that names their counterpart. docs/reference/redis-settings.md has the table.
 
 use super::UsageError;
 use super::flags::Flag;
@@ -39,7 +39,7 @@ fn parse_bind(text: &str) -> Result<IpAddr, String> {
 }
 
 const NO_FILE: &str = "srvraft reads no file of settings: give each as a --flag, or as a variable \
-    such as RAFTKV_LISTEN. docs/redis-settings.md has the counterparts of Redis's settings";
+    such as RAFTKV_LISTEN. docs/reference/redis-settings.md has the counterparts of Redis's settings";
 
 /// What to do instead of a flag of redis-server or etcd.
 pub fn counterpart(flag: &str) -> Option<&'static str> {

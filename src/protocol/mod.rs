@@ -1,6 +1,6 @@
 //! Bytes to messages and back, for everything on the one port. Pure: no sockets and no clock, and the
-//! caller keeps all state. `wire-protocol.md` and `docs/peer-protocol.md` describe the same in prose and
-//! hex.
+//! caller keeps all state. `wire-protocol.md` and `docs/internals/peer-protocol.md` describe the same
+//! in prose and hex.
 //!
 //! The first bytes of a connection say what it speaks ([`sniff`]):
 //!

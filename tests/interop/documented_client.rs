@@ -1,4 +1,4 @@
-//! Runs `docs/client.py` against a real cluster. Its author only had `wire-protocol.md`.
+//! Runs `docs/internals/client.py` against a real cluster. Its author only had `wire-protocol.md`.
 //!
 //! These tests need python3, which `cargo test` does not. `.ci/run interop` runs them.
 
@@ -8,7 +8,7 @@ use std::thread;
 
 /// Runs the client with all nodes, or with one. Returns exit status, standard output and standard error.
 fn client_py(servers: &str, words: &[&str]) -> (Option<i32>, String, String) {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/client.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/client.py");
     run(Command::new("python3").arg(script).arg(servers).args(words))
 }
 

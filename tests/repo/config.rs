@@ -1,5 +1,5 @@
-//! The server's command line. Errors say what is wrong and what to do. The tables in docs/operations.md
-//! and docs/cltraft.md agree with `--help`.
+//! The server's command line. Errors say what is wrong and what to do. The tables in
+//! docs/guides/operations.md and docs/reference/cltraft.md agree with `--help`.
 
 use raftkv::cltraft::command_line::table;
 use raftkv::config::{Config, Invocation, UsageError, unknown_variables};
@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
-const DOCUMENT: &str =
-    concat!(include_str!("../../docs/operations.md"), include_str!("../../docs/cltraft.md"));
+const DOCUMENT: &str = concat!(
+    include_str!("../../docs/guides/operations.md"),
+    include_str!("../../docs/reference/cltraft.md")
+);
 
 fn read(line: &str, env: &[(&str, &str)]) -> Result<Invocation, UsageError> {
     let args = line.split_whitespace().map(OsString::from);
@@ -242,8 +244,9 @@ fn the_document_has_every_flag_of_the_server_with_its_default() {
     for line in flags {
         let usage: Vec<&str> = line.split_whitespace().take(2).collect();
         let usage = usage.join(" ");
-        let told =
-            rows.get(&usage).unwrap_or_else(|| panic!("docs/operations.md has no row for {usage}"));
+        let told = rows
+            .get(&usage)
+            .unwrap_or_else(|| panic!("docs/guides/operations.md has no row for {usage}"));
         let default = line.strip_suffix(']').and_then(|line| line.rsplit_once(" ["));
         match default {
             Some((_, default)) => assert_eq!(told, default, "default of {usage}"),
@@ -267,7 +270,7 @@ fn the_document_has_no_option_that_does_not_exist() {
     for name in client {
         let row =
             told.iter().any(|row| row.split_whitespace().next() == Some(&format!("--{name}")));
-        assert!(row, "docs/cltraft.md has no row for cltraft's --{name}");
+        assert!(row, "docs/reference/cltraft.md has no row for cltraft's --{name}");
     }
     for row in told {
         let name = row.trim_start_matches('-').split_whitespace().next().unwrap_or_default();

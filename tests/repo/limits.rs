@@ -1,12 +1,12 @@
-//! The tables of `docs/limits.md` agree with the constants in `src/` and the defaults of the flags.
-//! `UPDATE=1 cargo test --test repo limits` writes them.
+//! The tables of `docs/reference/limits.md` agree with the constants in `src/` and the defaults of the
+//! flags. `UPDATE=1 cargo test --test repo limits` writes them.
 
 use raftkv::config::Config;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/limits.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/limits.md");
 /// Relative to the current folder, because `tools/mutants` runs it on other sources.
 const SOURCE: &str = "src";
 

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 fn pages() -> Vec<PathBuf> {
-    let directories = [PathBuf::from(ROOT), Path::new(ROOT).join("docs")];
+    let directories = ["", "docs", "docs/guides", "docs/reference", "docs/internals"]
+        .map(|it| Path::new(ROOT).join(it));
     let entries = directories.iter().flat_map(|directory| fs::read_dir(directory).unwrap());
     let paths = entries.map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
@@ -65,9 +66,9 @@ fn every_link_and_anchor_resolves() {
 #[test]
 fn a_broken_link_is_noticed() {
     let readme = Path::new(ROOT).join("README.md");
-    for link in ["docs/none.md", "docs/none.md#tls", "docs/operations.md#none", "#none"] {
+    for link in ["docs/none.md", "docs/none.md#tls", "docs/guides/operations.md#none", "#none"] {
         assert!(!resolves(&readme, link), "{link}");
     }
-    assert!(resolves(&readme, "docs/operations.md#the-clusters-secret"));
+    assert!(resolves(&readme, "docs/guides/operations.md#the-clusters-secret"));
     assert_eq!(links("[a](b.md#c), [d](https://e.example)\n```\n[f](g)\n```\n"), ["b.md#c"]);
 }

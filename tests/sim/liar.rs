@@ -3,7 +3,7 @@
 //!
 //! The judge knows nothing of it. So all promises hold beside a member that lies like this. They cannot
 //! hold if it also claims to lead, votes twice, or acknowledges what it does not have, because Raft
-//! believes its members in that (docs/reliability.md). Those lies are told to single nodes, in
+//! believes its members in that (docs/reference/reliability.md). Those lies are told to single nodes, in
 //! `tests/support/lies/`.
 
 use super::faults::Fault;

@@ -53,7 +53,8 @@ pub struct Model {
 
 type Executed = (Index, Outcome);
 
-/// The command in an entry, as `docs/peer-protocol.md` describes it. `None`: the entry is a fence.
+/// The command in an entry, as `docs/internals/peer-protocol.md` describes it. `None`: the entry is a
+/// fence.
 fn without_envelope(bytes: &[u8]) -> Option<&[u8]> {
     const ENVELOPE: u8 = 29;
     // No client sends a script, so the reply after the node and the id is empty.

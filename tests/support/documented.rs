@@ -1,13 +1,14 @@
-//! The examples of `wire-protocol.md`, `docs/wire-examples.md` and `docs/peer-protocol.md` as bytes.
+//! The examples of `wire-protocol.md`, `docs/internals/wire-examples.md` and
+//! `docs/internals/peer-protocol.md` as bytes.
 
 use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame};
 use raftkv::protocol::binary::hello::HELLO_BYTES_MAX;
 
 /// Between clients and nodes.
 pub const CLIENTS: &str = include_str!("../../wire-protocol.md");
-const MORE_EXAMPLES: &str = include_str!("../../docs/wire-examples.md");
+const MORE_EXAMPLES: &str = include_str!("../../docs/internals/wire-examples.md");
 /// Between nodes.
-pub const PEERS: &str = include_str!("../../docs/peer-protocol.md");
+pub const PEERS: &str = include_str!("../../docs/internals/peer-protocol.md");
 
 /// The payload of the only frame in these bytes. The magic may come first.
 pub fn payload_of(bytes: &[u8]) -> &[u8] {

@@ -1,6 +1,6 @@
 # Alerts only for what a person must know. Nothing here repairs itself. tests/interop/kubernetes/alerts.yaml shows when each
 # one fires. They need no label of Kubernetes, and the lines below `spec` are a rule file for any Prometheus: see
-# docs/monitoring.md.
+# docs/guides/monitoring.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -151,7 +151,7 @@ data:
 {{- /* The password is in the cluster's data, so it outlives the values and the release. */}}
 {{- if not (or (include "raftkv.passwordSecret" .) (lookup "v1" "Secret" .Release.Namespace (print $name "-user"))) }}
 {{- if contains "/auth/password" (toJson $set.spec) }}
-{{- fail (printf "the cluster would keep its password, and shut out the chart's pods: keep the auth values, or create the Secret %s-user as \"Remove the password\" in docs/kubernetes.md says" $name) }}
+{{- fail (printf "the cluster would keep its password, and shut out the chart's pods: keep the auth values, or create the Secret %s-user as \"Remove the password\" in docs/guides/kubernetes.md says" $name) }}
 {{- else if and (not $set) $hasVolumes (lookup "v1" "Secret" .Release.Namespace (print $name "-auth")) }}
 {{- fail (printf "the volumes are of a cluster with a password: set auth.enabled=true, or delete the Secret %s-auth if it has none" $name) }}
 {{- end }}

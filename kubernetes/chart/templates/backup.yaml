@@ -1,7 +1,7 @@
 {{- $name := include "raftkv.name" . -}}
 {{- $domain := include "raftkv.domain" . -}}
 {{- if .Values.backup.enabled -}}
-# Writes a backup, verifies it, and removes the oldest. docs/kubernetes.md says how to restore one.
+# Writes a backup, verifies it, and removes the oldest. docs/guides/kubernetes.md says how to restore one.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,4 +1,4 @@
-# Writes a backup, verifies it, and removes the oldest. docs/kubernetes.md says how to restore one.
+# Writes a backup, verifies it, and removes the oldest. docs/guides/kubernetes.md says how to restore one.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,6 +1,6 @@
 # Optional: nodes prove to each other that they know a secret. Make it first:
 #   kubectl create secret generic raft-cluster --from-literal=secret="$(openssl rand -hex 32)"
-# docs/operations.md shows how a running cluster gets one, and how to change it.
+# docs/guides/operations.md shows how a running cluster gets one, and how to change it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

@@ -1,5 +1,5 @@
 # After the component prometheus, for a cluster that requires a login. Prometheus scrapes as the user in the Secret
-# raft-monitor, which docs/kubernetes.md creates.
+# raft-monitor, which docs/guides/kubernetes.md creates.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

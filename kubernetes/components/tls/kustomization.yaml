@@ -1,5 +1,5 @@
 # Optional: nodes and clients speak TLS. Needs a Secret `raft-tls` with ca.crt, tls.crt and tls.key. The
-# component cert-manager makes it. docs/kubernetes.md shows how to make it by hand, and how a running
+# component cert-manager makes it. docs/guides/kubernetes.md shows how to make it by hand, and how a running
 # cluster changes to TLS.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

@@ -1,5 +1,5 @@
-//! Compares a loss with the present key, and makes the next patch for it. docs/undo.md has the table
-//! that this file follows.
+//! Compares a loss with the present key, and makes the next patch for it. docs/guides/undo.md has the
+//! table that this file follows.
 
 use super::changes::{DbKey, stored};
 use super::elements::{Name, collection_of, difference, value_in};

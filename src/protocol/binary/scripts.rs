@@ -1,5 +1,5 @@
 //! The call of a script as a node passes it to the node that runs it, and the answer.
-//! `docs/peer-protocol.md` describes the bytes.
+//! `docs/internals/peer-protocol.md` describes the bytes.
 //!
 //! The call travels as the command of a write, and the answer as the outcome of a transaction. So
 //! scripts share the timeouts, retries and flow control of forwarded writes.
@@ -366,9 +366,9 @@ pub(crate) fn from_outcome(outcome: &Outcome) -> Option<(&Value, Notes)> {
 mod tests {
     use super::*;
 
-    /// The bytes of an example in `docs/peer-protocol.md`.
+    /// The bytes of an example in `docs/internals/peer-protocol.md`.
     fn documented(name: &str) -> Vec<u8> {
-        let lines = include_str!("../../../docs/peer-protocol.md").lines();
+        let lines = include_str!("../../../docs/internals/peer-protocol.md").lines();
         let lines = lines.skip_while(|line| *line != format!("```hex name={name}")).skip(1);
         let digits =
             lines.take_while(|line| *line != "```").flat_map(|line| line.split('#').next());

@@ -76,7 +76,10 @@ pub fn markdown_table() -> String {
         }
         // The text around the table says once that collections need level 7.
         if row.level > FIRST_LEVEL && row.level != COLLECTIONS_LEVEL {
-            text.push_str(&format!(" Needs [feature level](docs/upgrades.md) {}.", row.level));
+            text.push_str(&format!(
+                " Needs [feature level](docs/guides/upgrades.md) {}.",
+                row.level
+            ));
         }
         text.push_str(" |\n");
     }

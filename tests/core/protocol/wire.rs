@@ -32,7 +32,7 @@ use std::time::Duration;
 
 const EXAMPLE_LIMITS: Limits = Limits { key_bytes_max: 4096, value_bytes_max: 1_048_576 };
 
-const TEXT: &str = include_str!("../../../docs/text-protocol.md");
+const TEXT: &str = include_str!("../../../docs/reference/text-protocol.md");
 
 const CLUSTER: u64 = 0x5af3_107a_4000_c0de;
 const FOUNDED: u64 = 0x0f0e_0d0c_0b0a_0908;

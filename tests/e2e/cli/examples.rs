@@ -109,8 +109,9 @@ fn check_arguments(call: &[String]) -> Result<(), String> {
 #[test]
 fn the_shell_does_with_every_example_what_it_seems_to_say() {
     let (mut wrong, mut calls) = (Vec::new(), 0);
-    let entries =
-        ["", "docs"].into_iter().flat_map(|it| fs::read_dir(Path::new(ROOT).join(it)).unwrap());
+    let entries = ["", "docs", "docs/guides", "docs/reference", "docs/internals"]
+        .into_iter()
+        .flat_map(|it| fs::read_dir(Path::new(ROOT).join(it)).unwrap());
     let documents = entries.map(|entry| entry.unwrap().path());
     for document in documents.filter(|path| path.extension().is_some_and(|it| it == "md")) {
         for script in blocks(&document).iter().filter_map(shell_of) {
@@ -147,7 +148,8 @@ fn the_examples_about_users_work_at_a_node() {
     cluster.await_log(0, "leads term");
     let (mut operator, mut logins) = (Resp::connect(&cluster, 0), 0);
     // Each block has a password of its own, so that an earlier one cannot stand in for it.
-    for (number, block) in blocks(&Path::new(ROOT).join("docs/users.md")).iter().enumerate() {
+    for (number, block) in blocks(&Path::new(ROOT).join("docs/guides/users.md")).iter().enumerate()
+    {
         let password = format!("{PASSWORD}{number}");
         let commands: Vec<String> = match shell_of(block) {
             Some(script) => run_shell(&script).unwrap().iter().map(|call| call.join(" ")).collect(),

@@ -1,4 +1,5 @@
-//! `cltraft lock` and the processes below it, `cltraft elect`, and the examples of `docs/locks.md`.
+//! `cltraft lock` and the processes below it, `cltraft elect`, and the examples of
+//! `docs/guides/locks.md`.
 
 use crate::support::processes::{Cluster, STEADY, await_condition, run, wait_for_exit};
 use crate::support::resp::Resp;
@@ -293,7 +294,7 @@ fn ctrl_c_ends_a_command_that_has_left_the_process_group() {
     shell.type_and_await("\x03", "status 143");
 }
 
-/// The shell blocks of `docs/locks.md` that run this program.
+/// The shell blocks of `docs/guides/locks.md` that run this program.
 fn examples(cluster: &Cluster, program: &str) -> Vec<Command> {
     let directory = cluster.data_dir(0).with_file_name("examples");
     fs::create_dir_all(&directory).expect("a directory");
@@ -301,7 +302,7 @@ fn examples(cluster: &Cluster, program: &str) -> Vec<Command> {
     let _ = std::os::unix::fs::symlink("/bin/echo", directory.join("report.sh"));
     let programs = Path::new(CLTRAFT).parent().expect("a directory").display();
     let path = format!("{programs}:{}", std::env::var("PATH").unwrap_or_default());
-    let blocks = include_str!("../../../docs/locks.md").split("```sh\n").skip(1);
+    let blocks = include_str!("../../../docs/guides/locks.md").split("```sh\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
     let shell = |block: &str| {
         let mut shell = Command::new("sh");

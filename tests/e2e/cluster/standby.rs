@@ -1,4 +1,4 @@
-//! The procedure of docs/standby.md, with distance between the regions.
+//! The procedure of docs/guides/standby.md, with distance between the regions.
 
 use crate::support::link::Link;
 use crate::support::processes::http::metrics;

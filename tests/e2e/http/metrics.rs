@@ -1,4 +1,5 @@
-//! `/metrics` at real nodes: what is counted, the format, and the reference in `docs/metrics.md`.
+//! `/metrics` at real nodes: what is counted, the format, and the reference in
+//! `docs/reference/metrics.md`.
 
 use crate::support::processes::http::{etcd_call, etcd_request, metrics, metrics_text};
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
@@ -245,7 +246,7 @@ fn reference_rows(text: &str) -> Vec<String> {
 /// `UPDATE=1` rewrites the tables.
 #[test]
 fn the_reference_lists_what_a_leader_exports() {
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md");
     const HEAD: &str = "| metric | type | labels | meaning |\n|---|---|---|---|\n";
     let cluster = Cluster::start(2, &[&STEADY[..], &["--store-bytes-max", "64MiB"]].concat());
     let leader = cluster.await_leader();

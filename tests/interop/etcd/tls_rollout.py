@@ -1,4 +1,4 @@
-"""Turns TLS on as docs/operations.md says, while Patroni and redis-py use the cluster with passwords.
+"""Turns TLS on as docs/guides/operations.md says, while Patroni and redis-py use the cluster with passwords.
 
 tls_rollout.py SRVRAFT CLTRAFT
 

@@ -197,7 +197,7 @@ fn install_and_upgrade_chart(server: &ApiServer) {
     assert_eq!(server.field("secret/raft-cluster", ".data.secret"), secret);
     assert!(!server.field("pvc/raft-backups", ".metadata.labels").contains("Helm"));
 
-    // This is how docs/kubernetes.md grows the volumes. The new StatefulSet has a pod for each.
+    // This is how docs/guides/kubernetes.md grows the volumes. The new StatefulSet has a pod for each.
     let claim = fs::read_to_string("kubernetes/components/backup/claim.yaml").expect("it exists");
     let file = server.home.join("claim.yaml");
     fs::write(&file, claim.replace("raft-backups", "data-raft-4")).expect("a new file");

@@ -440,10 +440,10 @@ def overlaid(kustomization):
 
 
 def documented():
-    """The overlays of docs/kubernetes.md."""
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.S)
+    """The overlays of docs/guides/kubernetes.md."""
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text(), re.S)
     overlays = [block for block in blocks if "kind: Kustomization" in block]
-    check("docs/kubernetes.md has an overlay", overlays)
+    check("docs/guides/kubernetes.md has an overlay", overlays)
     return overlays
 
 
@@ -487,7 +487,7 @@ def check_scraping(objects):
         "... at their port",
         endpoint["port"] in port_names(nodes) and endpoint["path"] == "/metrics",
     )
-    manual = (ROOT / "docs/kubernetes.md").read_text()
+    manual = (ROOT / "docs/guides/kubernetes.md").read_text()
     for field in endpoint["basicAuth"].values():
         creates = re.search(f"create secret generic {field['name']} .*={field['key']}=", manual)
         check(f"... with the {field['key']} that the manual stores", creates)
@@ -601,9 +601,9 @@ def check_metrics(objects):
         check(f"{name} is a metric of srvraft", False)
     with tempfile.TemporaryDirectory() as folder:
         # The rule file is made as the manual says for a Prometheus without the operator.
-        (command,) = re.findall(r"^(sed .*) > ", (ROOT / "docs/monitoring.md").read_text(), re.M)
+        (command,) = re.findall(r"^(sed .*) > ", (ROOT / "docs/guides/monitoring.md").read_text(), re.M)
         plain = subprocess.run(command, shell=True, cwd=ROOT, capture_output=True, text=True).stdout
-        check("docs/monitoring.md makes a file of the same rules", yaml.safe_load(plain) == alerts)
+        check("docs/guides/monitoring.md makes a file of the same rules", yaml.safe_load(plain) == alerts)
         Path(folder, "rules.yaml").write_text(plain)
         # promtool only parses expressions of rules, and Grafana fills in its variables first.
         filled = [expr.replace("$__rate_interval", "1m") for expr in expressions]
@@ -625,7 +625,7 @@ def check_metrics(objects):
 def check_documents():
     """Folders and files of kubernetes/ that a document or a manifest names are there."""
     named = re.compile(r"(?<![\w/.])kubernetes/[\w./-]*[\w]")
-    documents = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *KUBERNETES.rglob("*.yaml")]
+    documents = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *KUBERNETES.rglob("*.yaml")]
     for document in documents:
         for path in named.findall(document.read_text()):
             check(f"{document.relative_to(ROOT)}: {path} exists", (ROOT / path).exists())

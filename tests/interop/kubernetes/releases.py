@@ -115,7 +115,7 @@ class Production(unittest.TestCase):
     def test_the_default_volume_holds_a_full_store(self):
         [claim] = render({})["StatefulSet/raft"]["spec"]["volumeClaimTemplates"]
         mebibytes = int(claim["spec"]["resources"]["requests"]["storage"].removesuffix("Gi")) * 1024
-        self.assertGreater(mebibytes, 3 * 816 + 410)  # docs/sizing.md
+        self.assertGreater(mebibytes, 3 * 816 + 410)  # docs/guides/sizing.md
 
     def test_a_running_cluster_can_get_a_secret(self):
         objects = render({"clusterSecret": {"enabled": True, "optional": True}})

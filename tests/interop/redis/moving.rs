@@ -18,7 +18,7 @@ use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-const PAGE: &str = include_str!("../../../docs/move-from-redis.md");
+const PAGE: &str = include_str!("../../../docs/guides/move-from-redis.md");
 /// The address of Redis on that page.
 const URL: &str = "redis://10.0.1.1:6379";
 const NODE_URL: &str = "redis://10.0.0.1:6000";

@@ -51,7 +51,7 @@ fn encoded((connection, pop): Holder) -> Vec<u8> {
 }
 
 impl QueueJob {
-    /// Only servers make these entries, so this follows docs/peer-protocol.md.
+    /// Only servers make these entries, so this follows docs/internals/peer-protocol.md.
     pub fn command(&self) -> Vec<u8> {
         match self {
             QueueJob::Protect => command_of("QUEUES PROTECT next-pop:jobs"),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// Expiry times are whole milliseconds.
 const ROUNDING: Micros = 2 * MS;
-/// A minority of wrong clocks may move the time by 250 ms and a round trip (docs/clocks.md).
+/// A minority of wrong clocks may move the time by 250 ms and a round trip (docs/internals/clocks.md).
 const CORRECTION_ERROR: Micros = 320 * MS;
 /// Longer than a run, and shorter than the largest jump of a clock.
 const SESSION: Micros = 3600 * SECOND;

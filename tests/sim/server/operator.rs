@@ -80,7 +80,7 @@ pub async fn lose_disk(run: &Run, node: usize, downtime: Micros) {
     cluster.kill(node);
     cluster.sleep(downtime).await;
     cluster.nodes[node].machine.replace_disk();
-    // A member with `--requirepass` demands the password of a new disk (docs/users.md). The spare
+    // A member with `--requirepass` demands the password of a new disk (docs/guides/users.md). The spare
     // machine may have brought that flag into a cluster that had none.
     let has_flag =
         |it: usize| cluster.nodes[it].flags.borrow().iter().any(|it| it == "--requirepass");

@@ -32,7 +32,8 @@ pub enum Returned {
 }
 
 impl Returned {
-    /// Follows both entries and both envelopes in docs/peer-protocol.md. `None`: it is another entry.
+    /// Follows both entries and both envelopes in docs/internals/peer-protocol.md. `None`: it is
+    /// another entry.
     pub fn read(command: &[u8], reply: &str) -> Option<Vec<Returned>> {
         fn text(bytes: &mut &[u8]) -> Option<String> {
             let length = u32::from_be_bytes(bytes.split_off(..4)?.try_into().ok()?);

@@ -18,7 +18,7 @@ pub struct Kept {
 
 impl Kept {
     /// Call this after each flush. Returns whether the node has dropped its state. It does that if its
-    /// leader says that the state is wrong, and has to believe it: see docs/reliability.md.
+    /// leader says that the state is wrong, and has to believe it: see docs/reference/reliability.md.
     pub fn look(&mut self, replica: &Replica<MemDisk>) -> bool {
         let raft = replica.node().raft();
         self.check_promises(raft.hard_state());

@@ -22,7 +22,8 @@ pub struct Alone<'a> {
     tests: &'a [Test],
     /// The package, with all sources as they are.
     tree: PathBuf,
-    /// The test that compares `docs/limits.md` with the text of the sources. It needs no new build.
+    /// The test that compares `docs/reference/limits.md` with the text of the sources. It needs no new
+    /// build.
     limits: PathBuf,
 }
 

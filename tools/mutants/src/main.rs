@@ -12,7 +12,7 @@
 //! The first argument is the time in seconds; further ones, such as `raft` or `kv/glob.rs`, limit the
 //! run to those parts of `src/`. A whole run takes several hours on two cores, and no file may change
 //! meanwhile. `tests.rs` has the settings that keep the tests fast. A mutant in a constant is first
-//! compared with `docs/limits.md`.
+//! compared with `docs/reference/limits.md`.
 //!
 //! For each mutant that is missed, write a test of the behaviour, or delete code that does nothing. If
 //! it behaves as the program does, add it to `equivalent.txt`, with the reason.

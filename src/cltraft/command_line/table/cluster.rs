@@ -70,7 +70,7 @@ the same step removes it. promote makes a voter of a learner that has caught up.
 remove removes a member. Stop it afterwards. With an empty data directory it can join again.
 
 level sets the feature level, which ends an upgrade or begins a downgrade. New clusters begin
-with the highest one. Nodes that do not know a level cannot join: see docs/upgrades.md.
+with the highest one. Nodes that do not know a level cannot join: see docs/guides/upgrades.md.
 
 By default (srvraft --auto-members on), the leader adds and promotes by itself, and you only
 remove. Only one change happens at a time. 'not possible' (exit status 3) means that nothing
@@ -106,7 +106,7 @@ pub(super) const QUEUES: CommandRow = CommandRow {
     about: "\
 NAME is sidekiq, celery, rq, huey or resque. celery:QUEUE names a single queue of Celery.
 delivered:PATTERN and next-pop:PATTERN name any lists and sorted sets, with the rule that
-confirms a delivery: see docs/queues.md. Each form prints what is protected afterwards.
+confirms a delivery: see docs/guides/queues.md. Each form prints what is protected afterwards.
 ",
     examples: &["cltraft queues protect sidekiq", "cltraft queues unpark 'queue:*'"],
 };

@@ -21,8 +21,8 @@ started.
 The lock is renewed while COMMAND runs. If that fails for too long, COMMAND and all that it
 has started get SIGTERM, and then SIGKILL, before anybody else can have the lock. A machine
 that was paused may still go on later. So give RAFTKV_LOCK_TOKEN to whatever COMMAND writes
-to: the number rises with each holder, and an older one can be refused. docs/locks.md says
-more.
+to: the number rises with each holder, and an older one can be refused.
+docs/guides/locks.md says more.
 ",
     examples: &[
         "cltraft lock nightly -- ./report.sh --all",

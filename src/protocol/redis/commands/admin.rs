@@ -16,11 +16,12 @@ const ROWS: &[Row] = &[
         .doc("MONITOR", "receive the commands that this node's Redis clients send")
         .differs("Not those at other nodes or in other protocols. The leader also shows the commands \
             of the other nodes' scripts. A queued command appears \
-            when it is queued, and [a long one](docs/limits.md#streams-and-subscriptions) is cut."),
+            when it is queued, and [a long one](docs/reference/limits.md#streams-and-subscriptions) \
+            is cut."),
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
-            `dump.rdb` to copy: take a [backup](docs/backup.md), or run `redis-cli --rdb`."),
+            `dump.rdb` to copy: take a [backup](docs/guides/backup.md), or run `redis-cli --rdb`."),
     command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a snapshot it is no error: another one follows if needed."),
@@ -35,15 +36,15 @@ const ROWS: &[Row] = &[
     command("replicaof", exactly(2), Apart, "@admin @slow @dangerous", &[], replicaof)
         .doc("REPLICAOF NO ONE", "stop following a Redis, keep the keys, and take writes")
         .differs("It concerns the whole cluster, and refuses an incomplete first copy. Only \
-            [`cltraft import --follow`](docs/move-from-redis.md) begins to follow.")
+            [`cltraft import --follow`](docs/guides/move-from-redis.md) begins to follow.")
         .needs_level(LEVEL_9),
     command("slaveof", exactly(2), Apart, "@admin @slow @dangerous", &[], replicaof)
         .doc("SLAVEOF NO ONE", "the same as REPLICAOF")
         .needs_level(LEVEL_9),
     command("sync", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::SendRdb))
         .doc("SYNC", "receive an RDB file with the keys of one moment")
-        .differs("Only for [`redis-cli --rdb`](docs/move-from-redis.md#with-redis-cli), so no writes \
-            follow the file. The user must be allowed to read all keys.")
+        .differs("Only for [`redis-cli --rdb`](docs/guides/move-from-redis.md#with-redis-cli), \
+            so no writes follow the file. The user must be allowed to read all keys.")
         .guarded_by(|user, _| guards::all_keys(user)),
     command("waitaof", exactly(3), Anywhere, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",

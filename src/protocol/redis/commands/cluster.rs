@@ -15,7 +15,7 @@ const ROWS: &[Row] = &[
         .differs("Not in Redis. The first four tell what this node knows (`CLUSTER`: \
             [below](#one-cluster-or-another)). The others are passed on to the leader, like `cltraft \
             member` and `cltraft transfer`. `TRANSFER` needs no name, and `LEVEL` [a \
-            number](docs/upgrades.md). Only the leader knows `match-index` and `lag` of \
+            number](docs/guides/upgrades.md). Only the leader knows `match-index` and `lag` of \
             all `MEMBERS`.")
         .with_subcommands(RAFT),
     command("role", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| local(Local::Role))

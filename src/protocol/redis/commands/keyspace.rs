@@ -37,8 +37,8 @@ const ROWS: &[Row] = &[
     command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
         .doc("STAT key", "what the store knows of a key: revisions, version, lease, size")
         .differs("Names and numbers, as in etcd; nothing if there is no such key. A revision is an \
-            index of the log, plus [an offset](docs/backup.md#revisions) after a restore or an import. \
-            Not in Redis.")
+            index of the log, plus [an offset](docs/guides/backup.md#revisions) after a restore \
+            or an import. Not in Redis.")
         .needs_level(USERS_LEVEL),
 ];
 

@@ -12,7 +12,7 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("queues", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("QUEUES PROTECT|UNPROTECT|UNPARK|LIST|HELP [name ...]", "queues that lose no popped job")
-        .differs("Only in raftkv: [protected queues](docs/queues.md#protected-queues).")
+        .differs("Only in raftkv: [protected queues](docs/guides/queues.md#protected-queues).")
         .with_subcommands(QUEUES),
 ];
 

@@ -24,7 +24,7 @@ const ROWS: &[Row] = &[
         |args| if args.is_empty() { ask(Request::Digest, Shape::Plain) } else { invoke(args) })
         .doc("DIGEST [key]", "a hash of a string, or of everything stored")
         .differs("A key needs feature level 8. Redis has no form without it, whose reply is a map of \
-            `digest`, `keys`, and `index`, the last [revision](docs/backup.md#revisions) that it \
+            `digest`, `keys`, and `index`, the last [revision](docs/guides/backup.md#revisions) that it \
             includes. Scripts must name a \
             key. The ACL categories are `@keyspace`, `@read` and `@slow`.")
         .also_logged(),
@@ -51,9 +51,9 @@ const ROWS: &[Row] = &[
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
             `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
-            [`maxmemory` and `maxmemory-policy`](docs/redis-settings.md#eviction), \
-            [`requirepass`](docs/users.md#one-password-for-all), and \
-            [those of timeouts and statistics](docs/redis-settings.md#settings). \
+            [`maxmemory` and `maxmemory-policy`](docs/reference/redis-settings.md#eviction), \
+            [`requirepass`](docs/guides/users.md#one-password-for-all), and \
+            [those of timeouts and statistics](docs/reference/redis-settings.md#settings). \
             Of any other setting it accepts the value in force. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),

@@ -14,8 +14,8 @@ use crate::raft::{Member, NodeId};
 use crate::server::handlers::context::{Context, Question};
 use crate::util::protobuf::put_bytes;
 
-/// The version of etcd whose API this is. Clients decide by it what they may ask; `docs/etcd.md` lists
-/// what each of them infers.
+/// The version of etcd whose API this is. Clients decide by it what they may ask;
+/// `docs/reference/etcd.md` lists what each of them infers.
 pub const ETCD_VERSION: &str = "3.6.14";
 /// etcd gives the versions of its cluster and of its storage without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";

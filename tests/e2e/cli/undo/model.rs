@@ -1,5 +1,5 @@
-//! Random mistakes between random writes, against a model of the table in docs/undo.md. The model knows
-//! only the states around the mistake, the later commands, and the present state.
+//! Random mistakes between random writes, against a model of the table in docs/guides/undo.md. The
+//! model knows only the states around the mistake, the later commands, and the present state.
 
 use super::{command, last_index, send, single_node, words};
 use crate::support::processes::{Cluster, run};

@@ -1,4 +1,4 @@
-//! Each row of the table in docs/undo.md, the options, and the list of mistakes.
+//! Each row of the table in docs/guides/undo.md, the options, and the list of mistakes.
 
 use super::{command, exits, last_index, listed_undo, mistake, send, single_node};
 use crate::support::processes::await_condition;

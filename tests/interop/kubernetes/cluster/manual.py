@@ -1,4 +1,4 @@
-"""Runs the commands of docs/kubernetes.md in their order, and checks what its text promises.
+"""Runs the commands of docs/guides/kubernetes.md in their order, and checks what its text promises.
 
     manual.py demo                          the section "Try it out"
     manual.py helm|kustomize [SECTION...]   the other sections, or "Install" and these
@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from cluster import DIRECTORY, ROOT, Failed, await_condition, shell
 
-DOCUMENT = (ROOT / "docs/kubernetes.md").read_text()
+DOCUMENT = (ROOT / "docs/guides/kubernetes.md").read_text()
 DEMO = "Try it out"
 # These need Docker and a registry outside the cluster. tests/e2e/cli/run_sh.sh checks what they call.
 NOT_RUN = ("./run.sh kind", "./run.sh k8s")

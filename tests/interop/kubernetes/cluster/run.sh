@@ -4,9 +4,9 @@
 #   tests/interop/kubernetes/cluster/run.sh           all cases
 #   tests/interop/kubernetes/cluster/run.sh CASE...   only these, in this order
 #
-#   migration         moves the running Kubernetes from etcd to raftkv, as docs/etcd.md says; must come first
+#   migration         moves the running Kubernetes from etcd to raftkv, as docs/reference/etcd.md says; must come first
 #   kubeadm           kubeadm's preflight checks accept raftkv as an external etcd
-#   demo              the section "Try it out" of docs/kubernetes.md, and ./run.sh k8s deploy
+#   demo              the section "Try it out" of docs/guides/kubernetes.md, and ./run.sh k8s deploy
 #   helm, kustomize   the other sections, with this tool
 #   shell             a shell in which kubectl and helm reach the cluster
 #

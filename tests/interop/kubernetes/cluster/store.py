@@ -28,8 +28,8 @@ def heartbeats() -> set[str]:
 
 
 def documented_import() -> str:
-    """The command of docs/etcd.md, with this cluster's addresses and certificates."""
-    steps = (ROOT / "docs/etcd.md").read_text().partition("### A running Kubernetes")[2].replace("\\\n", "")
+    """The command of docs/reference/etcd.md, with this cluster's addresses and certificates."""
+    steps = (ROOT / "docs/reference/etcd.md").read_text().partition("### A running Kubernetes")[2].replace("\\\n", "")
     command = re.findall(r"cltraft .*import --from-etcd .*", steps)[0]
     ours = {
         "10.0.0.1:6000": ENDPOINTS["raftkv"][0],

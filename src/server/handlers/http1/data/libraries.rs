@@ -1,4 +1,4 @@
-//! The key layouts of the queue libraries that docs/queues.md names.
+//! The key layouts of the queue libraries that docs/guides/queues.md names.
 //!
 //! A name such as `retry` or `celery` says little by itself. So it counts as a library's only if the
 //! database also has a key that the library always keeps beside it.
