@@ -1,9 +1,9 @@
-//! Every promise of `docs/reference/reliability.md` has tests in `promises.txt`, and these tests exist.
+//! Every promise of `docs/internals/promises.md` has tests in `promises.txt`, and these tests exist.
 
 use std::fs;
 use std::path::PathBuf;
 
-const DOCUMENT: &str = include_str!("../../docs/reference/reliability.md");
+const DOCUMENT: &str = include_str!("../../docs/internals/promises.md");
 const TESTS: &str = include_str!("promises.txt");
 
 fn root() -> PathBuf {
