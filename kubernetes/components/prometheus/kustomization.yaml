@@ -1,5 +1,5 @@
 # Optional, for clusters with the Prometheus Operator. Scrapes /metrics of every node, and adds alerts.
-# docs/guides/kubernetes.md shows an overlay that uses it. Without the operator, see docs/guides/monitoring.md.
+# docs/guides/kustomize.md shows an overlay for it. Without the operator, see docs/guides/monitoring.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

@@ -440,10 +440,10 @@ def overlaid(kustomization):
 
 
 def documented():
-    """The overlays of docs/guides/kubernetes.md."""
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text(), re.S)
+    """The overlays of docs/guides/kustomize.md."""
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/kustomize.md").read_text(), re.S)
     overlays = [block for block in blocks if "kind: Kustomization" in block]
-    check("docs/guides/kubernetes.md has an overlay", overlays)
+    check("docs/guides/kustomize.md has an overlay", overlays)
     return overlays
 
 

@@ -3,7 +3,7 @@
     manual.py demo                          the section "Try it out"
     manual.py helm|kustomize [SECTION...]   the other sections, or "Install" and these
 
-In a block of commands, a comment `# Helm` or `# kustomize` holds until the next one, or until an empty line.
+With kustomize, the commands under a heading of kustomize.md replace those under the same heading.
 Blocks that name a language do not run.
 """
 
@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 from cluster import DIRECTORY, ROOT, Failed, await_condition, shell
 
 DOCUMENT = (ROOT / "docs/guides/kubernetes.md").read_text()
+KUSTOMIZE = (ROOT / "docs/guides/kustomize.md").read_text()
 DEMO = "Try it out"
 # These need Docker and a registry outside the cluster. tests/e2e/cli/run_sh.sh checks what they call.
 NOT_RUN = ("./run.sh kind", "./run.sh k8s")
@@ -45,18 +46,27 @@ class Step(NamedTuple):
     command: str
 
 
+def steps_by_heading(page: str) -> dict[str, list[Step]]:
+    found: dict[str, list[Step]] = {}
+    section = heading = ""
+    parts = r"^(###?) ([^\n]+)|^```(\w*)\n(.*?)^```"
+    for level, title, language, block in re.findall(parts, page.replace("\\\n", ""), re.MULTILINE | re.DOTALL):
+        if level == "##":
+            section = title
+        heading = title or heading
+        steps = found.setdefault(heading, [])
+        if not language:
+            steps += [Step(section, line) for line in block.splitlines() if line and not line.startswith(NOT_RUN)]
+    return found
+
+
 def documented(tool: str) -> Iterator[Step]:
-    section = ""
-    parts = r"^## ([^\n]+)|^```(\w*)\n(.*?)^```"
-    for heading, language, block in re.findall(parts, DOCUMENT.replace("\\\n", ""), re.MULTILINE | re.DOTALL):
-        section, applies = heading or section, True
-        if language or (section == DEMO) != (tool == "demo"):
-            continue
-        for line in block.splitlines():
-            if not line or line.startswith("# "):
-                applies = not line or line.lower().startswith(f"# {tool}")
-            if line and applies and not line.startswith(NOT_RUN):
-                yield Step(section, line)
+    steps = steps_by_heading(DOCUMENT)
+    if tool == "kustomize":
+        for heading, own in steps_by_heading(KUSTOMIZE).items():
+            section = steps[heading][0].section
+            steps[heading] = [Step(section, step.command) for step in own]
+    return (step for step in itertools.chain(*steps.values()) if (step.section == DEMO) == (tool == "demo"))
 
 
 class Manual:
@@ -68,7 +78,7 @@ class Manual:
         self.directory = DIRECTORY / self.namespace
         shutil.copytree(ROOT / "kubernetes", self.directory / "kubernetes")
         shutil.copy(DIRECTORY / "admin.conf", self.directory / "kubeconfig")
-        [overlay] = re.findall(r"```yaml\n(apiVersion: kustomize.*?)```", DOCUMENT, re.DOTALL)
+        [overlay] = re.findall(r"```yaml\n(apiVersion: kustomize.*?)```", KUSTOMIZE, re.DOTALL)
         self.overlay = self.directory / "store/kustomization.yaml"
         self.overlay.parent.mkdir()
         self.overlay.write_text(overlay.replace("namespace: store", f"namespace: {self.namespace}"))
@@ -89,8 +99,8 @@ class Manual:
         began = time.monotonic()
         if step.command.startswith("alias "):
             self.alias = step.command
-        elif step.command.startswith("# kustomize: "):
-            old, new = EDITS[step.command.removeprefix("# kustomize: ")]
+        elif step.command.startswith("# overlay: "):
+            old, new = EDITS[step.command.removeprefix("# overlay: ")]
             self.overlay.write_text(self.overlay.read_text().replace(old, new))
         elif not step.command.startswith("#"):
             with contextlib.ExitStack() as promises:
@@ -318,8 +328,8 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     ("Connect", "kubectl run redis"): Manual.redis_answers,
     ("Create users", "cltraft user add shop"): Manual.password_follows_its_secret,
     ("Create users", "cltraft user auth enable"): Manual.label_needs_no_password,
-    ("Go back in time", "kubectl exec deployment/raft-archive"): Manual.mistake_is_undone,
-    ("Go back in time", "kubectl wait pod/rewind"): Manual.key_is_deleted,
+    ("Point-in-time recovery", "kubectl exec deployment/raft-archive"): Manual.mistake_is_undone,
+    ("Point-in-time recovery", "kubectl wait pod/rewind"): Manual.key_is_deleted,
     ("Back up and restore", "kubectl logs"): Manual.backup_is_named,
     ("Back up and restore", "cltraft backup"): Manual.backup_is_whole,
     ("Back up and restore", "cltraft restore"): Manual.restored,
