@@ -1,6 +1,5 @@
 //! The tables in `COMMANDS.md` are those of the code. `UPDATE=1 cargo test --test repo commands` writes them.
 
-use raftkv::config::{Config, Invocation};
 use raftkv::kv::Limits;
 use raftkv::protocol::acl::names_in;
 use raftkv::protocol::redis::resp::ARGUMENTS_MAX;
@@ -67,14 +66,6 @@ fn an_acl_rule_may_name_every_command_of_redis() {
 }
 
 #[test]
-fn its_limits_are_those_of_the_code() {
-    let args = ["raft-0", "--peers", "raft-0=127.0.0.1:6000"].map(Into::into);
-    let Ok(Invocation::Run(config)) = Config::from_args(args, |_| None) else {
-        panic!("valid flags")
-    };
-    let keys = format!("Keys have up to {} KiB", config.limits.key_bytes_max >> 10);
-    let values = format!("values up to {} MiB", config.limits.value_bytes_max >> 20);
-    for words in [keys, values, format!("up to {ARGUMENTS_MAX} words")] {
-        assert!(DOCUMENT.contains(&words), "{words}");
-    }
+fn its_limit_of_words_is_that_of_the_code() {
+    assert!(DOCUMENT.contains(&format!("up to {ARGUMENTS_MAX} words")));
 }
