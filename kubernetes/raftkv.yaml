@@ -276,7 +276,7 @@ metadata:
   name: raft
   namespace: default
 spec:
-  maxUnavailable: 1
+  maxUnavailable: 25%
   selector:
     matchLabels:
       app: rep

@@ -1,4 +1,5 @@
-# A drain may remove one node at a time, because two of three are needed.
+# Drains may evict one of up to four nodes, and two of five to seven, because Kubernetes rounds up. Unlike a
+# number, a percentage still protects the majority after `kubectl scale`.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -6,7 +7,7 @@ metadata:
   labels:
     app: rep
 spec:
-  maxUnavailable: 1
+  maxUnavailable: 25%
   selector:
     matchLabels:
       app: rep

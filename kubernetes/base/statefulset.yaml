@@ -139,9 +139,8 @@ spec:
             # A node answers nothing during a script. Two probes outlast the five seconds of --script-timeout.
             timeoutSeconds: 3
             failureThreshold: 2
-          # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
-          # have about three quarters of the memory limit: see docs/guides/sizing.md. Request as much as you expect to
-          # use.
+          # There is no CPU limit: if a node is throttled, the others believe that it is gone. Request as much
+          # memory as you expect to use. docs/guides/sizing.md says how much data fit into the limit.
           resources:
             requests:
               cpu: 50m

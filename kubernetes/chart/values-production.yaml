@@ -5,7 +5,7 @@
 auth:
   enabled: true
 
-# Nodes prove to each other that they know the Secret `raft-cluster`.
+# Nodes authenticate each other with the Secret `raft-cluster`.
 clusterSecret:
   enabled: true
 

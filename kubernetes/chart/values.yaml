@@ -27,6 +27,7 @@ replicas: null
 image:
   server: localhost:5001/servidor:latest
   client: localhost:5001/cliente:latest
+  tag: "" # replaces the tag of both images
   pullPolicy: IfNotPresent # a pod restarts without the registry. Give each new image a new tag.
   pullSecrets: [] # such as [{name: registry}]
 
@@ -54,6 +55,32 @@ protectQueues: []
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.
 env: []
 
+# More volumes for the nodes' pods, and their mounts in the server's container.
+extraVolumes: [] # such as [{name: audit, emptyDir: {}}]
+extraVolumeMounts: [] # such as [{name: audit, mountPath: /audit}]
+
+# The Service `raft-clients`. Another type than ClusterIP exposes all its ports: Redis's, 26379, 6000 and 6100. Then
+# set `auth` and `tls`, and admit the clients in access.from.
+service:
+  type: ClusterIP # or NodePort, LoadBalancer
+  port: 6379 # for Redis clients
+  annotations: {}
+  labels: {}
+  clusterIP: ""
+  # For NodePort and LoadBalancer:
+  nodePort: 0 # of `port`; 0: Kubernetes chooses
+  externalTrafficPolicy: "" # Local keeps the clients' addresses, for access.from
+  # For LoadBalancer:
+  loadBalancerClass: ""
+  loadBalancerIP: ""
+  loadBalancerSourceRanges: []
+
+# The nodes' account. The chart lets it read the StatefulSet's scale, even if the account is yours.
+serviceAccount:
+  create: true
+  name: "" # empty: the cluster's name, or `default` without `create`
+  annotations: {}
+
 # The password of the user `default`. The nodes require it, and the chart's other pods log in with it. Each of the
 # first three values turns it on. The cluster follows a change of the Secret.
 auth:
@@ -71,7 +98,7 @@ tls:
   certManager: false
   optional: false # true: also accept plain connections. A running cluster needs this for its first roll-out with TLS.
 
-# Nodes prove to each other that they know the Secret `raft-cluster`. With `generate`, the chart makes it once, and
+# Nodes authenticate each other with the Secret `raft-cluster`. With `generate`, the chart makes it once, and
 # keeps it. `helm template` and Argo CD render none: there, make it yourself, with the key `secret`.
 clusterSecret:
   enabled: false

@@ -256,7 +256,29 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{- if and $registry (eq $image (index $root.Chart.Annotations (index . 1))) }}
 {{- $image = splitList "/" $image | rest | join "/" | print (trimSuffix "/" $registry) "/" }}
 {{- end }}
+{{- with $root.Values.image.tag }}
+{{- if contains "@" $image }}
+{{- fail (printf "the digest of %s would override image.tag: remove one of them" $image) }}
+{{- end }}
+{{- /* Helm reads a number in a file as a float, and would print a long one with an exponent. */}}
+{{- $image = print (regexReplaceAll ":[^:/]*$" $image "") ":" (ternary . (int64 .) (kindIs "string" .)) }}
+{{- end }}
 {{- $image }}
+{{- end }}
+
+{{/* The name of the nodes' ServiceAccount. */}}
+{{- define "raftkv.account" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $account.name | default (ternary (include "raftkv.name" .) "default" (dig "create" true $account)) }}
+{{- end }}
+
+{{/* The port of the Service `raft-clients` for Redis clients. */}}
+{{- define "raftkv.redisPort" -}}
+{{- $port := (.Values.service).port | default 6379 | int }}
+{{- if has $port (list 6000 6100 26379) }}
+{{- fail (printf "the Service uses port %d for something else: set another service.port" $port) }}
+{{- end }}
+{{- $port }}
 {{- end }}
 
 {{/* For every pod. */}}

@@ -44,7 +44,7 @@ spec:
       terminationGracePeriodSeconds: 30
       # Service links would add variables such as RAFT_SERVICE_PORT=tcp://...
       enableServiceLinks: false
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "raftkv.account" . }}
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
@@ -246,9 +246,8 @@ spec:
             # A node answers nothing during a script. Two probes outlast the five seconds of --script-timeout.
             timeoutSeconds: 3
             failureThreshold: 2
-          # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
-          # have about three quarters of the memory limit: see docs/guides/sizing.md. Request as much as you expect to
-          # use.
+          # There is no CPU limit: if a node is throttled, the others believe that it is gone. Request as much
+          # memory as you expect to use. docs/guides/sizing.md says how much data fit into the limit.
           resources:
             requests: {{- toYaml .Values.resources.requests | nindent 14 }}
             limits: {{- toYaml .Values.resources.limits | nindent 14 }}
@@ -273,6 +272,9 @@ spec:
             {{- end }}
             {{- with include "raftkv.passwordMount" . }}
             {{- . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         {{- include "raftkv.token" . | nindent 8 }}
@@ -300,6 +302,12 @@ spec:
         {{- if .Values.storage.ephemeral }}
         - name: data
           emptyDir: {}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        {{- if has .name (list "data" "token" "auth" "tls" "cluster-secret" "backups") }}
+        {{- fail (printf "the chart has a volume named %s: choose another name in extraVolumes" .name) }}
+        {{- end }}
+        {{- toYaml (list .) | nindent 8 }}
         {{- end }}
   {{- if not .Values.storage.ephemeral }}
   volumeClaimTemplates:

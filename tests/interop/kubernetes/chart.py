@@ -41,6 +41,7 @@ PLAIN = SEED | {"leader": False}  # kubernetes/base has no more than the nodes
 UPLOAD = {"name": "upload", "image": "rclone/rclone", "args": ["copy", "/backups", "s3:bucket/raftkv"]}
 UPLOAD["volumeMounts"] = [{"name": "backups", "mountPath": "/backups", "readOnly": True}]
 S3 = {"url": "s3://bucket/raftkv", "existingSecret": "s3", "region": "north", "endpoint": "https://s3.example"}
+BALANCER = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["192.0.2.0/24"]}
 # Values that no plain manifest has. Their objects have to be valid, too.
 OTHERS = {
     "one replica": {"replicas": 1, "client": True},
@@ -63,10 +64,18 @@ OTHERS = {
     },
     "production values": yaml.safe_load((CHART / "values-production.yaml").read_text()),
     "an archive in S3": {"tls": {"enabled": True}, "auth": {"password": "given"}, "archive": {"enabled": True, "s3": S3}},
+    "a balancer, an account and a volume": {
+        "image": {"tag": "1.2"},
+        "service": BALANCER | {"nodePort": 30379, "annotations": {"internal": "true"}, "labels": {"team": "a"}},
+        "serviceAccount": {"name": "store", "annotations": {"role": "reader"}},
+        "extraVolumes": [{"name": "audit", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "audit", "mountPath": "/audit"}],
+    },
     "nothing optional": PLAIN | {"networkPolicy": False},
 }
 WRONG = [{"replica": 3}, {"replicas": 0}, {"replicas": "3"}, {"storage": {"size": 1}}, {"tls": True}]
 WRONG += [{"podLabels": {"app": "shop"}}, {"archive": {"s3": {"url": "bucket"}}}, {"archive": {"directory": ".."}}]
+WRONG += [{"image": {"tag": 1.5}}, {"image": {"tag": "a:b"}}, {"service": {"type": "ExternalName"}}]
 
 
 def documents(text):

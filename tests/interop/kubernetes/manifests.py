@@ -338,7 +338,7 @@ def check_nodes(folder, objects):
     budget = objects["PodDisruptionBudget/raft"]["spec"]
     check(
         f"{folder}: one node at a time, and a broken one at any",
-        budget.get("maxUnavailable") == 1 and budget.get("unhealthyPodEvictionPolicy") == "AlwaysAllow",
+        budget.get("maxUnavailable") == "25%" and budget.get("unhealthyPodEvictionPolicy") == "AlwaysAllow",
     )
     namespace = service["metadata"].get("namespace", "default")
     subdomain = f"{stateful_set['serviceName']}.{namespace}.svc.cluster.local"

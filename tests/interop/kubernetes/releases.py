@@ -4,6 +4,7 @@ api_server.rs has the cases in which the chart looks at a cluster.
 """
 
 import json
+import math
 import re
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ import chart
 import yaml
 
 PRODUCTION = chart.OTHERS["production values"]
+EXPOSED = chart.OTHERS["a balancer, an account and a volume"]
 # With these values, the chart renders every object and every container.
 ALL = chart.EVERYTHING | {"auth": {"password": "given"}, "archive": {"enabled": True}, "startFrom": {"file": "x"}}
 # The defaults of 0.4.0. After `helm upgrade --reuse-values`, they take the place of values.yaml.
@@ -216,6 +218,51 @@ class SharedValues(unittest.TestCase):
             self.assertEqual(images, {server, "mirror.example/a/cliente:latest"})
             for pod in found:
                 self.assertEqual(pod["spec"]["imagePullSecrets"], [{"name": "b"}, {"name": "a"}])
+
+    def test_a_tag_reaches_every_image(self):
+        for server, tag in [("own:5000/server", "1.2"), ("own:5000/server:old", 20270131)]:
+            values = {"image": {"server": server, "tag": tag}, "global": {"imageRegistry": "mirror.example"}}
+            found = pods(render(ALL | values)).values()
+            images = {container["image"] for pod in found for container in containers(pod)}
+            self.assertEqual(images, {f"own:5000/server:{tag}", f"mirror.example/cliente:{tag}"})
+        with self.assertRaisesRegex(RuntimeError, "would override image.tag"):
+            render({"image": {"server": "server@sha256:00", "tag": "1"}})
+
+    def test_service_values_change_only_the_service_for_clients(self):
+        objects, default = render({"service": EXPOSED["service"] | {"port": 6380}}), render({})
+        self.assertEqual([name for name in objects if objects[name] != default[name]], ["Service/raft-clients"])
+        service = objects["Service/raft-clients"]
+        self.assertEqual(service["spec"], service["spec"] | chart.BALANCER)
+        self.assertEqual(service["metadata"]["labels"], {"app": "rep", "team": "a"})
+        self.assertEqual(service["metadata"]["annotations"], {"internal": "true"})
+        [redis] = [port for port in service["spec"]["ports"] if port["targetPort"] == "redis"]
+        self.assertEqual((redis["port"], redis["nodePort"]), (6380, 30379))
+        with self.assertRaisesRegex(RuntimeError, "set another service.port"):
+            render({"service": {"port": 6000}})
+
+    def test_a_service_has_no_fields_of_another_type(self):
+        inside = render({"service": EXPOSED["service"] | {"type": "ClusterIP"}})
+        self.assertEqual(inside["Service/raft-clients"]["spec"], render({})["Service/raft-clients"]["spec"])
+
+    def test_any_account_of_the_nodes_may_read_their_scale(self):
+        for create, given, name in [(True, "own", "own"), (False, "own", "own"), (False, "", "default")]:
+            objects = render({"serviceAccount": {"create": create, "name": given}})
+            self.assertEqual(f"ServiceAccount/{name}" in objects, create)
+            self.assertEqual(pods(objects)["StatefulSet/raft"]["spec"]["serviceAccountName"], name)
+            self.assertEqual(objects["RoleBinding/raft"]["subjects"][0]["name"], name)
+        self.assertEqual(render(EXPOSED)["ServiceAccount/store"]["metadata"]["annotations"], {"role": "reader"})
+
+    def test_extra_volumes(self):
+        nodes = pods(render(EXPOSED))["StatefulSet/raft"]["spec"]
+        self.assertEqual(nodes["volumes"][-1:], EXPOSED["extraVolumes"])
+        self.assertEqual(nodes["containers"][0]["volumeMounts"][-1:], EXPOSED["extraVolumeMounts"])
+        for volume in pods(render(ALL | {"storage": {"ephemeral": True}}))["StatefulSet/raft"]["spec"]["volumes"]:
+            with self.assertRaisesRegex(RuntimeError, "choose another name in extraVolumes"):
+                render({"extraVolumes": [volume]})
+
+    def test_the_disruption_budget_follows_kubectl_scale(self):
+        percent = int(render({"replicas": 5})["PodDisruptionBudget/raft"]["spec"]["maxUnavailable"].removesuffix("%"))
+        self.assertEqual([math.ceil(nodes * percent / 100) for nodes in range(1, 8)], [1, 1, 1, 1, 2, 2, 2])
 
     def test_every_object_names_its_namespace(self):
         self.assertEqual({thing["metadata"].get("namespace") for thing in render(ALL).values()}, {"store"})
