@@ -1,12 +1,12 @@
-//! The tables of `docs/reference/limits.md` agree with the constants in `src/` and the defaults of the
-//! flags. `UPDATE=1 cargo test --test repo limits` writes them.
+//! The tables of limits in the manual agree with the constants in `src/` and the defaults of the flags.
+//! `UPDATE=1 cargo test --test repo limits` writes them.
 
 use raftkv::config::Config;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/limits.md");
+const PAGES: [&str; 2] = ["docs/reference/limits.md", "docs/internals/constants.md"];
 /// Relative to the current folder, because `tools/mutants` runs it on other sources.
 const SOURCE: &str = "src";
 
@@ -162,15 +162,17 @@ fn renewed(row: &str, constants: &Constants) -> String {
 fn the_page_has_the_limits_of_the_program() {
     let mut constants = Constants::default();
     constants.read(Path::new(SOURCE));
-    let page = fs::read_to_string(PAGE).unwrap();
-    let rows: Vec<String> = page.lines().map(|row| renewed(row, &constants)).collect();
-    let expected = rows.join("\n") + "\n";
-    if env::var_os("UPDATE").is_some() {
-        fs::write(PAGE, &expected).unwrap();
-        return;
-    }
-    for (row, expected) in page.lines().zip(expected.lines()) {
-        assert_eq!(row, expected, "UPDATE=1 cargo test --test repo limits writes the page");
+    for path in PAGES.map(|page| Path::new(env!("CARGO_MANIFEST_DIR")).join(page)) {
+        let page = fs::read_to_string(&path).unwrap();
+        let rows: Vec<String> = page.lines().map(|row| renewed(row, &constants)).collect();
+        let expected = rows.join("\n") + "\n";
+        if env::var_os("UPDATE").is_some() {
+            fs::write(&path, &expected).unwrap();
+            continue;
+        }
+        for (row, expected) in page.lines().zip(expected.lines()) {
+            assert_eq!(row, expected, "UPDATE=1 cargo test --test repo limits writes the page");
+        }
     }
 }
 
