@@ -70,6 +70,9 @@ pub mod script;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod server;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod takeover;
 #[doc(hidden)]
 pub mod version;
 #[doc(hidden)]

@@ -226,6 +226,7 @@ fn run(mut config: Config, tuning: &Tuning) -> Result<(), ServerError> {
     if let Some(warning) = config.unreachable_warning() {
         log::warn!("{warning}");
     }
+    raftkv::takeover::run(&config, tuning).map_err(ServerError::Files)?;
     recover_if_asked(&config);
     let folder = open_when_there_is_room(&config).map_err(ServerError::Wal)?;
     let Folder { identity, replica, opened, syncs } = folder;

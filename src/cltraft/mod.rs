@@ -92,7 +92,7 @@ pub fn main() -> ExitCode {
     lines::set_panic_hook(clean);
     // Like other tools, it waits until its messages are read.
     lines::stderr().set_patience(Duration::MAX);
-    if let Some(exit) = locks::guard::main() {
+    if let Some(exit) = locks::guard::main().or_else(import::takeover::main) {
         return exit;
     }
     let env = |name: &str| std::env::var(name).ok();

@@ -277,7 +277,9 @@ impl Functions {
     }
 
     /// The error is the reply, and names the later one of two that conflict.
-    fn of(libraries: impl IntoIterator<Item = Rc<Library>>) -> Result<Functions, String> {
+    pub(super) fn of(
+        libraries: impl IntoIterator<Item = Rc<Library>>,
+    ) -> Result<Functions, String> {
         let mut all = Functions::default();
         for library in libraries {
             if all.libraries.insert(library.name.clone(), Rc::clone(&library)).is_some() {

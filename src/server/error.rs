@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 #[derive(Debug)]
 pub enum ServerError {
-    /// The limit of open files is too low for a node.
+    /// The limit of open files is too low for a node, or Redis's files cannot be taken over.
     Files(String),
     /// `--memory-limit` leaves no room for data.
     Memory(String),

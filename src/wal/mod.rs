@@ -146,6 +146,7 @@ pub use marker::LOG_BEGINS_ANEW;
 pub(crate) use reading::{StoredHistory, StoredSnapshot};
 pub use room::SPARES_MAX;
 pub use segment::VERSION as LOG_VERSION;
+pub(crate) use segment::holds_log;
 pub use snapshots::holds_snapshot;
 pub use snapshots::{
     BLOCK_BYTES, SET_ASIDE, SNAPSHOT_SYNC_BYTES, SNAPSHOT_VERSION, SNAPSHOTS_KEPT, SnapshotFile,

@@ -190,6 +190,10 @@ pub fn is_wal_name(name: &str) -> bool {
     name.starts_with("wal-")
 }
 
+pub(crate) fn holds_log(names: &[String]) -> bool {
+    names.iter().any(|name| is_wal_name(name))
+}
+
 /// The number in a segment's name; `None` for every name that [`file_name`] does not make.
 pub fn number_in(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("wal-")?.strip_suffix(".log")?;

@@ -202,6 +202,20 @@ impl Capacity {
         Ok(Capacity { limits, leader, store, strict_store, disk, is_unpacked, cache: None })
     }
 
+    /// Limits only the lengths of keys and values.
+    pub fn with_limits(limits: Limits) -> Self {
+        let leader = Status(Vec::new());
+        Capacity {
+            limits,
+            leader,
+            store: None,
+            strict_store: None,
+            disk: None,
+            is_unpacked: false,
+            cache: None,
+        }
+    }
+
     /// For data that arrive outside a load. The leader then evicts its cache, as for any other writes.
     pub fn with_eviction(self) -> Self {
         let rules = Evictable::parse(self.leader.text("evictable").unwrap_or("")).ok();

@@ -23,24 +23,16 @@
 
 use super::super::commands::{CliError, unless_enough};
 use super::super::{Exit, complain};
+use super::new_directory::{NewDirectory, not_done};
 use super::{name_of, past_state, read};
 use crate::client::Client;
 use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, FirstFolder};
-use crate::config::{cluster_id, split_name};
+use crate::config::split_name;
 use crate::json::Object;
-use crate::node::{REREAD_BYTES, Standing};
-use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, Position, node_id};
-use crate::replica::{INDEX_JUMP, write_first_snapshot};
-use crate::wal::{
-    Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
-    WalError, holds_snapshot,
-};
-use std::collections::BTreeMap;
-use std::fs::File;
+use crate::node::Standing;
+use crate::wal::{Disk, FileDisk, holds_snapshot};
 use std::io::Write;
-use std::path::Path;
-use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -88,7 +80,7 @@ fn begin_cluster(
     if number != 0 {
         return Ok(Err(format!("only {prefix}-0 begins with the backup, and {name} joins it")));
     }
-    let mut disk = FileDisk::open(data_dir).map_err(not_done)?;
+    let disk = FileDisk::open(data_dir).map_err(not_done)?;
     let names = disk.list().map_err(|error| {
         CliError::Input(format!(
             "cannot list {}: {error}; no cluster was begun",
@@ -99,15 +91,7 @@ fn begin_cluster(
     if holds_snapshot(&names) {
         return has_data();
     }
-    let new = fastrand::u64(1..1 << 48);
-    let identity = Identity::load_or_create(&mut disk, cluster_id(cluster), number, name, new);
-    let incarnation = identity.map_err(not_done)?.incarnation;
-    let config = WalConfig { salt_seed: incarnation, ..WalConfig::default() };
-    let (mut wal, found) = Wal::open_within(disk, config, REREAD_BYTES).map_err(not_done)?;
-    let is_empty = found.entries.is_empty() && found.damaged.is_none();
-    if !is_empty || found.evicted.last.index > 0 || found.hard_state.term > FOUNDING_TERM {
-        return has_data();
-    }
+    let Some(directory) = NewDirectory::open(disk, cluster, name)? else { return has_data() };
     if let Some(why) = find_cluster(client, prefix, founders, plan.patience)? {
         return Ok(Err(why));
     }
@@ -115,47 +99,8 @@ fn begin_cluster(
         Some((_, machine)) => machine,
         None => read::<crate::kv::Machine>(file)?.1,
     };
-    let own = node_id(number, incarnation);
-    let member = Member { name: name.clone(), address: founders[0].clone(), is_voter: true };
-    let membership = Membership {
-        cluster_id: fastrand::u64(1..),
-        members: BTreeMap::from([(own, member)]),
-        // What the state counts depends on it.
-        level: machine.membership().level,
-        ..Membership::default()
-    };
-    let position = Position { index: machine.applied_revision() + INDEX_JUMP, term: FOUNDING_TERM };
-    machine.forget_import();
-    machine.begin_cluster(position.index, Rc::new(membership));
-    prefer_configured_password(data_dir)?;
-    write_first_snapshot(&mut wal, &mut machine, position).map_err(not_done)?;
-    // A start of the node would do the rest after this.
-    wal.finish_snapshot(SnapshotKind::Own).map_err(perhaps_done)?;
-    wal.append_hard_state(HardState { term: position.term, voted_for: None });
-    wal.reset(position);
-    wal.sync().map_err(perhaps_done)?;
+    directory.begin_cluster(&mut machine, &founders[0])?;
     Ok(Ok(machine.store().total_keys() as u64))
-}
-
-/// The node's `--requirepass` is newer than the backup. Without this file, the node would take that
-/// setting for one that the cluster has replaced, and keep the backup's password.
-fn prefer_configured_password(data_dir: &Path) -> Result<(), CliError> {
-    let path = data_dir.join(PASSWORDS_FILE);
-    let written = File::create(&path).and_then(|mut file| {
-        file.write_all(NO_EARLIER_PASSWORDS.as_bytes())?;
-        file.sync_all()
-    });
-    written.map_err(|error| {
-        CliError::Input(format!("cannot write {}: {error}; no cluster was begun", path.display()))
-    })
-}
-
-fn perhaps_done(error: WalError) -> CliError {
-    CliError::Unknown(format!("{error}; outcome unknown: run it again"))
-}
-
-fn not_done(error: WalError) -> CliError {
-    CliError::Input(format!("{error}; no cluster was begun"))
 }
 
 /// Waits until all founders have answered. Returns who knows a cluster, if anybody does.

@@ -10,6 +10,7 @@ pub(super) mod history;
 pub(super) mod load;
 mod merge;
 pub(super) mod mistakes;
+pub(super) mod new_directory;
 mod partial;
 mod queues;
 pub(super) mod records;

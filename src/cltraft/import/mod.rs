@@ -8,6 +8,7 @@ mod grpc;
 mod redis;
 pub(super) mod socket;
 pub(super) mod spool;
+pub(super) mod takeover;
 mod tls;
 
 use super::backup::capacity::{Capacity, Footprint};
@@ -21,7 +22,7 @@ use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, OnConflict, RedisStep, Source};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
-use crate::kv::{ExistingKeys, LeaseId};
+use crate::kv::{ExistingKeys, LeaseId, Limits};
 use crate::raft::Index;
 use etcd::Etcd;
 use redis::settings::UncopiedSetting;
@@ -138,6 +139,19 @@ impl Target {
             target.capacity = target.capacity.with_eviction();
         }
         Ok(Target { is_dry_run: plan.is_dry_run, merge: plan.merge, ..target })
+    }
+
+    /// Stands for a node that does not run yet. Keys are only checked against its limits.
+    fn checking(limits: Limits) -> Self {
+        Target {
+            capacity: Capacity::with_limits(limits),
+            existing: ExistingKeys::Refuse,
+            keys: 0,
+            loading: Loading::new(),
+            is_dry_run: true,
+            merge: None,
+            uncopied_settings: Vec::new(),
+        }
     }
 
     fn spool(&self) -> Spool {

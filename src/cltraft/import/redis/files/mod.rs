@@ -8,6 +8,9 @@ mod commands;
 mod input;
 mod manifest;
 mod replay;
+mod state;
+
+pub(in crate::cltraft::import) use state::read_state;
 
 use super::super::Target;
 use super::super::spool::Spool;
@@ -23,6 +26,7 @@ use crate::json::Object;
 use crate::kv::redis::DATABASES;
 use crate::kv::{RdbItem, RdbReader, RdbRole};
 use crate::lines::clean;
+use crate::node::check_data_fit;
 use crate::util::stamp::unix_ms;
 use commands::{AofCommands, AofError, OwnedWords};
 use input::{FileFormat, InputFile};
@@ -130,12 +134,8 @@ impl SourceFiles {
             return snapshot::read(RdbSource { bytes, name, length: *length, now_ms }, target);
         }
         snapshot::collect(target, now_ms, |reading| {
-            let mut replaying = Replaying { reading, replay: Replay::new(now_ms), commands: 0 };
-            let count = self.parts.len();
-            for (number, part) in (1..).zip(self.parts) {
-                replaying.read_part(part, number == count)?;
-            }
-            let Replaying { reading, replay, commands } = replaying;
+            let mut replay = Replay::new(now_ms);
+            let commands = Replaying::new(reading, &mut replay).read_parts(self.parts)?;
             match format {
                 _ if !is_alone || commands > 0 => {}
                 FileFormat::Rdb(RdbRole::Base) => {
@@ -162,11 +162,39 @@ impl SourceFiles {
 
 struct Replaying<'a, 'b> {
     reading: &'a mut Reading<'b>,
-    replay: Replay,
+    replay: &'a mut Replay,
     commands: u64,
+    /// A last write that is cut short is no gap, as with Redis's `aof-load-truncated yes`.
+    accepts_torn_end: bool,
+    memory_limit_bytes: usize,
 }
 
-impl Replaying<'_, '_> {
+/// Ends a replay with a message before the kernel ends it without one.
+fn check_memory(replay: &Replay, limit_bytes: usize) -> Result<(), String> {
+    let bytes = replay.store.bytes();
+    check_data_fit(bytes, bytes, limit_bytes)
+}
+
+impl<'a, 'b> Replaying<'a, 'b> {
+    fn new(reading: &'a mut Reading<'b>, replay: &'a mut Replay) -> Self {
+        Replaying {
+            reading,
+            replay,
+            commands: 0,
+            accepts_torn_end: false,
+            memory_limit_bytes: usize::MAX,
+        }
+    }
+
+    /// Returns the number of their commands.
+    fn read_parts(&mut self, parts: Vec<InputFile>) -> Result<u64, String> {
+        let count = parts.len();
+        for (number, part) in (1..).zip(parts) {
+            self.read_part(part, number == count)?;
+        }
+        Ok(self.commands)
+    }
+
     fn read_part(&mut self, mut part: InputFile, is_last: bool) -> Result<(), String> {
         let mut preamble = RdbReader::of_preamble();
         if let FileFormat::Rdb(_) = part.format()? {
@@ -178,7 +206,7 @@ impl Replaying<'_, '_> {
                     RdbItem::Library(code) => self.replay.add_library(code),
                     refused => reading.take(refused)?,
                 }
-                Ok(())
+                check_memory(self.replay, self.memory_limit_bytes)
             })?;
         }
         let InputFile { name, bytes, length, .. } = part;
@@ -191,9 +219,16 @@ impl Replaying<'_, '_> {
             let why = match commands.next_transaction() {
                 Ok(Some(transaction)) => {
                     transaction.iter().for_each(|words| self.execute(words));
+                    check_memory(self.replay, self.memory_limit_bytes)?;
                     continue;
                 }
                 Ok(None) => return Ok(()),
+                Err(AofError::Truncated) if is_last && self.accepts_torn_end => {
+                    complain(&format!(
+                        "warning: {name} ends within the write at byte {at}, which is left out"
+                    ));
+                    return Ok(());
+                }
                 Err(AofError::Truncated) if is_last => {
                     self.reading.note_gap(&format!(
                         "{name} ends within the write at byte {at}, which is left out. After a crash, \

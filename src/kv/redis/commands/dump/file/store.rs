@@ -1,13 +1,16 @@
 //! A store outside any node, on which `cltraft import` replays an append-only file. It runs the state
 //! machine's own code, without bounds. No key expires in it.
 
+use crate::kv::functions::{Functions, Library};
+use crate::kv::load::Loads;
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Bounds, Db, Run, Writable};
 use crate::kv::{
-    Data, EntryMoment, Found, FreeBudget, NEWEST_LEVEL, SavedKey, Stay, StepOutcome, Store, Stored,
-    WriteOp,
+    Data, EntryMoment, Found, FreeBudget, Machine, NEWEST_LEVEL, SavedKey, Sessions, Stay,
+    StepOutcome, Store, Stored, Users, WriteOp,
 };
-use crate::raft::Index;
+use crate::raft::{Index, Membership};
+use std::rc::Rc;
 
 pub(crate) struct DetachedStore {
     store: Store,
@@ -18,6 +21,7 @@ impl DetachedStore {
     pub fn new() -> Self {
         let mut store = Store::scratch();
         store.set_agreed_level(NEWEST_LEVEL);
+        store.count_versions_since(Some(0));
         DetachedStore { store, index: 1 }
     }
 
@@ -43,6 +47,22 @@ impl DetachedStore {
         };
         self.store.free_some(FreeBudget::of(usize::MAX, usize::MAX));
         outcome
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.store.stored_bytes()
+    }
+
+    /// A state without members, which has these libraries and the keys that live at `now_ms`.
+    pub fn into_machine(self, libraries: Vec<Rc<Library>>, now_ms: u64) -> Result<Machine, String> {
+        let DetachedStore { mut store, index } = self;
+        store.remove_all_due(None, EntryMoment { index, now_ms }, u64::MAX, &mut 0);
+        let membership = Rc::new(Membership { level: NEWEST_LEVEL, ..Membership::default() });
+        let (sessions, users) = (Sessions::default(), Users::default());
+        let mut machine =
+            Machine::restored(store, sessions, users, index, now_ms, membership, Loads::default());
+        machine.functions = Functions::of(libraries)?;
+        Ok(machine)
     }
 
     pub fn keys(&self) -> impl Iterator<Item = SavedKey> {

@@ -1,0 +1,94 @@
+//! Writes a state into an empty data directory, whose node then is a cluster of one member.
+
+use super::super::commands::CliError;
+use crate::config::{cluster_id, split_name};
+use crate::kv::Machine;
+use crate::node::REREAD_BYTES;
+use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
+use crate::replica::{INDEX_JUMP, write_first_snapshot};
+use crate::wal::{
+    Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
+    WalError,
+};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// Holds the lock of the directory.
+pub(in crate::cltraft) struct NewDirectory {
+    path: PathBuf,
+    wal: Wal<FileDisk>,
+    id: NodeId,
+    name: String,
+}
+
+impl NewDirectory {
+    /// The directory must have no snapshot. Returns `None` if its log is not empty.
+    pub fn open(mut disk: FileDisk, cluster: &str, name: &str) -> Result<Option<Self>, CliError> {
+        let (_, number) = split_name(name).map_err(CliError::Input)?;
+        let path = disk.path("");
+        let new = fastrand::u64(1..1 << 48);
+        let identity = Identity::load_or_create(&mut disk, cluster_id(cluster), number, name, new);
+        let incarnation = identity.map_err(not_done)?.incarnation;
+        let config = WalConfig { salt_seed: incarnation, ..WalConfig::default() };
+        let (wal, found) = Wal::open_within(disk, config, REREAD_BYTES).map_err(not_done)?;
+        let is_empty = found.entries.is_empty() && found.damaged.is_none();
+        if !is_empty || found.evicted.last.index > 0 || found.hard_state.term > FOUNDING_TERM {
+            return Ok(None);
+        }
+        Ok(Some(NewDirectory {
+            path,
+            wal,
+            id: node_id(number, incarnation),
+            name: name.to_owned(),
+        }))
+    }
+
+    /// The cluster exists once its snapshot has its name. After a crash before that, the directory
+    /// counts as empty.
+    pub fn begin_cluster(self, machine: &mut Machine, address: &str) -> Result<(), CliError> {
+        let NewDirectory { path, mut wal, id, name } = self;
+        let member = Member { name, address: address.to_owned(), is_voter: true };
+        let membership = Membership {
+            cluster_id: fastrand::u64(1..),
+            members: BTreeMap::from([(id, member)]),
+            // What the state counts depends on it.
+            level: machine.membership().level,
+            ..Membership::default()
+        };
+        let position =
+            Position { index: machine.applied_revision() + INDEX_JUMP, term: FOUNDING_TERM };
+        machine.forget_import();
+        machine.begin_cluster(position.index, Rc::new(membership));
+        prefer_configured_password(&path)?;
+        write_first_snapshot(&mut wal, machine, position).map_err(not_done)?;
+        // A start of the node would do the rest after this.
+        wal.finish_snapshot(SnapshotKind::Own).map_err(perhaps_done)?;
+        wal.append_hard_state(HardState { term: position.term, voted_for: None });
+        wal.reset(position);
+        wal.sync().map_err(perhaps_done)
+    }
+}
+
+/// The node's `--requirepass` is newer than the backup. Without this file, the node would take that
+/// setting for one that the cluster has replaced, and keep the backup's password.
+fn prefer_configured_password(data_dir: &Path) -> Result<(), CliError> {
+    let path = data_dir.join(PASSWORDS_FILE);
+    let written = File::create(&path).and_then(|mut file| {
+        file.write_all(NO_EARLIER_PASSWORDS.as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(|error| {
+        CliError::Input(format!("cannot write {}: {error}; no cluster was begun", path.display()))
+    })
+}
+
+fn perhaps_done(error: WalError) -> CliError {
+    CliError::Unknown(format!("{error}; outcome unknown: run it again"))
+}
+
+pub(super) fn not_done(error: WalError) -> CliError {
+    CliError::Input(format!("{error}; no cluster was begun"))
+}

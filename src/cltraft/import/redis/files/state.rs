@@ -1,0 +1,48 @@
+//! Reads Redis's files into the state of a new node, for a takeover. The store on which the files are
+//! replayed becomes that state, so the keys are in memory only once.
+
+use super::super::snapshot;
+use super::input::FileFormat;
+use super::replay::Replay;
+use super::{Replaying, SourceFiles};
+use crate::cltraft::command_line::backups::FileName;
+use crate::cltraft::import::Target;
+use crate::kv::Machine;
+use crate::script::Scripts;
+use crate::takeover::TakeoverPlan;
+use crate::util::stamp::unix_ms;
+use std::path::Path;
+
+/// Fails unless the state has all that Redis would load.
+pub(in crate::cltraft::import) fn read_state(
+    path: &Path,
+    plan: &TakeoverPlan,
+) -> Result<Machine, String> {
+    let SourceFiles { name, parts, lack, .. } = SourceFiles::open(&FileName::Path(path.into()))?;
+    if let Some(why) = lack {
+        return Err(why);
+    }
+    if !plan.files.appendonly && !matches!(parts[0].format()?, FileFormat::Rdb(_)) {
+        return Err(format!("{name} is no RDB file"));
+    }
+    let now_ms = unix_ms();
+    let mut replay = Replay::new(now_ms);
+    let (_, counts) = snapshot::collect(&Target::checking(plan.limits), now_ms, |reading| {
+        let mut replaying = Replaying {
+            accepts_torn_end: plan.files.aof_load_truncated,
+            memory_limit_bytes: plan.memory_limit_bytes,
+            ..Replaying::new(reading, &mut replay)
+        };
+        replaying.read_parts(parts)?;
+        replay.store.keys().try_for_each(|key| reading.keep(key))
+    })?;
+    if counts.refused + counts.gaps > 0 {
+        return Err(format!(
+            "the node cannot take all of {name}. To do without what is named above, move Redis's \
+             files away, start the node, and copy the rest with cltraft import --partial --from-rdb"
+        ));
+    }
+    let libraries = Scripts::default().examine_libraries(replay.libraries);
+    let machine = libraries.and_then(|libraries| replay.store.into_machine(libraries, now_ms));
+    machine.map_err(|why| format!("cannot load the functions of {name}: {why}"))
+}

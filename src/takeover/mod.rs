@@ -1,0 +1,58 @@
+//! A node that starts in the directory of a Redis takes over its data.
+//!
+//! The server only notices Redis's files. It then runs the `cltraft` beside it, which has the readers
+//! and makes all decisions (`cltraft/import/takeover/`). That happens before the node opens its data
+//! directory or any port, so no client sees a part of the data.
+
+mod plan;
+mod redis_files;
+
+pub(crate) use plan::TakeoverPlan;
+pub(crate) use redis_files::RedisFiles;
+
+use crate::config::{Config, Tuning};
+use crate::wal::{Disk, FileDisk, holds_snapshot};
+use std::path::Path;
+use std::process::Command;
+
+/// The file in the data directory that lists what was taken over. It is written before the data.
+pub(crate) const RECEIPT_FILE: &str = "takeover";
+/// The status with which `cltraft` forbids the start, after it has printed the cause.
+pub(crate) const EXIT_REFUSED: u8 = 3;
+
+/// Returns once the node may start.
+///
+/// # Errors
+///
+/// The node would serve other data than Redis's files have.
+#[cold]
+pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
+    let files = RedisFiles::of(config, tuning);
+    let paths = [files.snapshot(), files.append_only_dir(), files.append_only_file()];
+    let Some(found) = paths.iter().find(|path| path.symlink_metadata().is_ok()) else {
+        return Ok(());
+    };
+    let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
+    let why = match Command::new(&program).args(plan::arguments(config, &files)).status() {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) if status.code() == Some(EXIT_REFUSED.into()) => {
+            let dir = files.dir.display();
+            return Err(format!("Redis's files in {dir} are not taken over: the cause is above"));
+        }
+        Ok(status) if status.code().is_none() => "was killed, perhaps for lack of memory".into(),
+        Ok(_) => "has failed, and may be of another version".into(),
+        Err(error) => format!("cannot be run: {error}"),
+    };
+    let what = format!("Redis's {} is not read: {} {why}", found.display(), program.display());
+    if !has_own_data(&config.data_dir) {
+        return Err(format!("{what}. To start without Redis's data, move its files away"));
+    }
+    log::warn!("{what}. The node starts with its own data");
+    Ok(())
+}
+
+/// A takeover that was interrupted leaves its receipt, but no snapshot.
+fn has_own_data(data_dir: &Path) -> bool {
+    let names = FileDisk::open_existing(data_dir).ok().and_then(|disk| disk.list().ok());
+    names.is_some_and(|names| holds_snapshot(&names) || !names.iter().any(|it| it == RECEIPT_FILE))
+}
