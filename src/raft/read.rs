@@ -163,6 +163,13 @@ impl Raft {
         Some(self.commit_index.max(leadership.first_index))
     }
 
+    /// At a leader: the first entry of its term.
+    #[inline]
+    pub(crate) fn first_own_index(&self) -> Option<Index> {
+        let RoleState::Leader(leadership) = &self.role else { return None };
+        Some(leadership.first_index)
+    }
+
     /// Like `read_index`, but at once, for reads that wait at a follower. It and this node have to be a
     /// majority: then nobody leads a later term before one of them has heard of it. So the follower must
     /// still be in the term of its question when it gets this answer. If it does not know yet that so

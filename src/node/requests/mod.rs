@@ -461,7 +461,7 @@ impl Node {
             Ok(FunctionsChange::Add(_, libraries)) => !libraries.is_empty(),
             change => matches!(change, Ok(FunctionsChange::Load { .. })),
         };
-        if self.raft.is_leader() && adds() { self.check_space_for_library() } else { Ok(()) }
+        if self.judges_space() && adds() { self.check_space_for_library() } else { Ok(()) }
     }
 
     /// Libraries are small, so only the configured limit counts, which a follower can check too.
@@ -496,8 +496,7 @@ impl Node {
         }
         self.check_memory_for(&command, bytes.len(), measured_growth.is_some())?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;
-        // Other nodes leave it to their leader whether there is space.
-        if self.raft.is_leader() && !self.scripts.is_exempt {
+        if self.judges_space() && !self.scripts.is_exempt {
             self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
         }
         let level = self.level_of_entry(bytes);
@@ -548,7 +547,7 @@ impl Node {
         let load = self.config.limits.decode_load(bytes)?;
         if let Some(put) = load.longest_put() {
             self.limits.smallest().check(&put, bytes.len(), &self.config.limits)?;
-            if self.raft.is_leader() {
+            if self.judges_space() {
                 // A full store is one command beyond its limit, and its backup must fit in any order.
                 let beyond = self.config.limits.ordinary().command_bytes_max().max(bytes.len());
                 let pending = self.writes.growth_bytes();
@@ -716,7 +715,19 @@ impl Node {
             || (self.held.waits_to_forward(self.now_ticks) && self.traces_requests());
         self.raft.is_handing_over()
             || (is_unsettled && self.present_leader().is_none())
-            || (self.raft.is_leader() && !self.knows_users())
+            || (self.raft.is_leader() && (!self.knows_users() || self.may_inherit_space()))
+    }
+
+    /// Whether the store of this new leader is full, but entries of its predecessors may still empty it.
+    #[inline]
+    fn may_inherit_space(&self) -> bool {
+        self.raft.first_own_index() > Some(self.machine.applied() + 1) && self.is_store_full()
+    }
+
+    /// Other nodes leave it to their leader whether there is space. A held request is checked again.
+    #[inline]
+    fn judges_space(&self) -> bool {
+        self.raft.is_leader() && !self.may_inherit_space()
     }
 
     /// Releases the waiting requests once a leader is known again, or after too long a wait. Checks them

@@ -142,13 +142,17 @@ pub async fn subscribe_without_waiting(run: &Run) {
         subscriber.attempt("EXISTS unused").await?;
         publisher.attempt("PING").await?;
         let channels = &["unused", &channel][fastrand::usize(..2)..];
+        let earlier = any(&[None, None, Some("EXISTS unused"), Some("DEL unused")]);
+        if let Some(line) = earlier {
+            subscriber.send(&[line]);
+        }
         for channel in channels {
             subscriber.send(&[format!("{} {channel}", any(&["SUBSCRIBE", "PSUBSCRIBE"]))]);
             run.cluster.sleep(run.swarm.latency.1).await;
         }
         publisher.attempt(&format!("PUBLISH {channel} 1")).await?;
         subscriber.timeout = TIMEOUT;
-        for _ in channels {
+        for _ in earlier.iter().chain(channels) {
             subscriber.receive().await.ok().filter(|it| !is_refusal(it))?;
         }
         publisher.attempt(&format!("PUBLISH {channel} 2")).await?;

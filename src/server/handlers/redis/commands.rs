@@ -244,13 +244,17 @@ impl RedisHandler {
         } else {
             Ok(())
         };
-        if let Err(failure) = space
-            && self.written <= context.node.machine().applied()
-        {
-            self.consume_command(context, words, Some(call.command));
-            self.collected.fail();
-            context.shared.redis.held_pops.note_refusal(&self.consumer);
-            return Some(context.say_failed(self, failure));
+        if let Err(failure) = space {
+            match self.knows_state(context) {
+                Err(pause) => return Some(Err(pause)),
+                Ok(false) => {}
+                Ok(true) => {
+                    self.consume_command(context, words, Some(call.command));
+                    self.collected.fail();
+                    context.shared.redis.held_pops.note_refusal(&self.consumer);
+                    return Some(context.say_failed(self, failure));
+                }
+            }
         }
         let is_exec = matches!(action, Action::Transaction(TransactionCommand::Exec(None)));
         (is_exec && self.unbundle(context, words.bytes)).then(|| {

@@ -41,6 +41,11 @@ impl RedisHandler {
             _ if self.collected.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),
             Action::Script(call) => Some(self.scripts.kind_of_next(call.request, context.node)),
+            Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it))
+                if it.wanted && self.may_subscribe_early(context) =>
+            {
+                None
+            }
             Action::Scan { .. } | Action::Local(Local::Subscribe(_) | Local::ShardSubscribe(_)) => {
                 Some(RequestKind::Search)
             }
@@ -127,6 +132,24 @@ impl RedisHandler {
             }
             Action::Local(_) => lacks_own_write,
         }
+    }
+
+    /// Whether this node's state may decide that a transaction fails. A delete may have been
+    /// acknowledged elsewhere, so the connection first stalls for a barrier.
+    pub(super) fn knows_state(&mut self, context: &mut Context<'_>) -> Result<bool, Pause> {
+        if let Some(index) = self.caught_up.take() {
+            return Ok(index <= context.node.machine().applied());
+        }
+        if self.collected.has_failed() {
+            return Ok(true);
+        }
+        if self.sequence.is_empty() {
+            if context.node.has_applied_all_answered() {
+                return Ok(true);
+            }
+            self.catch_up(context);
+        }
+        Err(self.stall())
     }
 
     /// Sends a barrier, which has no reply. If it fails, the command goes on all the same, so that

@@ -20,6 +20,7 @@ use super::{RedisHandler, RedisState};
 use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::{Formatter, Published, Reply, Setting, Shape, answer_to_resp};
+use crate::raft::Index;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::{Asked, Recipient, ReplyTo, Requests};
@@ -152,11 +153,11 @@ impl RedisHandler {
         let form = Reply { shape: Shape::Plain, version };
         let pending = self.slots.take(context.slot);
         // The index in the answer to a script that only reads is that of another client's entry.
-        if self.info.skips_own_writes
+        if (self.info.skips_own_writes || !self.subscriptions.is_empty())
             && !matches!(pending, Pending::Script(_))
             && let Answer::Written { index, .. } = answer
         {
-            context.redis.tracking.note_own_write(context.asked.recipient.conn, index);
+            self.note_own_write(context, index);
         }
         match pending {
             Pending::Shape(shape) => {
@@ -208,6 +209,17 @@ impl RedisHandler {
             }
         }
         published
+    }
+
+    #[cold]
+    fn note_own_write(&self, context: &mut AnswerContext<'_>, index: Index) {
+        let conn = context.asked.recipient.conn;
+        if self.info.skips_own_writes {
+            context.redis.tracking.note_own_write(conn, index);
+        }
+        if !self.subscriptions.is_empty() {
+            context.redis.pubsub.note_own_write(index, conn, context.slot);
+        }
     }
 
     #[cold]

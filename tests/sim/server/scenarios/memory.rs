@@ -1,7 +1,8 @@
-//! Nodes whose memory differs.
+//! Nodes whose memory differs, or that do not know yet how full the store is.
 
 use crate::support::processes::{Cluster, await_condition};
 use crate::support::resp::Resp;
+use std::time::Duration;
 
 #[test]
 fn the_store_does_not_grow_while_a_connected_follower_is_short_of_memory() {
@@ -22,4 +23,26 @@ fn the_store_does_not_grow_while_a_connected_follower_is_short_of_memory() {
     }
     cluster.kill(follower);
     await_reply(":");
+}
+
+#[test]
+fn a_node_that_has_not_applied_a_delete_refuses_no_write() {
+    for is_leader_lost in [false, true] {
+        let mut cluster = Cluster::start(3, &["--store-bytes-max", "1MiB"]);
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let mut clients = [0, 1].map(|after| Resp::connect(&cluster, (leader + after) % 3));
+        clients[0].expect(&[(&format!("SET filler {}", "v".repeat(1 << 20)), "+OK")]);
+        assert!(clients[1].ask("SET k v").starts_with("-OOM"));
+        cluster.set_latency(Duration::from_millis(10));
+        clients[0].expect(&[("DEL filler", ":1")]);
+        if is_leader_lost {
+            cluster.kill(leader);
+            let mut other = Resp::connect(&cluster, (leader + 2) % 3);
+            other.send_line("SET k v");
+            assert_eq!([clients[1].ask("SET k v"), other.hear()], ["+OK", "+OK"]);
+        } else {
+            let replies = clients[1].pipeline(&["MULTI", "SET k v", "EXEC"]);
+            assert_eq!(replies, ["+OK", "+QUEUED", "[+OK]"]);
+        }
+    }
 }

@@ -190,3 +190,29 @@ fn a_subscription_hears_nothing_that_its_own_node_has_acknowledged_before() {
     publisher.ask("PUBLISH news new");
     assert_eq!(listener.hear(), "[message news new]");
 }
+
+#[test]
+fn a_subscription_passes_the_commands_before_it_and_does_not_hear_them() {
+    let cluster = Cluster::start(3, &["--election", "2s"]);
+    let [leader, follower, _] = roles(&cluster);
+    cluster.set_latency(Duration::from_millis(5));
+    let mut publisher = Resp::connect(&cluster, leader);
+    for earlier in ["GET k", "RPUSH jobs 1", "PUBLISH done own"] {
+        let mut client = Resp::connect(&cluster, follower);
+        client.expect(&[("EXISTS k", ":0")]);
+        cluster.pause(follower);
+        client.send_at_once(&[earlier, "SUBSCRIBE other", "SUBSCRIBE done"]);
+        publisher.ask("PUBLISH done first");
+        sleep(Duration::from_millis(100));
+        cluster.resume(follower);
+        assert_eq!([(); 3].map(|()| client.hear())[2], "[subscribe done :2]");
+        publisher.ask("PUBLISH done second");
+        let heard = [(); 2].map(|()| client.hear());
+        assert_eq!(heard, ["[message done first]", "[message done second]"], "{earlier}");
+    }
+    for node in [leader, follower] {
+        let mut client = Resp::connect(&cluster, node);
+        let replies = client.pipeline(&["PUBLISH own 1", "SUBSCRIBE own", "PING", "UNSUBSCRIBE"]);
+        assert_eq!(replies[..3], [":0", "[subscribe own :1]", "[pong ]"]);
+    }
+}

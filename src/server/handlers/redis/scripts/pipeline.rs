@@ -52,6 +52,10 @@ impl Default for ScriptPipeline {
 }
 
 impl ScriptPipeline {
+    pub fn is_empty(&self) -> bool {
+        self.unanswered == 0
+    }
+
     /// The kind of the next script. One in a session may have to run again, so nothing follows it.
     pub fn kind_of_next(&self, session: Option<RequestId>, node: &Node) -> RequestKind {
         let unanswered_max = (PIPELINED_REPLY_BYTES / self.reply_bytes).max(PIPELINED_SCRIPTS_MIN);

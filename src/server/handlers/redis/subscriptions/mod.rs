@@ -21,9 +21,11 @@ use crate::protocol::redis::shard_channels::{
 use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
 use crate::raft::{Index, NodeId};
 use crate::server::admission::memory::{Charge, Total};
+use crate::server::handlers::redis::slots::SlotId;
 pub(crate) use direct::Outbound;
 pub(super) use losses::Loss;
 pub(super) use order::MessageBarrier;
+use order::Since;
 use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -113,6 +115,8 @@ pub struct PubSub {
     /// The commit index that this node knew before it last read its sockets. What it has read together
     /// with a `SUBSCRIBE` may have been published after that command arrived.
     pub(super) known_commit: Index,
+    /// The entries that subscribers have written, until their messages are delivered.
+    own_writes: BTreeMap<Index, (ConnId, SlotId)>,
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
     kept: Charge,
@@ -138,11 +142,11 @@ impl Subscribers {
     }
 }
 
-/// What one connection has subscribed to, each with the last entry that it is not told of.
+/// What one connection has subscribed to.
 #[derive(Debug, Default)]
 struct Names {
-    channels: BTreeMap<Name, Index>,
-    patterns: BTreeMap<Name, Index>,
+    channels: BTreeMap<Name, Since>,
+    patterns: BTreeMap<Name, Since>,
     /// How many of the channels are shard channels.
     shard_channels: usize,
     /// What both take.
@@ -227,6 +231,7 @@ impl PubSub {
             lost: Vec::new(),
             sequencer: Sequencer::new(stall_timeout),
             known_commit: 0,
+            own_writes: BTreeMap::new(),
             waiting: VecDeque::new(),
             prepaid_bytes: 0,
             kept: Charge::new(all_kept),
@@ -291,11 +296,15 @@ impl PubSub {
         })
     }
 
-    /// Carries out a command, and writes a reply for each name. New subscriptions begin after the entry
-    /// `since`.
+    /// The command in this slot of a subscriber has become this entry.
+    pub fn note_own_write(&mut self, index: Index, conn: ConnId, slot: SlotId) {
+        self.own_writes.insert(index, (conn, slot));
+    }
+
+    /// Executes a command, and writes a reply for each name.
     pub fn change(
         &mut self,
-        (conn, since): (ConnId, Index),
+        (conn, since): (ConnId, Since),
         kind: ChannelKind,
         command: Subscribe,
         out: &mut Vec<u8>,
@@ -345,7 +354,7 @@ impl PubSub {
         }
     }
 
-    fn join(&mut self, (conn, since): (ConnId, Index), name: Name, by_pattern: bool) {
+    fn join(&mut self, (conn, since): (ConnId, Since), name: Name, by_pattern: bool) {
         let own = self.clients.entry(conn).or_default();
         let (all, names) = match by_pattern {
             true => (&mut self.patterns, &mut own.patterns),
@@ -464,6 +473,15 @@ impl PubSub {
         self.release_upto(index);
     }
 
+    /// Forgets the writes whose messages are delivered.
+    fn forget_own_writes(&mut self, applied: Index) {
+        while self.waiting.is_empty()
+            && let Some(oldest) = self.own_writes.first_entry().filter(|it| *it.key() <= applied)
+        {
+            oldest.remove();
+        }
+    }
+
     fn release_upto(&mut self, index: Index) {
         while let Some(post) = self.sequencer.pop_upto(index) {
             self.waiting.push_back(Waiting::Post(post));
@@ -506,12 +524,23 @@ impl PubSub {
     }
 
     /// Whether the client wanted it when it was published, and still does.
-    fn is_wanted(&self, (conn, pattern): &Receiver, post: &Post) -> bool {
-        let since = self.clients.get(conn).and_then(|names| match pattern {
+    fn is_wanted(&self, receiver: &Receiver, post: &Post) -> bool {
+        self.since(receiver, &post.channel).is_some_and(|since| since.index < post.index)
+            && !self.follows_own_write(receiver, &post.channel, post.index)
+    }
+
+    fn since(&self, (conn, pattern): &Receiver, channel: &[u8]) -> Option<&Since> {
+        self.clients.get(conn).and_then(|names| match pattern {
             Some(pattern) => names.patterns.get(pattern),
-            None => names.channels.get(&post.channel),
-        });
-        since.is_some_and(|since| *since < post.index)
+            None => names.channels.get(channel),
+        })
+    }
+
+    /// Whether the client has sent the write in this entry before its subscription.
+    fn follows_own_write(&self, receiver: &Receiver, channel: &[u8], index: Index) -> bool {
+        self.own_writes.get(&index).is_some_and(|(writer, slot)| {
+            *writer == receiver.0 && self.since(receiver, channel).is_some_and(|it| *slot < it.slot)
+        })
     }
 
     /// Returns the work that it has taken.
@@ -586,7 +615,7 @@ mod tests {
         let mut out = Vec::new();
         let command = Subscribe { by_pattern, wanted, names };
         pubsub.change(
-            (ConnId::for_test(slot), 0),
+            (ConnId::for_test(slot), Since::default()),
             ChannelKind::Ordinary,
             command,
             &mut out,

@@ -1,20 +1,23 @@
 //! Where a subscriber's commands stand among the messages.
 //!
 //! `SUBSCRIBE` takes effect when it arrives, because many libraries do not wait for its reply. So at a
-//! follower it may hear a message that another node has just acknowledged.
+//! follower it may hear a message that another node has just acknowledged. It also passes the reads and
+//! writes of its own pipeline, and does not hear what those writes publish.
 //!
 //! `PING`, `UNSUBSCRIBE`, `RESET` and `QUIT` follow every message that was acknowledged before them, for
 //! which a follower needs a barrier. That wait ends early when a `SUBSCRIBE` arrives behind them.
 
 use super::losses::is_own_channel;
 use crate::kv::Request;
-use crate::node::RequestKind;
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::Local;
 use crate::protocol::redis::resp::{self, TextLimits, TextStep};
+use crate::raft::Index;
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::pending::Pending;
+use crate::server::handlers::redis::slots::SlotId;
 
 /// So many of a waiting subscriber's bytes are read, and searched for a `SUBSCRIBE`.
 const LOOK_AHEAD_BYTES: usize = 64 * 1024;
@@ -27,7 +30,35 @@ pub(in crate::server::handlers::redis) struct MessageBarrier {
     is_awaited: bool,
 }
 
+/// Where a subscription begins.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Since {
+    /// The last entry that it is not told of.
+    pub index: Index,
+    /// Neither is it told of the writes that its connection has sent before this slot.
+    pub slot: SlotId,
+}
+
 impl RedisHandler {
+    /// Whether a `SUBSCRIBE` passes the connection's unanswered reads and writes. The answer to a script
+    /// does not say whether an entry is its own.
+    pub(in crate::server::handlers::redis) fn may_subscribe_early(
+        &self,
+        context: &Context<'_>,
+    ) -> bool {
+        self.sequence.must_wait(RequestKind::Search, None)
+            && self.scripts.is_empty()
+            && context.shared.redis.logs_messages(context.node)
+    }
+
+    /// How the barrier of a subscription joins the unanswered requests. `None`: it would have to wait.
+    pub(super) fn kind_of_barrier(&self, node: &Node) -> Option<RequestKind> {
+        let token = node.order_token().filter(|_| self.sequence.last_write() != Index::MAX);
+        [RequestKind::Search, RequestKind::Read]
+            .into_iter()
+            .find(|kind| !self.sequence.must_wait(*kind, token))
+    }
+
     /// Whether the command must follow every message that was acknowledged before it.
     pub(in crate::server::handlers::redis) fn follows_messages(
         &self,

@@ -6,7 +6,7 @@
 
 use super::losses::is_own_channel;
 use super::{
-    Audience, ChannelKind, DELIVERY_BYTES, Delivery, Loss, NAME_BYTES, Name, Post, Receiver,
+    Audience, ChannelKind, DELIVERY_BYTES, Delivery, Loss, NAME_BYTES, Name, Post, Receiver, Since,
 };
 use crate::kv::redis::RedisOp;
 use crate::kv::{Answer, Command, Failure, FailureCode, LEVEL_9, Request};
@@ -77,7 +77,8 @@ impl RedisHandler {
         {
             return Err(Pause::Close(Loss::NoLeader.reason().into()));
         }
-        let since = redis.pubsub.known_commit.max(redis.pubsub.sequencer.newest_seen());
+        let index = redis.pubsub.known_commit.max(redis.pubsub.sequencer.newest_seen());
+        let since = Since { index, slot: self.slots.next_id() };
         let may_change = command.wanted || !self.subscriptions.is_empty();
         let tells_leader =
             may_change && concerns_log(&command) && context.shared.redis.counts_lag(node);
@@ -86,9 +87,12 @@ impl RedisHandler {
         self.subscriptions = pubsub.subscriptions(context.conn);
         // It is a message, so a client that wants no replies gets it as well.
         context.is_silent = false;
-        if tells_leader && self.aside.is_none() {
+        if tells_leader
+            && self.aside.is_none()
+            && let Some(kind) = self.kind_of_barrier(context.node)
+        {
             // The new number of subscribers reaches the leader ahead of the barrier.
-            self.submit(context, Pending::Shared(reply), RequestKind::Search, Request::barrier());
+            self.submit(context, Pending::Shared(reply), kind, Request::barrier());
             return Ok(());
         }
         context.say(self, |out, _| out.extend_from_slice(&reply))
@@ -180,7 +184,13 @@ impl RedisState {
     ) {
         match answer {
             Answer::Failed(_) => answer_to_resp(answer, form, out),
-            _ => resp::put_integer(out, self.pubsub.audience(channel).count() as i64),
+            _ => {
+                let audience = self.pubsub.audience(channel);
+                let index = if let Answer::Written { index, .. } = answer { *index } else { 0 };
+                let is_later = |it: &&Receiver| self.pubsub.follows_own_write(it, channel, index);
+                let later = audience.receivers.iter().filter(is_later).count();
+                resp::put_integer(out, (audience.count() - later) as i64);
+            }
         }
     }
 
@@ -225,6 +235,7 @@ impl RedisState {
                 }
             };
         }
+        self.pubsub.forget_own_writes(applied);
     }
 
     fn tell_published(

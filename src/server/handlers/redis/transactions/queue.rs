@@ -173,6 +173,10 @@ impl Collected {
         }
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.has_failed)
+    }
+
     /// Whether this node executes a queued command that has to follow the commands before `MULTI`.
     pub fn has_dependent_commands(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
