@@ -110,6 +110,8 @@ struct Run {
     /// Clients connect to the nodes below this number.
     members: Cell<usize>,
     is_changing_members: Cell<bool>,
+    /// An operator stops one node at a time.
+    is_stopping: Cell<bool>,
     /// The `AUTH` with which new connections begin.
     login: RefCell<Option<Rc<str>>>,
     history: RefCell<Vec<Operation>>,
@@ -167,6 +169,7 @@ impl Run {
             level: Cell::new(NEWEST_LEVEL),
             members: Cell::new(members),
             is_changing_members: Cell::new(false),
+            is_stopping: Cell::new(false),
             history: RefCell::default(),
             counts: RefCell::default(),
             healed_at: 0,

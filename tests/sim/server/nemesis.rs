@@ -94,6 +94,7 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
         Strike::ClockJumps => shift_clocks(run, node, length).await,
         Strike::Wipe => operator::lose_disk(run, node, length / 2).await,
         Strike::Transfer => operator::propose(run, &format!("RAFT TRANSFER raft-{node}")).await,
+        Strike::Stop if run.is_stopping.get() => {}
         _ if cluster.is_running(node) && run.restarting.borrow_mut().insert(node) => {
             restart(run, strike, node, length / 2).await;
         }
@@ -155,6 +156,9 @@ async fn restart(run: &Run, strike: Strike, node: usize, downtime: Micros) {
     let is_planned = strike == Strike::Stop && cluster.initial_members >= 3;
     let _event =
         cluster.begin_event(if is_planned { Event::PlannedStop(node) } else { Event::Fault(node) });
+    if is_planned {
+        run.is_stopping.set(true);
+    }
     end_process(run, strike, node).await;
     cluster.sleep(downtime).await;
     // A process may refuse to start on a full disk.
@@ -165,6 +169,9 @@ async fn restart(run: &Run, strike: Strike, node: usize, downtime: Micros) {
     let deadline = cluster.now() + RECOVERY;
     while is_planned && !operator::is_voting(run, node) && cluster.now() < deadline {
         cluster.sleep(10 * MS).await;
+    }
+    if is_planned {
+        run.is_stopping.set(false);
     }
 }
 

@@ -125,7 +125,9 @@ pub async fn change_members(run: &Run) {
 /// The node stops with the file `leave`, or `RAFT REMOVE` comes after or before its stop.
 async fn remove(run: &Run, node: usize) {
     let cluster = &run.cluster;
-    cluster.await_condition("a restart", async || run.restarting.borrow_mut().insert(node)).await;
+    let may_stop = async || !run.is_stopping.get() && run.restarting.borrow_mut().insert(node);
+    cluster.await_condition("a restart", may_stop).await;
+    run.is_stopping.set(true);
     let _stop = cluster.begin_event(Event::PlannedStop(node));
     run.members.set(node);
     let mut disk = cluster.nodes[node].machine.disk.borrow().clone();
@@ -139,5 +141,6 @@ async fn remove(run: &Run, node: usize) {
     }
     cluster.sleep(fastrand::u64(..200 * MS)).await;
     cluster.stop(node).await;
+    run.is_stopping.set(false);
     run.restarting.borrow_mut().remove(&node);
 }
