@@ -1,4 +1,4 @@
-//! A *delivery* is the hold of a pop that the leader has made for a waiting client, from a key that is
+//! A *delivery* is the hold of a pop that was made for a waiting client, from a key that is
 //! not protected. That client or its node may have gone, so the state keeps the elements until an entry
 //! says whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs level 10.
 //!

@@ -10,7 +10,7 @@ use crate::raft::{Index, NodeId};
 
 impl Node {
     /// The pop of a client of `node`, marked so that apply holds its elements. `None`: no change.
-    pub(super) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
+    pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
         let has_level = self.raft.membership().level >= LEVEL_10;
         let (db, pop, None) = pop.invocation().filter(|_| has_level)? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);

@@ -219,3 +219,25 @@ fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
         Resp::connect(&cluster, nodes[2]).expect(&[("LLEN l", ":0")]);
     }
 }
+
+#[test]
+fn a_job_that_comes_before_its_worker_is_parked_returns_too() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
+    let read = "XREADGROUP GROUP g new STREAMS s >";
+    for (waiting, push, look, found) in [
+        ("BLPOP l 0", "RPUSH l a", "LPOP l", "a"),
+        (READ_GROUP, "XADD s 1 f v", read, "[[s [[1-0 [f v]]]]]"),
+    ] {
+        let mut worker = Resp::connect(&cluster, follower);
+        worker.expect(&[("PING", "+PONG")]);
+        // The worker's node learns of the job by its first read, and the worker leaves during the pop.
+        writer.send_line(push);
+        sleep(ROUND_TRIP * 3 / 4);
+        worker.send_line(waiting);
+        sleep(ROUND_TRIP * 2);
+        drop(worker);
+        writer.hear();
+        sleep(10 * ROUND_TRIP);
+        assert_eq!(writer.ask(look), found);
+    }
+}

@@ -33,14 +33,14 @@ impl Waking<'_> {
                 self.tracking.note_own_write(recipient.conn, *index);
             }
         }
-        if matches!(recipient.reply, ReplyTo::Parked(_))
-            && net.has_hung_up(recipient.conn)
-            && self.blocking.remove(id).is_some()
-        {
+        let is_held = matches!(recipient.reply, ReplyTo::Parked(_))
+            || self.blocking.settlements.is_in_flight(id);
+        if is_held && net.has_hung_up(recipient.conn) && self.blocking.remove(id).is_some() {
             self.blocking.abandoned.push(recipient.conn);
         }
-        if let (ReplyTo::Parked(_), Answer::Written { outcome, index, .. }) =
-            (&recipient.reply, &answer)
+        self.blocking.settlements.remove_in_flight(id);
+        if is_held
+            && let Answer::Written { outcome, index, .. } = &answer
             && let Some(reply) =
                 outcome.as_reply().filter(|it| !is_null(it) && !it.starts_with(b"-"))
         {
@@ -53,7 +53,7 @@ impl Waking<'_> {
         }
     }
 
-    /// A parked pop has taken elements in the entry with this index.
+    /// A held pop has taken elements in the entry with this index.
     fn settle_pop(
         &mut self,
         id: WaiterId,

@@ -10,7 +10,8 @@
 //!    releases it. After a release it goes on with step 2.
 //!
 //! A parked waiter is withdrawn before it ends, because its pop may be in the log already. If its client
-//! has left by then, the elements return to their key (`settling.rs`).
+//! has left by then, the elements return to their key (`settling.rs`). So do those of any other pop
+//! after a wait. Only a pop that finds its element on arrival is final, as it is in Redis.
 
 mod answers;
 mod serving;
@@ -52,6 +53,8 @@ struct Waiter {
     command: BlockingCommand,
     deadline: Option<Instant>,
     stage: Stage,
+    /// Its next request does not leave in the turn in which the command has arrived.
+    has_waited: bool,
     /// A linearizable answer has said that there is nothing. Only then may it reply null, and it counts
     /// as blocked.
     has_found_nothing: bool,
@@ -92,7 +95,7 @@ pub struct Blocking {
     last_id: WaiterId,
     /// How many waiters count as blocked.
     blocked: usize,
-    /// The parked pops of clients that cannot get their answers any more.
+    /// The held pops of clients that cannot get their answers any more.
     departed: BTreeMap<WaiterId, Request>,
     settlements: Settlements,
     /// Connections whose clients have left while they waited, and that are not closed yet.
@@ -208,7 +211,8 @@ impl Blocking {
     /// A waiter that is parked must have been withdrawn.
     fn remove(&mut self, id: WaiterId) -> Option<Box<Waiter>> {
         let waiter = self.waiters.remove(&id)?;
-        if waiter.stage == Stage::InFlight(Try::Park) && waiter.command.taking() == Try::Pop {
+        let is_parked = waiter.stage == Stage::InFlight(Try::Park);
+        if (is_parked && waiter.command.taking() == Try::Pop) || self.settlements.is_in_flight(id) {
             self.departed.insert(id, waiter.command.as_request().clone());
         }
         if let Some(deadline) = waiter.deadline {
@@ -229,13 +233,21 @@ impl Blocking {
         now: Instant,
     ) {
         let Some(waiter) = self.waiters.get_mut(&id) else { return };
+        let has_waited = std::mem::replace(&mut waiter.has_waited, true);
         if self.is_paused || self.has_no_leader || !node.reaches_leader() {
             waiter.stage = Stage::Due(what);
             self.postponed.insert(id);
             return;
         }
         waiter.stage = Stage::InFlight(what);
-        let request = waiter.command.request(what, &node.cluster_limits().limits);
+        let mut request = waiter.command.request(what, &node.cluster_limits().limits);
+        if what == Try::Pop
+            && has_waited
+            && let Some(held) = node.as_delivery(&request, node.raft().id())
+        {
+            request = held;
+            self.settlements.add_in_flight(id, node);
+        }
         let routing = client.sequence.routing(client.info.id);
         let reply = if what == Try::Park { ReplyTo::Parked(id) } else { ReplyTo::Waiter(id) };
         let recipient =
@@ -292,6 +304,7 @@ impl RedisHandler {
             deadline: command.timeout.and_then(|timeout| context.now.checked_add(timeout)),
             command,
             stage: Stage::Due(what),
+            has_waited: false,
             has_found_nothing: false,
             parked_at: None,
             is_polled: false,

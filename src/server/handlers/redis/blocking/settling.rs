@@ -1,4 +1,4 @@
-//! Tells the log whether this node has sent the replies to its parked pops (`kv/queues/deliveries/`).
+//! Tells the log whether this node has sent the replies to its held pops (`kv/queues/deliveries/`).
 //!
 //! That follows each reply at once, because an element comes twice if the node fails in between. A
 //! delivery that this process knows nothing of returns, which covers a restart and a lost answer. The
@@ -6,7 +6,7 @@
 
 use crate::kv::{Grant, LEVEL_10, QueuesChange, Request};
 use crate::net::ConnId;
-use crate::node::{Node, Routing};
+use crate::node::{Node, Routing, WaiterId};
 use crate::raft::Index;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use std::collections::BTreeMap;
@@ -34,6 +34,9 @@ struct AnsweredPop {
 pub(super) struct Settlements {
     /// By the index of their entries, until the state shows that they are settled.
     answered: BTreeMap<Index, AnsweredPop>,
+    /// The waiters that have sent a held pop themselves, each with the applied index of that moment.
+    /// This node may apply such a pop before it gets the answer.
+    in_flight: BTreeMap<WaiterId, Index>,
     is_due: bool,
     has_ticked: bool,
     /// A report has failed, so all are repeated after the next tick.
@@ -41,6 +44,18 @@ pub(super) struct Settlements {
 }
 
 impl Settlements {
+    pub fn add_in_flight(&mut self, id: WaiterId, node: &Node) {
+        self.in_flight.insert(id, node.machine().applied());
+    }
+
+    pub fn is_in_flight(&self, id: WaiterId) -> bool {
+        self.in_flight.contains_key(&id)
+    }
+
+    pub fn remove_in_flight(&mut self, id: WaiterId) {
+        self.in_flight.remove(&id);
+    }
+
     pub fn note(&mut self, index: Index, dispatch: Dispatch, is_kept_elsewhere: bool) {
         let pop = AnsweredPop { dispatch, is_kept_elsewhere, is_reported: false };
         self.answered.insert(index, pop);
@@ -73,7 +88,10 @@ impl Settlements {
             pop.is_reported &= !has_failed;
             *index > applied || deliveries.is_open(*index)
         });
-        let own = deliveries.open().filter(|(_, holder)| *holder == node.raft().id());
+        let decided = self.in_flight.values().copied().min().unwrap_or(applied);
+        let own = deliveries
+            .open()
+            .filter(|(index, holder)| *holder == node.raft().id() && *index <= decided);
         let mut unknown: Vec<Index> =
             own.map(|(index, _)| index).filter(|it| !self.answered.contains_key(it)).collect();
         if !unknown.is_empty() && node.has_caught_up_once() {
