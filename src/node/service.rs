@@ -85,6 +85,11 @@ impl Node {
         }
     }
 
+    #[inline]
+    pub(super) fn is_stalled(&self) -> bool {
+        self.service.service == Service::Stalled
+    }
+
     /// Whether this node has applied all that was committed before it started. It may lag again later.
     pub(crate) fn has_caught_up_once(&self) -> bool {
         self.service.backlog.is_none()

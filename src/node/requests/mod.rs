@@ -281,6 +281,9 @@ impl Node {
         let is_call = self.scripts.is_call(&request);
         match request {
             _ if self.has_client_left(origin) => self.fail_abandoned(origin),
+            _ if self.is_stalled() && !matches!(request, Request::Member(_)) => {
+                self.fail_stalled(origin)
+            }
             _ if !self.is_allowed_still(origin, &request) => {
                 self.answer(origin, Answer::Failed(self.refusal_by_users(origin)));
             }
@@ -294,6 +297,13 @@ impl Node {
             Request::Member(request) => self.change_members(origin, request),
         }
         0
+    }
+
+    /// The request would have no answer until this leader can write its log again.
+    #[cold]
+    fn fail_stalled(&mut self, origin: Origin) {
+        let what = "the leader cannot write its log; nothing was done, make disk space";
+        self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
     }
 
     fn fail_abandoned(&mut self, origin: Origin) {

@@ -2,6 +2,7 @@
 
 use crate::support::processes::{Cluster, QUICK, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
+use std::io::{Read, Write};
 use std::time::Duration;
 
 /// A cluster, its leader and a follower.
@@ -158,6 +159,15 @@ fn a_leader_without_space_for_its_log_leaves_no_client_waiting() {
         assert!(waited < Duration::from_millis(1200), "{waited:?} with {size} nodes");
         let refusal = "-LOADING this node has no disk space";
         assert_refused(&mut Resp::connect(&cluster, leader), "GET a", refusal);
+        if size == 1 {
+            let mut etcd = cluster.connect(leader);
+            let range =
+                "POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n";
+            etcd.write_all(format!(r#"{range}{{"key":"YQ=="}}"#).as_bytes()).unwrap();
+            let mut status = [0; 12];
+            etcd.read_exact(&mut status).unwrap();
+            assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 503");
+        }
         await_condition("the clients to be closed", || {
             let clients = Resp::connect(&cluster, leader).ask("INFO clients");
             clients.contains("connected_clients:1\r")
