@@ -102,6 +102,7 @@ impl Node {
                 self.confirm_read(read.id);
             }
         }
+        self.machine.discard_deferred_replies();
         self.apply_committed()?;
         self.note_catch_up();
         self.wake_waiters();
