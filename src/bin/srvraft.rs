@@ -41,14 +41,17 @@ fn main() -> ExitCode {
     catch_early_signals();
     // Large blocks go back to the kernel at once, until the server has measured what is free.
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 0);
-    let args = std::env::args_os().skip(1);
-    let invocation = environment::check(std::env::vars_os())
+    let read = environment::check(std::env::vars_os())
         .map_err(UsageError)
-        .and_then(|()| Config::from_args(args, variable));
+        .and_then(|()| config::read_command_line(std::env::args_os(), &variable));
+    let (invocation, tuning) = match read {
+        Ok(read) => read,
+        Err(error) => return refuse_usage(&error),
+    };
     match invocation {
-        Ok(Invocation::Help) => print(&Config::help()),
-        Ok(Invocation::Version) => print(&version::of("srvraft")),
-        Ok(Invocation::Recover(request)) => match recover_folder(&request) {
+        Invocation::Help => print(&Config::help()),
+        Invocation::Version => print(&version::of("srvraft")),
+        Invocation::Recover(request) => match recover_folder(&request) {
             Err(RecoverError::Wal(WalError::InUse { .. })) => recover_running(&request),
             Ok(report) => {
                 // The work is done, whether or not anybody reads this.
@@ -61,7 +64,7 @@ fn main() -> ExitCode {
             }
         },
         // Kubernetes would call anything but success a failed hook, and stop the node all the same.
-        Ok(Invocation::Leave(LeaveRequest { set, ordinal, data_dir })) => {
+        Invocation::Leave(LeaveRequest { set, ordinal, data_dir }) => {
             let api = Api::of_pod(&|name| std::env::var(name).ok());
             let said = leave_if_scaled_down(&api, &set, ordinal, &data_dir);
             print(&match said {
@@ -69,19 +72,20 @@ fn main() -> ExitCode {
                 Err(why) => format!("{set}-{ordinal} stays a member: {}\n", clean(&why)),
             })
         }
-        Ok(Invocation::Run(config)) => {
-            let tuning =
-                Tuning::from_args(std::env::args_os().skip(1), |it| std::env::var(it).ok());
-            match tuning.map(|tuning| run(*config, &tuning)) {
-                Ok(Ok(())) => ExitCode::SUCCESS,
-                Ok(Err(error)) => {
+        Invocation::Run(config) => match tuning.process().enter() {
+            Ok(true) => match run(*config, &tuning) {
+                Ok(()) => ExitCode::SUCCESS,
+                Err(error) => {
                     log::error!("{error}");
                     ExitCode::FAILURE
                 }
-                Err(error) => refuse_usage(&error),
+            },
+            Ok(false) => ExitCode::SUCCESS,
+            Err(why) => {
+                complain(&why);
+                ExitCode::FAILURE
             }
-        }
-        Err(error) => refuse_usage(&error),
+        },
     }
 }
 
@@ -245,7 +249,11 @@ fn run(mut config: Config, tuning: &Tuning) -> Result<(), ServerError> {
     }
     // The process ends with the server. To free a million keys first would only take time.
     let mut server = ManuallyDrop::new(Server::tuned(config, tuning, identity, replica, syncs)?);
-    server.run()
+    // Only now is it sure that no other process runs this node, and owns the file.
+    tuning.process().write_pid_file();
+    let result = server.run();
+    tuning.process().remove_pid_file();
+    result
 }
 
 /// The level comes from the flag, then from `RUST_LOG`, and is info otherwise.
@@ -258,6 +266,8 @@ fn start_logger(config: &Config) {
     lines::stderr().set_note(|count, why| dressed(WARN, &count_note("log line", count, why)));
     lines::set_panic_hook(|line| dressed(PANIC, line));
     log::set_max_level(logger.max_level());
+    // From here on the global level alone filters, so that `CONFIG SET loglevel` can raise it.
+    let logger = logger.with_level(log::LevelFilter::Trace);
     log::set_boxed_logger(Box::new(Harmless(logger))).expect("no other logger is set");
 }
 

@@ -1,9 +1,9 @@
 //! Every flag with name, default, help, and the place of its value.
 
 use super::Password;
-use super::habits::ALIASES;
 use super::parse::*;
 use super::ports::parse_optional_port;
+use super::redis::RedisValues;
 use crate::kv::Protected;
 use crate::kv::{Evictable, EvictionPolicy};
 use crate::net::tls::TlsMode;
@@ -16,8 +16,10 @@ use std::time::Duration;
 /// The given values, each parsed alone. `check` compares them with each other.
 #[derive(Debug, Default)]
 pub struct Raw {
-    /// The flags that have a value from the command line or the environment.
+    /// The flags that have a value from the command line, a file or the environment.
     pub given: BTreeSet<&'static str>,
+    pub redis: RedisValues,
+    pub is_protected: bool,
     pub cluster: String,
     pub cluster_secret_file: Option<PathBuf>,
     pub cluster_secret_optional: bool,
@@ -104,10 +106,15 @@ impl Flag {
         }
     }
 
-    /// Whether the environment may set it, too. A forgotten variable must never give up data. Nor
-    /// has an alias one: Kubernetes sets `RAFTKV_PORT` for a Service named raftkv.
+    /// Whether the environment may set it, too. A forgotten variable must never give up data.
     pub fn has_variable(&self) -> bool {
-        self.name != ACCEPT_LOSS_OF.name && ALIASES.iter().all(|alias| alias.name != self.name)
+        self.name != ACCEPT_LOSS_OF.name
+    }
+
+    /// Sets a value that is not the default.
+    pub(super) fn give(&self, raw: &mut Raw, text: &str) -> Result<(), String> {
+        raw.given.insert(self.name);
+        (self.set)(raw, text)
     }
 }
 
@@ -139,7 +146,7 @@ pub const FLAGS: &[Flag] = &[
         value: "ADDR:PORT",
         default: "0.0.0.0:6000",
         help: "where peers and clients connect; [::]:6000 for IPv6 too; a single node: 127.0.0.1:6000",
-        set: set!(listen, |text| parse_known_listen(text).map(Some)),
+        set: super::ports::set_listen,
     },
     Flag {
         name: "http",
@@ -301,6 +308,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "the same from a file; a second line is valid too, while the password changes",
         set: set!(password_file, parse_some_path),
+    },
+    Flag {
+        name: "protected-mode",
+        value: "on/off",
+        default: "off",
+        help: "while there is no password, only loopback is served; on with Redis's defaults",
+        set: set!(is_protected, parse_switch),
     },
     Flag {
         name: "join-password-file",

@@ -2,7 +2,7 @@
 //! as those of the node.
 
 use super::flags::{FLAGS, Flag};
-use super::typed::{self, Typed};
+use super::typed::{self, Dialect, Typed};
 use super::{Invocation, UsageError, name_of, split_name, unknown_flag};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -24,10 +24,10 @@ pub fn flags() -> Vec<&'static Flag> {
 }
 
 pub fn parse(
-    args: impl IntoIterator<Item = OsString>,
+    args: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Invocation, UsageError> {
-    let (raw, words) = match typed::read(&flags(), args, env, unknown_flag)? {
+    let (raw, words) = match typed::read(&flags(), Dialect::FlagsOnly, args, env, unknown_flag)? {
         Typed::Help => return Ok(Invocation::Help),
         Typed::Version => return Ok(Invocation::Version),
         Typed::Values(raw, words) => (raw, words),

@@ -1,8 +1,10 @@
-//! Turns arguments and environment into a checked [`Config`]. All other code only sees valid values.
+//! Turns arguments, environment and a configuration file into a checked [`Config`]. All other code only
+//! sees valid values.
 //!
 //! Every flag is a row of `flags::FLAGS`. A default is parsed like a given value, and `--help` prints
 //! the same row. So flag, default and help cannot disagree.
 
+mod file;
 mod flags;
 mod habits;
 mod help;
@@ -12,11 +14,14 @@ mod memory_limit;
 mod parse;
 mod password;
 mod ports;
+mod process;
 mod recover;
+mod redis;
 mod single;
 mod tls;
 mod tuning;
 mod typed;
+mod users;
 
 pub(crate) use flags::{FLAGS, Flag};
 pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
@@ -24,15 +29,17 @@ pub use leave::LeaveRequest;
 pub use members::{InitialMember, split_name};
 pub use parse::{parse_duration, parse_host_port, parse_size};
 pub(crate) use password::Password;
-pub(crate) use ports::RedisPorts;
+pub(crate) use ports::{BindAddress, RedisPorts};
+pub use process::ProcessSettings;
 pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
 pub use tuning::Tuning;
+pub(crate) use users::DeclaredUser;
 
 use crate::kv::{HistoryLimits, Limits};
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
-use crate::protocol::redis::Notifications;
+use crate::protocol::redis::{Notifications, known_settings};
 use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
 use flags::Raw;
@@ -40,9 +47,9 @@ use members::NodePlace;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use typed::Typed;
+use typed::{Dialect, Typed};
 
 // Names and paths of earlier releases.
 pub use self::InitialMember as Member;
@@ -142,49 +149,87 @@ pub enum Invocation {
 #[derive(Debug, PartialEq, Eq)]
 pub struct UsageError(pub String);
 
+/// Reads a whole command line, which begins with the program's name. Unlike [`Config::from_args`] with
+/// [`Tuning::from_args`], it reads a configuration file only once, so that may be a pipe.
+pub fn read_command_line(
+    mut args: impl Iterator<Item = OsString>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<(Invocation, Tuning), UsageError> {
+    let program = args.next().unwrap_or_default();
+    let is_redis =
+        ["redis-server", "valkey-server"].iter().any(|it| Path::new(&program).ends_with(it));
+    let dialect = if is_redis { Dialect::RedisServer } else { Dialect::Node };
+    let mut tuning = Tuning::default();
+    let invocation = read_invocation(args.collect(), dialect, env, Some(&mut tuning))?;
+    Ok((invocation, tuning))
+}
+
+#[cold]
+fn read_invocation(
+    args: Vec<OsString>,
+    dialect: Dialect,
+    env: &dyn Fn(&str) -> Option<String>,
+    tuning: Option<&mut Tuning>,
+) -> Result<Invocation, UsageError> {
+    match args.split_first() {
+        Some((first, rest)) if first == recover::COMMAND => {
+            return recover::parse(rest.to_vec(), env);
+        }
+        Some((first, rest)) if first == leave::COMMAND => return leave::parse(rest.to_vec(), env),
+        _ => {}
+    }
+    let (raw, words) = match read_node(args, dialect, env)? {
+        Typed::Help => return Ok(Invocation::Help),
+        Typed::Version => return Ok(Invocation::Version),
+        Typed::Values(raw, words) => (raw, words),
+    };
+    if let [name, other, ..] = &words[..] {
+        return Err(UsageError(format!(
+            "'{name}' and '{other}': a node has one NAME, and everything else is a --flag"
+        )));
+    }
+    let name = name_of(words, env, "the node's name, such as raft-0")?;
+    if let Some(tuning) = tuning {
+        *tuning = Tuning::check(&raw, env)?;
+    }
+    let given = raw.given.clone();
+    raw.check(name, env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty()))
+        .map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
+}
+
+/// The values of a node, with the defaults that depend on other values.
+#[cold]
+fn read_node(
+    args: Vec<OsString>,
+    dialect: Dialect,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Typed, UsageError> {
+    let mut typed = typed::read(&node_flags(), dialect, args, env, unknown_flag)?;
+    let Typed::Values(raw, words) = &mut typed else { return Ok(typed) };
+    match words.first().map(String::as_str) {
+        Some("help") => return Ok(Typed::Help),
+        Some("version") => return Ok(Typed::Version),
+        _ => habits::refuse_file(words)?,
+    }
+    let is_single = single::is_meant(raw, words, env);
+    redis::complete(raw).map_err(UsageError)?;
+    ports::complete(raw, is_single).map_err(UsageError)?;
+    tls::check_replication(raw, is_single).map_err(UsageError)?;
+    if is_single {
+        single::complete(raw);
+        words.push(single::NAME.to_owned());
+    }
+    Ok(typed)
+}
+
 impl Config {
-    /// A value comes from the command line, then from the environment (`RAFTKV_LISTEN` for `--listen`),
-    /// then from the default.
+    /// A value comes from the command line, then from a configuration file, then from the environment
+    /// (`RAFTKV_LISTEN` for `--listen`), then from the default.
     pub fn from_args(
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,
     ) -> Result<Invocation, UsageError> {
-        let mut args = args.into_iter().peekable();
-        if args.next_if(|first| first == recover::COMMAND).is_some() {
-            return recover::parse(args, &env);
-        }
-        if args.next_if(|first| first == leave::COMMAND).is_some() {
-            return leave::parse(args, &env);
-        }
-        let (flags, args): (_, Vec<OsString>) = (node_flags(), args.collect());
-        let (mut raw, mut words) = match typed::read(&flags, args.clone(), &env, unknown_flag)? {
-            Typed::Help => return Ok(Invocation::Help),
-            Typed::Version => return Ok(Invocation::Version),
-            Typed::Values(raw, words) => (raw, words),
-        };
-        match words.first().map(String::as_str) {
-            Some("help") => return Ok(Invocation::Help),
-            Some("version") => return Ok(Invocation::Version),
-            _ => habits::refuse_file(&words)?,
-        }
-        if single::is_meant(&raw, &words, &env) {
-            let has_http = raw.http.is_some();
-            let env = |name: &str| single::variable_or_default(name, has_http, &env);
-            if let Typed::Values(again, _) = typed::read(&flags, args, &env, unknown_flag)? {
-                raw = again;
-            }
-            single::complete(&mut raw);
-            words.push(single::NAME.to_owned());
-        }
-        if let [name, other, ..] = &words[..] {
-            return Err(UsageError(format!(
-                "'{name}' and '{other}': a node has one NAME, and everything else is a --flag"
-            )));
-        }
-        let name = name_of(words, &env, "the node's name, such as raft-0")?;
-        let given = raw.given.clone();
-        raw.check(name, env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty()))
-            .map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
+        read_invocation(args.into_iter().collect(), Dialect::Node, &env, None)
     }
 
     /// Whether a client with this address is on the node's machine. A node that listens on one address
@@ -393,9 +438,8 @@ pub fn unknown_variables(names: impl IntoIterator<Item = String>) -> Vec<String>
     unknown.map(complaint).collect()
 }
 
-/// The flags of a node, with their aliases.
 fn node_flags() -> Vec<&'static Flag> {
-    FLAGS.iter().chain(habits::ALIASES).collect()
+    FLAGS.iter().collect()
 }
 
 fn unknown_flag(flag: &str) -> UsageError {
@@ -404,8 +448,9 @@ fn unknown_flag(flag: &str) -> UsageError {
         return UsageError(format!("there is no {flag}: {advice}"));
     }
     let known = FLAGS.iter().map(|flag| flag.name).chain(["help", "version"]);
-    let meant = closest(&bare, known);
-    let hint = meant.map_or(String::new(), |known| format!(" (did you mean --{known}?)"));
+    let meant = closest(&bare, known.chain(known_settings::all().map(|(name, _)| name)));
+    let dashes = if flag.starts_with('-') { "--" } else { "" };
+    let hint = meant.map_or(String::new(), |known| format!(" (did you mean {dashes}{known}?)"));
     UsageError(format!("there is no {flag}{hint}"))
 }
 

@@ -1,12 +1,37 @@
-//! The optional ports for Redis clients, and the password of the sentinel port.
+//! Where a node listens: Redis's `port`, `bind` and `unixsocket`, and the optional ports.
+//!
+//! `port` and `bind` are the parts of `--listen`. Only a node with Redis's defaults may have both:
+//! `--listen` is then its main port, and `port` one more for Redis clients.
 
 use super::flags::Raw;
+use super::parse::parse_known_listen;
+use super::redis::{RedisValues, parse_file_mode};
 use super::tuning::passwords_of_flags;
-use super::{Password, UsageError};
+use super::{Password, UsageError, tls};
+use crate::net::UnixSocket;
+use crate::net::tls::TlsPort;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
+
+const REDIS_PORT: u16 = 6379;
+const REDIS_BIND: &str = "* -::*";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BindAddress {
+    pub ip: IpAddr,
+    /// The node also starts if the machine lacks this address.
+    pub is_optional: bool,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RedisPorts {
+    /// The addresses of all these ports. Empty: that of the main port.
+    pub binds: Vec<BindAddress>,
+    /// Redis's `port`. This one or `tls` may be the main port.
+    pub plain: Option<u16>,
+    pub tls: Option<TlsPort>,
+    pub is_main_standalone: bool,
+    pub unix: Option<UnixSocket>,
     pub standalone: Option<u16>,
     pub sentinel: Option<u16>,
     /// From `--sentinel-requirepass`, or from `sentinel_password_file`. Empty: the sentinel needs none.
@@ -20,9 +45,99 @@ pub fn parse_optional_port(text: &str) -> Result<Option<u16>, String> {
     Ok((port != 0).then_some(port))
 }
 
+impl BindAddress {
+    pub(super) fn parse_all(text: &str) -> Result<Vec<BindAddress>, String> {
+        const ERROR: &str = "not IP addresses, such as 127.0.0.1 -::1; * means all";
+        let mut all = Vec::new();
+        for word in text.split_whitespace() {
+            let ip = match word.strip_prefix('-').unwrap_or(word) {
+                "*" => Ipv4Addr::UNSPECIFIED.into(),
+                "::*" => Ipv6Addr::UNSPECIFIED.into(),
+                "localhost" => Ipv4Addr::LOCALHOST.into(),
+                address => address.parse().map_err(|_| ERROR)?,
+            };
+            all.push(BindAddress { ip, is_optional: word.starts_with('-') });
+        }
+        if all.is_empty() { Err(ERROR.to_owned()) } else { Ok(all) }
+    }
+}
+
+pub fn set_listen(raw: &mut Raw, text: &str) -> Result<(), String> {
+    raw.listen = Some(parse_known_listen(text)?);
+    if !raw.redis.has_its_defaults {
+        raw.redis.binds.clear();
+        raw.redis.forget("bind");
+        raw.redis.forget("port");
+    }
+    Ok(())
+}
+
+/// Sets the main address. Its port is 0 if the node has nothing but a Unix socket.
+#[cold]
+pub fn complete(raw: &mut Raw, is_single: bool) -> Result<(), String> {
+    let (has_listen, redis) = (raw.given.contains("listen"), &mut raw.redis);
+    let listen = raw.listen.as_mut().expect("the flag has a default");
+    if !has_listen && redis.binds.is_empty() {
+        if redis.has_its_defaults {
+            redis.binds = BindAddress::parse_all(REDIS_BIND)?;
+        } else if is_single {
+            listen.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+    }
+    let default = if redis.has_its_defaults { REDIS_PORT } else { listen.port() };
+    let ports = [redis.port("port").unwrap_or(default), redis.port("tls-port").unwrap_or(0)];
+    if ports[0] == ports[1] && ports[0] != 0 {
+        return Err(format!(
+            "port and tls-port are both {}: turn the first off with port 0",
+            ports[0]
+        ));
+    }
+    if redis.has_its_defaults || !redis.binds.is_empty() {
+        redis.plain_port = Some(ports[0]).filter(|port| *port != 0);
+    }
+    if redis.has_its_defaults && has_listen && !ports.contains(&listen.port()) {
+        return Ok(());
+    }
+    // The main socket at `[::]` would take IPv4 too, which another address of the list may need.
+    let rank = |it: &&BindAddress| (it.ip == Ipv6Addr::UNSPECIFIED, it.is_optional);
+    if let Some(main) = redis.binds.iter().min_by_key(rank) {
+        listen.set_ip(main.ip);
+    }
+    match ports {
+        [0, _] if !is_single => {
+            return Err("port 0 leaves other nodes no port: add --listen".to_owned());
+        }
+        [0, 0] if redis.get("unixsocket").is_none() => {
+            return Err("port 0 turns TCP off, so the node needs unixsocket or tls-port".to_owned());
+        }
+        [0, 0] => *listen = (Ipv4Addr::LOCALHOST, 0).into(),
+        [0, port] | [port, _] => listen.set_port(port),
+    }
+    Ok(())
+}
+
+fn unix_socket(redis: &RedisValues) -> Result<Option<UnixSocket>, String> {
+    let Some(path) = redis.path("unixsocket") else { return Ok(None) };
+    let mode = redis.get("unixsocketperm").map_or(Ok(0), parse_file_mode)?;
+    let group = redis.get("unixsocketgroup").map(group_id).transpose()?;
+    Ok(Some(UnixSocket { path, mode, group }))
+}
+
+/// A static program has no name service, so only the file counts.
+fn group_id(name: &str) -> Result<u32, String> {
+    let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();
+    let fields = groups.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let id = fields.and_then(|fields| fields.split(':').nth(1)).unwrap_or(name);
+    id.parse().map_err(|_| format!("unixsocketgroup '{name}': not a number, and not in /etc/group"))
+}
+
 impl RedisPorts {
+    #[cold]
     pub(super) fn check(raw: &Raw) -> Result<RedisPorts, UsageError> {
-        let (standalone, sentinel) = (raw.standalone_port, raw.sentinel_port);
+        let (redis, sentinel) = (&raw.redis, raw.sentinel_port);
+        let is_main_standalone = redis.has_its_defaults && !raw.is_cluster_mode;
+        let is_redundant = |port: &u16| is_main_standalone && redis.plain_port == Some(*port);
+        let standalone = raw.standalone_port.filter(|port| !is_redundant(port));
         let ports = [
             ("--standalone-port", standalone),
             ("--sentinel-port", sentinel),
@@ -43,6 +158,16 @@ impl RedisPorts {
                 "{flag} protects only --sentinel-port, which is off; --requirepass protects the data"
             )));
         }
-        Ok(RedisPorts { standalone, sentinel, sentinel_passwords, sentinel_password_file: file })
+        Ok(RedisPorts {
+            binds: redis.binds.clone(),
+            plain: redis.plain_port,
+            tls: tls::check_port(raw).map_err(UsageError)?,
+            is_main_standalone,
+            unix: unix_socket(redis).map_err(UsageError)?,
+            standalone,
+            sentinel,
+            sentinel_passwords,
+            sentinel_password_file: file,
+        })
     }
 }

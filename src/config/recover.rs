@@ -2,7 +2,7 @@
 //! node that say which directory it is.
 
 use super::flags::{ACCEPT_LOSS_OF, FLAGS, Flag};
-use super::typed::{self, Typed};
+use super::typed::{self, Dialect, Typed};
 use super::{
     Invocation, SEGMENT_BYTES_MIN, UsageError, cluster_id, name_of, split_name, unknown_flag,
 };
@@ -33,10 +33,10 @@ pub fn flags() -> Vec<&'static Flag> {
 }
 
 pub fn parse(
-    args: impl IntoIterator<Item = OsString>,
+    args: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Invocation, UsageError> {
-    let (raw, words) = match typed::read(&flags(), args, env, not_here)? {
+    let (raw, words) = match typed::read(&flags(), Dialect::FlagsOnly, args, env, not_here)? {
         Typed::Help => return Ok(Invocation::Help),
         Typed::Version => return Ok(Invocation::Version),
         Typed::Values(raw, words) => (raw, words),

@@ -2,7 +2,7 @@
 //! loopback address.
 
 use super::flags::Raw;
-use super::{Config, NAME_VARIABLE, PORT, Tuning, variable};
+use super::{Config, NAME_VARIABLE, PORT, Tuning};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The name of the first member of any cluster, so that the node can grow into one.
@@ -18,28 +18,18 @@ pub fn is_meant(raw: &Raw, words: &[String], env: &dyn Fn(&str) -> Option<String
     words.is_empty() && raw.peers.is_none() && !is_of_several
 }
 
-/// The environment, with the defaults for such a node. Unless somebody gives the page an address, only
-/// those reach it who reach the node itself, so it may show keys.
-pub fn variable_or_default(
-    name: &str,
-    has_http: bool,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Option<String> {
-    let default = || match name {
-        _ if name == variable("listen") => Some(format!("127.0.0.1:{PORT}")),
-        _ if name == variable("http-keys") && !has_http => Some("on".to_owned()),
-        _ => None,
-    };
-    env(name).filter(|value| !value.is_empty()).or_else(default)
-}
-
 /// Sets the flags that follow from `--listen`.
 pub fn complete(raw: &mut Raw) {
     let own = on_this_machine(raw.listen.expect("the flag has a default"));
     let (host, port) = raw.advertise.clone().unwrap_or((own.ip().to_string(), own.port()));
     raw.peers = Some(vec![(NAME.to_owned(), host, port)]);
-    let page = own.port().checked_add(HTTP_PORT_OFFSET).map(|port| SocketAddr::new(own.ip(), port));
-    raw.http = raw.http.or(page);
+    // A node in the place of a Redis opens no port that Redis would not. Nor does one without plain TCP.
+    if raw.http.is_none() && !raw.redis.has_its_defaults && raw.redis.port("port") != Some(0) {
+        let port = own.port().checked_add(HTTP_PORT_OFFSET);
+        raw.http = port.map(|port| SocketAddr::new(own.ip(), port));
+        // Only those reach this page who reach the node itself, so it may show keys.
+        raw.http_keys |= !raw.given.contains("http-keys") && !raw.is_protected;
+    }
 }
 
 /// Where a client on the same machine reaches a socket that listens at `address`.

@@ -1,8 +1,8 @@
 //! The files and modes of TLS, checked together.
 
 use super::flags::Raw;
-use super::{Config, UsageError};
-use crate::net::tls::TlsMode;
+use super::{Config, UsageError, file};
+use crate::net::tls::{TlsMode, TlsPort};
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,62 @@ impl TlsConfig {
             peers: raw.tls_peers.unwrap_or(TlsMode::Required),
         }))
     }
+}
+
+/// Redis's `tls-` settings. As in Redis, the files are not needed while `tls-port` is off.
+#[cold]
+pub(super) fn check_port(raw: &Raw) -> Result<Option<TlsPort>, String> {
+    let redis = &raw.redis;
+    let Some(port) = redis.port("tls-port").filter(|port| *port != 0) else { return Ok(None) };
+    let needed = |name| redis.path(name).ok_or_else(|| format!("tls-port needs {name}, too"));
+    let mut files = vec![needed("tls-cert-file")?, needed("tls-key-file")?];
+    let mut client_certificates = TlsMode::Off;
+    if !redis.is("tls-auth-clients", "no") {
+        let is_optional = redis.is("tls-auth-clients", "optional");
+        client_certificates = if is_optional { TlsMode::Optional } else { TlsMode::Required };
+        files.extend(redis.path("tls-ca-cert-file"));
+        if let Some(directory) = redis.path("tls-ca-cert-dir") {
+            // OpenSSL trusts only the files that are named after a hash.
+            files.extend(file::files_in(&directory, "????????.[0-9]")?);
+        }
+        if files.len() == 2 {
+            return Err("tls-port needs tls-ca-cert-file, or tls-auth-clients no".to_owned());
+        }
+    }
+    let suites = |version: &str, name| {
+        let has_version = |list: &str| list.split(' ').any(|it| it.eq_ignore_ascii_case(version));
+        let is_on = redis.get("tls-protocols").is_none_or(has_version);
+        is_on.then(|| redis.get(name).unwrap_or("DEFAULT").to_owned())
+    };
+    let tls_12_suites = suites("TLSv1.2", "tls-ciphers");
+    let tls_13_suites = suites("TLSv1.3", "tls-ciphersuites");
+    if tls_12_suites.is_none() && tls_13_suites.is_none() {
+        return Err("tls-protocols needs TLSv1.2 or TLSv1.3".to_owned());
+    }
+    Ok(Some(TlsPort {
+        port,
+        files,
+        client_certificates,
+        names_users: redis.is("tls-auth-clients-user", "cn"),
+        tls_12_suites,
+        tls_13_suites,
+        prefers_own_order: redis.is("tls-prefer-server-ciphers", "yes"),
+    }))
+}
+
+/// Refuses to replicate in plain text if Redis's settings forbid that.
+pub(super) fn check_replication(raw: &Raw, is_single: bool) -> Result<(), String> {
+    let is_wanted = raw.redis.is("tls-replication", "yes") || raw.redis.is("tls-cluster", "yes");
+    let is_encrypted =
+        raw.tls_cert.is_some() && raw.tls_peers.is_none_or(|it| it == TlsMode::Required);
+    if is_wanted && !is_encrypted && (!is_single || raw.advertise.is_some()) {
+        return Err(
+            "tls-replication and tls-cluster need certificates with the nodes' names: give \
+            --tls-cert, --tls-key and --tls-ca"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 impl Config {

@@ -1,8 +1,9 @@
 //! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
 //! more.
 
-use super::typed::{self, Typed};
-use super::{Password, RedisPorts, UsageError, node_flags, unknown_flag};
+use super::flags::Raw;
+use super::typed::{Dialect, Typed};
+use super::{DeclaredUser, Password, ProcessSettings, RedisPorts, UsageError, read_node, users};
 use crate::kv::{Evictable, EvictionPolicy, Protected};
 use crate::util::watched_files::read_file;
 use std::ffi::OsString;
@@ -30,6 +31,11 @@ pub struct Tuning {
     pub(crate) has_address: bool,
     /// The same for `--http`.
     pub(crate) has_http: bool,
+    pub(crate) is_protected: bool,
+    pub(crate) users: Vec<DeclaredUser>,
+    /// Those of Redis's settings that no flag holds, by name.
+    pub(crate) redis_settings: Vec<(&'static str, String)>,
+    process: ProcessSettings,
 }
 
 fn read_passwords(flag: &str, path: Option<&Path>) -> Result<Vec<Password>, UsageError> {
@@ -61,35 +67,52 @@ impl Tuning {
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,
     ) -> Result<Tuning, UsageError> {
-        let flags = node_flags();
-        match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
-            Typed::Values(raw, _) => Ok(Tuning {
-                redis_ports: RedisPorts::check(&raw)?,
-                passwords: passwords_of_flags(
-                    "--requirepass",
-                    raw.password.as_ref(),
-                    raw.password_file.as_deref(),
-                )?,
-                password_file: raw.password_file,
-                join_passwords: read_passwords(
-                    "--join-password-file",
-                    raw.join_password_file.as_deref(),
-                )?,
-                subdomain: env("MISUBDOMINIODNS")
-                    .filter(|it| !it.is_empty() && raw.peers.is_none()),
-                script_timeout: raw.script_timeout,
-                evictable: raw.evictable,
-                eviction_policy: raw.eviction_policy,
-                stop_delay: raw.stop_delay,
-                undo_time: raw.undo_time,
-                protected_queues: raw.protect_queues,
-                is_cluster_mode: raw.is_cluster_mode,
-                has_direct_messages: raw.has_direct_messages,
-                has_address: raw.advertise.is_some() || raw.peers.is_some(),
-                has_http: raw.http.is_some(),
-            }),
+        match read_node(args.into_iter().collect(), Dialect::Node, &env)? {
+            Typed::Values(raw, _) => Tuning::check(&raw, &env),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }
+    }
+
+    #[cold]
+    pub(super) fn check(
+        raw: &Raw,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Tuning, UsageError> {
+        let passwords = passwords_of_flags(
+            "--requirepass",
+            raw.password.as_ref(),
+            raw.password_file.as_deref(),
+        )?;
+        let mut join_passwords =
+            read_passwords("--join-password-file", raw.join_password_file.as_deref())?;
+        if join_passwords.is_empty() {
+            join_passwords.extend(raw.redis.join_password.clone());
+        }
+        Ok(Tuning {
+            redis_ports: RedisPorts::check(raw)?,
+            users: users::check(&raw.redis, &passwords).map_err(UsageError)?,
+            passwords,
+            password_file: raw.password_file.clone(),
+            join_passwords,
+            subdomain: env("MISUBDOMINIODNS").filter(|it| !it.is_empty() && raw.peers.is_none()),
+            script_timeout: raw.script_timeout,
+            evictable: raw.evictable.clone(),
+            eviction_policy: raw.eviction_policy,
+            stop_delay: raw.stop_delay,
+            undo_time: raw.undo_time,
+            protected_queues: raw.protect_queues.clone(),
+            is_cluster_mode: raw.is_cluster_mode,
+            has_direct_messages: raw.has_direct_messages,
+            has_address: raw.given.contains("advertise") || raw.given.contains("peers"),
+            has_http: raw.given.contains("http"),
+            is_protected: raw.is_protected,
+            redis_settings: raw.redis.given.clone(),
+            process: ProcessSettings::of(&raw.redis, env),
+        })
+    }
+
+    pub fn process(&self) -> &ProcessSettings {
+        &self.process
     }
 }
 

@@ -1,16 +1,22 @@
-//! The TCP sockets of a server. In an ordinary build each enum has one variant, and so costs nothing.
+//! The sockets of a server. In an ordinary build a stream has one variant, and so costs nothing.
 
 use super::return_if_simulated;
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
-use std::net::{Shutdown, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
+
+/// Stands for both ends of a Unix socket, which are on this machine.
+const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[derive(Debug)]
 pub(crate) enum TcpListener {
     Kernel(mio::net::TcpListener),
+    /// Its streams pass for those of TCP: they take the same system calls, and only TCP's options fail.
+    Unix(mio::net::UnixListener),
     #[cfg(feature = "simulation")]
     Simulated(Box<dyn super::simulation::Listener>),
 }
@@ -37,22 +43,37 @@ macro_rules! either {
 
 impl TcpListener {
     pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        either!(
-            self,
-            |it| it.accept().map(|(stream, remote)| (TcpStream::Kernel(stream), remote)),
-            |it| {
+        match self {
+            Self::Kernel(it) => {
+                it.accept().map(|(stream, remote)| (TcpStream::Kernel(stream), remote))
+            }
+            Self::Unix(it) => {
+                Ok((TcpStream::Kernel(OwnedFd::from(it.accept()?.0).into()), UNIX_ADDRESS))
+            }
+            #[cfg(feature = "simulation")]
+            Self::Simulated(it) => {
                 let stream = it.accept()?;
                 stream.peer_addr().map(|remote| (TcpStream::Simulated(stream), remote))
             }
-        )
+        }
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        either!(self, |it| it.local_addr())
+        match self {
+            Self::Kernel(it) => it.local_addr(),
+            Self::Unix(_) => Ok(UNIX_ADDRESS),
+            #[cfg(feature = "simulation")]
+            Self::Simulated(it) => it.local_addr(),
+        }
     }
 
     pub fn watch(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
-        either!(self, |it| registry.register(it, token, Interest::READABLE), |_| Ok(()))
+        match self {
+            Self::Kernel(it) => registry.register(it, token, Interest::READABLE),
+            Self::Unix(it) => registry.register(it, token, Interest::READABLE),
+            #[cfg(feature = "simulation")]
+            Self::Simulated(_) => Ok(()),
+        }
     }
 }
 

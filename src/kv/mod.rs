@@ -171,7 +171,7 @@ pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
-pub(crate) use users::{Grant, rule_words, selector_rules};
+pub(crate) use users::{Grant, USERS_MAX, rule_words, selector_rules};
 pub use value::{BUFFER_BYTES_MIN, Value};
 pub use work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
 

@@ -79,6 +79,7 @@ pub(super) struct Connection {
     /// Accepted by the listener for HTTP.
     pub(super) is_http_only: bool,
     pub(super) port: super::Port,
+    pub(super) entrance: super::Entrance,
     pub(super) peer: Option<u64>,
     pub(super) inbox: Inbox,
     pub(super) outbox: SharingOutbox,
@@ -158,6 +159,7 @@ impl Connection {
             inbound: phase == Phase::Open,
             is_http_only: false,
             port: super::Port::Main,
+            entrance: super::Entrance::Tcp,
             peer: None,
             inbox: Inbox::new(limits.inbox_max),
             outbox: SharingOutbox::default(),
@@ -238,6 +240,15 @@ impl Connection {
             && let Some(Transport::Plain(socket)) = self.transport.take()
         {
             let stream = TlsStream::accept(socket, credentials);
+            self.transport = Some(Transport::Tls(Box::new(stream)));
+        }
+    }
+
+    /// For a new connection at a port that speaks nothing but TLS.
+    pub(super) fn demand_tls(&mut self, credentials: &super::tls::PortCredentials) {
+        self.may_speak_tls = false;
+        if let Some(Transport::Plain(socket)) = self.transport.take() {
+            let stream = TlsStream::accept_with(socket, credentials.server.clone());
             self.transport = Some(Transport::Tls(Box::new(stream)));
         }
     }

@@ -11,6 +11,7 @@
 //! them.
 
 use super::connection::{CLIENT_KEEPALIVE, CLIENT_UNSENT_IN_KERNEL};
+use super::{Entrance, Port};
 use crate::host::return_if_simulated;
 use crate::host::sockets::{TcpListener, TcpStream};
 use log::{info, warn};
@@ -21,7 +22,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Connections that the kernel keeps until they are accepted.
-const BACKLOG: i32 = 1024;
+pub(super) const BACKLOG: i32 = 1024;
 /// Connections accepted in one turn; the rest waits for the next one.
 const ACCEPTS_PER_TURN: u32 = 256;
 /// The approximate cost of a connection from accept to close, if little is sent on it.
@@ -42,6 +43,8 @@ const EMFILE: i32 = 24;
 #[derive(Debug)]
 pub(super) struct Acceptor {
     pub(super) listener: TcpListener,
+    pub(super) port: Port,
+    pub(super) entrance: Entrance,
     connections_max: usize,
     /// An open file, which can be closed to free one more descriptor.
     reserve: Option<File>,
@@ -63,7 +66,12 @@ pub(super) fn listen(address: &str) -> io::Result<TcpListener> {
         );
         io::Error::new(ErrorKind::InvalidInput, text)
     })?;
-    bind(parsed).map_err(|error| {
+    listen_on(parsed, false)
+}
+
+/// `is_only_v6`: `[::]` leaves IPv4 to another socket.
+pub(super) fn listen_on(address: SocketAddr, is_only_v6: bool) -> io::Result<TcpListener> {
+    bind(address, is_only_v6).map_err(|error| {
         let advice = match error.kind() {
             ErrorKind::AddrInUse => {
                 "; is another node running there? Stop it or choose another port"
@@ -76,14 +84,14 @@ pub(super) fn listen(address: &str) -> io::Result<TcpListener> {
     })
 }
 
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr, is_only_v6: bool) -> io::Result<TcpListener> {
     return_if_simulated!(|host| Ok(TcpListener::Simulated(host.listen())));
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted node must not wait until the kernel has forgotten the old connections.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
-        socket.set_only_v6(false)?;
+        socket.set_only_v6(is_only_v6)?;
     }
     // Accepted sockets inherit these options. Small messages leave at once, a vanished client is noticed
     // eventually, and bytes that a client does not read wait in this process, which counts them.
@@ -99,6 +107,8 @@ impl Acceptor {
     pub(super) fn new(listener: TcpListener, connections_max: usize) -> Acceptor {
         Acceptor {
             listener,
+            port: Port::Main,
+            entrance: Entrance::Tcp,
             connections_max,
             reserve: open_reserve(),
             ready: true,

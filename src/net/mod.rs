@@ -32,14 +32,16 @@ mod signals;
 pub mod tls;
 pub mod transport;
 mod turn;
+mod unix;
 
 pub(crate) use dialer::seconds;
-pub(crate) use ports::Port;
+pub(crate) use ports::{Entrance, Port};
 pub use resolve_blocking::{resolve_blocking, resolve_unless};
 pub use resolver::ResolverConfig;
 pub use signals::{
     Asks, Terminal, ask_this_process_to_stop, asks, catch_early_signals, signal_name,
 };
+pub(crate) use unix::UnixSocket;
 
 use crate::lines::system_error;
 use connection::{BufferLimits, Connection, Phase};
@@ -207,7 +209,9 @@ pub struct Net {
     /// The second listener, for HTTP only, if there is one.
     http_acceptor: Option<Acceptor>,
     /// The listeners of the optional [`ports`] for clients.
-    client_acceptors: Vec<(Port, Acceptor)>,
+    client_acceptors: Vec<Acceptor>,
+    socket_file: Option<std::path::PathBuf>,
+    tls_port: Option<tls::PortCredentials>,
     dialer: Dialer,
     intake: Intake,
     /// `None`: this node has no certificate.
@@ -267,6 +271,8 @@ impl Net {
             acceptor: Acceptor::new(listener, config.connections_max),
             http_acceptor: None,
             client_acceptors: Vec::new(),
+            socket_file: None,
+            tls_port: None,
             dialer: Dialer::new(&config),
             intake: Intake::new(config.unserved_bytes_max, config.inbox_bytes_max),
             tls: None,

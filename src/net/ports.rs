@@ -1,8 +1,9 @@
-//! The optional ports for clients. Their connections are like those of the main port: they share its
-//! address, its TLS and its limit. The caller decides what each port answers.
+//! The optional ports, addresses and the Unix socket for clients. Their connections are like those of
+//! the main port, and share its limit. The caller decides what each port answers.
 
 use super::listener::{self, Acceptor};
-use super::{CLIENT_LISTENERS_TOKEN, ConnId, Net};
+use super::{CLIENT_LISTENERS_TOKEN, ConnId, LISTENER_TOKEN, Net, UnixSocket};
+use crate::host::sockets::TcpListener;
 use std::io;
 use std::net::SocketAddr;
 
@@ -13,6 +14,16 @@ pub(crate) enum Port {
     Main,
     Standalone(u16),
     Sentinel(u16),
+}
+
+/// How a connection has reached the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Entrance {
+    /// Its first byte tells whether it speaks TLS, with the node's certificate.
+    Tcp,
+    /// Redis's `tls-port`.
+    Tls,
+    Unix,
 }
 
 impl Port {
@@ -34,13 +45,62 @@ impl Port {
 }
 
 impl Net {
-    /// Listens on one more port for clients, and returns its address.
-    pub(crate) fn listen_at(&mut self, port: Port) -> io::Result<SocketAddr> {
-        let address = port.address(self.local_addr);
-        let mut listener = listener::listen(&address.to_string())?;
-        listener.watch(self.poll.registry(), CLIENT_LISTENERS_TOKEN)?;
-        self.client_acceptors.push((port, Acceptor::new(listener, self.config.connections_max)));
-        Ok(address)
+    /// Listens at one more address. If it is the main one, only the role of that listener changes.
+    pub(crate) fn listen_at(
+        &mut self,
+        address: SocketAddr,
+        port: Port,
+        entrance: Entrance,
+    ) -> io::Result<()> {
+        if address == self.local_addr {
+            self.acceptor.port = port;
+            self.acceptor.entrance = entrance;
+            return Ok(());
+        }
+        let listener = listener::listen_on(address, address.ip() != self.local_addr.ip())?;
+        let acceptor = self.new_acceptor(listener, CLIENT_LISTENERS_TOKEN, port, entrance)?;
+        self.client_acceptors.push(acceptor);
+        Ok(())
+    }
+
+    /// Its clients are told of `tcp_port`. If that is 0, the socket replaces the main listener.
+    pub(crate) fn listen_at_path(&mut self, socket: &UnixSocket, tcp_port: u16) -> io::Result<()> {
+        let token = if tcp_port == 0 { LISTENER_TOKEN } else { CLIENT_LISTENERS_TOKEN };
+        let acceptor =
+            self.new_acceptor(socket.listen()?, token, Port::Standalone(tcp_port), Entrance::Unix)?;
+        self.socket_file = Some(socket.path.clone());
+        if tcp_port == 0 {
+            self.acceptor = acceptor;
+            self.local_addr.set_port(0);
+        } else {
+            self.client_acceptors.push(acceptor);
+        }
+        Ok(())
+    }
+
+    fn new_acceptor(
+        &self,
+        mut listener: TcpListener,
+        token: mio::Token,
+        port: Port,
+        entrance: Entrance,
+    ) -> io::Result<Acceptor> {
+        listener.watch(self.poll.registry(), token)?;
+        let mut acceptor = Acceptor::new(listener, self.config.connections_max);
+        acceptor.port = port;
+        acceptor.entrance = entrance;
+        Ok(acceptor)
+    }
+
+    pub(crate) fn remove_socket_file(&mut self) {
+        if let Some(path) = self.socket_file.take() {
+            // The next start removes a file that stays.
+            let _ = std::fs::remove_file(path);
+        }
+    }
+
+    pub(crate) fn entrance_of(&self, conn: ConnId) -> Entrance {
+        self.known(conn).map_or(Entrance::Tcp, |known| known.entrance)
     }
 
     /// A connection that this node has dialled counts as one of the main port.
@@ -50,14 +110,9 @@ impl Net {
 
     /// `None`: this node has no sentinel port.
     pub(crate) fn sentinel_port(&self) -> Option<u16> {
-        self.client_acceptors.iter().find_map(|(port, _)| match port {
-            Port::Sentinel(number) => Some(*number),
+        self.client_acceptors.iter().find_map(|acceptor| match acceptor.port {
+            Port::Sentinel(number) => Some(number),
             Port::Main | Port::Standalone(_) => None,
         })
-    }
-
-    pub(super) fn acceptor_at(&mut self, port: Port) -> &mut Acceptor {
-        let optional = self.client_acceptors.iter_mut().find(|(known, _)| *known == port);
-        optional.map_or(&mut self.acceptor, |(_, acceptor)| acceptor)
     }
 }

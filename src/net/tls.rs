@@ -4,6 +4,7 @@
 //! `WouldBlock` when the socket has no more, or takes no more. rustls does the cryptography and keeps
 //! nothing for long. What it has encrypted goes into a buffer of ours, which is counted.
 
+mod client_port;
 mod credentials;
 mod der;
 mod expiry;
@@ -16,6 +17,7 @@ mod other_stores;
 mod p521;
 mod pem_files;
 
+pub(crate) use client_port::{PortCredentials, TlsPort};
 pub use credentials::{Pem, TlsCredentials};
 pub(crate) use expiry::ChainEnd;
 #[cfg(feature = "server")]
@@ -26,7 +28,7 @@ pub(crate) use pem_files::tidy_pem;
 
 use super::buffer::{Flushed, Outbox};
 use super::connection::Connection;
-use super::{ConnId, Net};
+use super::{ConnId, Entrance, Net};
 use credentials::{in_words, server_name};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConnection, ServerConnection};
@@ -59,6 +61,10 @@ impl Net {
     /// speak it.
     pub fn use_tls(&mut self, credentials: Arc<TlsCredentials>, peers: TlsMode) {
         self.tls = Some((credentials, peers));
+    }
+
+    pub(crate) fn use_at_tls_port(&mut self, credentials: PortCredentials) {
+        self.tls_port = Some(credentials);
     }
 
     pub fn is_encrypted(&self, conn: ConnId) -> bool {
@@ -107,7 +113,15 @@ impl Net {
 
     /// Whom the certificate of a client names, if it has shown one.
     pub fn user_of(&self, conn: ConnId) -> Option<String> {
-        self.tls_of(conn)?.certificates().first().and_then(names::user_of)
+        let certificate = self.tls_of(conn)?.certificates().first()?;
+        let names_users =
+            self.entrance_of(conn) != Entrance::Tls || self.tls_port.as_ref()?.names_users;
+        names::user_of(certificate).filter(|_| names_users)
+    }
+
+    #[cold]
+    pub(crate) fn is_named_at_tls_port(&self, conn: ConnId) -> bool {
+        self.entrance_of(conn) == Entrance::Tls && self.user_of(conn).is_some()
     }
 
     fn tls_of(&self, conn: ConnId) -> Option<&TlsStream<crate::host::sockets::TcpStream>> {
@@ -154,6 +168,10 @@ impl<S: Read + Write> TlsStream<S> {
     /// If the credentials have no certificate.
     pub fn accept(socket: S, credentials: &TlsCredentials) -> Self {
         let config = credentials.server.clone().expect("who accepts has a certificate");
+        Self::accept_with(socket, config)
+    }
+
+    pub(super) fn accept_with(socket: S, config: Arc<rustls::ServerConfig>) -> Self {
         let session = ServerConnection::new(config).expect("the configuration was checked");
         Self::new(socket, session.into())
     }

@@ -5,8 +5,8 @@ use super::connection::{BULK_BYTES_MIN, BufferLimits, Connection, Phase, ReadEnd
 use super::dialer::{DialStep, seconds};
 use super::listener::Acceptor;
 use super::{
-    CLIENT_LISTENERS_TOKEN, CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, EVENTS_PER_POLL,
-    HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, Port, SIGNAL_TOKEN,
+    CLIENT_LISTENERS_TOKEN, CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, EVENTS_PER_POLL, Entrance,
+    HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, SIGNAL_TOKEN,
     in_words,
 };
 use crate::host::sockets::TcpStream;
@@ -104,9 +104,9 @@ impl Net {
     }
 
     fn accept_clients(&mut self) {
-        self.accept(Port::Main);
+        self.accept(None);
         for at in 0..self.client_acceptors.len() {
-            self.accept(self.client_acceptors[at].0);
+            self.accept(Some(at));
         }
     }
 
@@ -139,8 +139,7 @@ impl Net {
     }
 
     fn next_deadline(&self, deadline: Instant) -> Instant {
-        let others =
-            || self.http_acceptor.iter().chain(self.client_acceptors.iter().map(|it| &it.1));
+        let others = || self.http_acceptor.iter().chain(&self.client_acceptors);
         let may_accept = self.acceptor.has_work() || others().any(Acceptor::has_work);
         if !self.queued.is_empty() || !self.readable.is_empty() || may_accept {
             return self.now;
@@ -167,7 +166,7 @@ impl Net {
     }
 
     fn acceptors(&mut self) -> impl Iterator<Item = &mut Acceptor> {
-        let for_clients = self.client_acceptors.iter_mut().map(|(_, acceptor)| acceptor);
+        let for_clients = &mut self.client_acceptors;
         std::iter::once(&mut self.acceptor).chain(&mut self.http_acceptor).chain(for_clients)
     }
 
@@ -217,7 +216,7 @@ impl Net {
                 self.http_acceptor.iter_mut().for_each(|acceptor| acceptor.ready = true);
             }
             CLIENT_LISTENERS_TOKEN => {
-                self.client_acceptors.iter_mut().for_each(|(_, acceptor)| acceptor.ready = true);
+                self.client_acceptors.iter_mut().for_each(|acceptor| acceptor.ready = true);
             }
             SIGNAL_TOKEN => self.queued.extend(self.signals.pending().map(NetEvent::Signal)),
             // The dialer checks its sockets in every turn.
@@ -255,7 +254,8 @@ impl Net {
 
     /// Accepts connections, and reads at once what they have sent, before the kernel watches the socket.
     /// So a connection that was reset in the queue is closed at once.
-    fn accept(&mut self, port: Port) {
+    /// `at` is a place among the optional listeners, or `None` for the main one.
+    fn accept(&mut self, at: Option<usize>) {
         loop {
             let is_full = self.inbound >= self.config.connections_max;
             let replaced = self.newcomers.first().copied().filter(|_| is_full);
@@ -264,17 +264,21 @@ impl Net {
                 return;
             }
             let staying = self.inbound - usize::from(replaced.is_some());
-            let now = self.now;
-            let Some((stream, remote)) = self.acceptor_at(port).accept(staying, now) else {
-                return;
-            };
+            let acceptor = at.map_or(&mut self.acceptor, |at| &mut self.client_acceptors[at]);
+            let Some((stream, remote)) = acceptor.accept(staying, self.now) else { return };
+            let (port, entrance) = (acceptor.port, acceptor.entrance);
             if let Some((_, conn)) = replaced {
                 self.lose(conn, false, "it asks nothing, and a new connection needs its place");
             }
             self.inbound += 1;
             self.accepted_ever += 1;
             let conn = self.begin_accepted(stream, remote, false);
-            self.connections[conn.slot as usize].port = port;
+            let connection = &mut self.connections[conn.slot as usize];
+            connection.port = port;
+            connection.entrance = entrance;
+            if entrance == Entrance::Tls {
+                connection.demand_tls(self.tls_port.as_ref().expect("the port has credentials"));
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 //! level 10 the log has no settings, so the report has those too. A report may be lost: settings are
 //! repeated, and a key that matters is read again.
 
-use super::recency::{Recency, key_hash};
+use super::recency::{LfuSettings, Recency, key_hash};
 use super::{Node, store_share};
 use crate::kv::redis::Db;
 use crate::kv::{ClusterSetting, Evictable, EvictionPolicy};
@@ -19,8 +19,6 @@ const REPORT_ENTRIES: Index = 16;
 const REPORT_READS_MAX: usize = 32 * 1024;
 /// How often the settings are repeated, for members that have restarted.
 const SETTINGS_TICKS: u64 = 16;
-/// Redis's default of `lfu-decay-time`: the frequency of each key falls by one in this time.
-const DECAY_TIME: Duration = Duration::from_secs(60);
 
 /// A value from `CONFIG SET`. The greater one of two is the newer one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +92,12 @@ impl Node {
     pub(crate) fn eviction_policy(&self) -> EvictionPolicy {
         let configured = self.configured(ClusterSetting::Policy);
         configured.map_or(self.cache.policy_of_flag, |it| EvictionPolicy::ALL[it as usize].0)
+    }
+
+    pub(crate) fn set_lfu_settings(&mut self, settings: LfuSettings) {
+        if let Some(recency) = &mut self.cache.recency {
+            recency.lfu = settings;
+        }
     }
 
     pub(crate) fn evictable(&self) -> &Evictable {
@@ -186,8 +190,11 @@ impl Node {
         let cache = &mut self.cache;
         if let Some(recency) = &mut cache.recency {
             recency.fit(self.machine.store().total_keys());
-            let ticks = (DECAY_TIME.div_duration_f64(self.config.tick) as u64).clamp(1, 1 << 32);
-            recency.decay(self.now_ticks % ticks, ticks);
+            if recency.lfu.decay_minutes > 0 {
+                let time = Duration::from_secs(recency.lfu.decay_minutes.saturating_mul(60));
+                let ticks = (time.div_duration_f64(self.config.tick) as u64).clamp(1, 1 << 32);
+                recency.decay(self.now_ticks % ticks, ticks);
+            }
         }
         let repeats_settings = cache.settings != CacheSettings::default()
             && self.now_ticks.is_multiple_of(SETTINGS_TICKS);

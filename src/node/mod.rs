@@ -67,6 +67,7 @@ pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub use peers::{Peer, STANDING_VERSION};
+pub(crate) use recency::LfuSettings;
 pub(crate) use requests::incomplete;
 pub(crate) use requests::long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use requests::request_bytes;

@@ -20,8 +20,21 @@ const BUCKET_SLOTS: usize = 8;
 /// With more keys than this, the table has the reads of the most recently read ones.
 const RECENT_KEYS_MAX: usize = 8 * 1024 * 1024;
 const RECENT_KEYS_MIN: usize = 4 * 1024;
-/// Redis's default of `lfu-log-factor`: each step of a frequency takes so many more reads than the last.
-const LOG_FACTOR: u32 = 10;
+
+/// Redis's `lfu-log-factor` and `lfu-decay-time`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LfuSettings {
+    /// Each step of a frequency takes so many more reads than the last.
+    pub log_factor: u64,
+    /// The frequency of each key falls by one in this time. 0: never.
+    pub decay_minutes: u64,
+}
+
+impl Default for LfuSettings {
+    fn default() -> Self {
+        LfuSettings { log_factor: 10, decay_minutes: 1 }
+    }
+}
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Bucket {
@@ -36,6 +49,7 @@ pub(super) struct Recency {
     /// Their number is a power of two.
     buckets: Vec<Bucket>,
     pub counts_reads: bool,
+    pub lfu: LfuSettings,
     /// Seeds the chance of each counted read, because many may have the same time.
     reads: u64,
 }
@@ -62,7 +76,7 @@ impl Bucket {
 impl Recency {
     pub fn new() -> Self {
         let buckets = vec![Bucket::default(); RECENT_KEYS_MIN / BUCKET_SLOTS];
-        Recency { buckets, counts_reads: false, reads: 0 }
+        Recency { buckets, counts_reads: false, lfu: LfuSettings::default(), reads: 0 }
     }
 
     /// Resizes the table by one step towards the size for so many keys.
@@ -107,9 +121,9 @@ impl Recency {
         }
         bucket.times[slot] = now as u32;
         let frequency = &mut bucket.frequencies[slot];
-        let odds = LOG_FACTOR * u32::from(*frequency);
+        let odds = self.lfu.log_factor.saturating_mul((*frequency).into());
         self.reads += 1;
-        if self.counts_reads && fastrand::Rng::with_seed(hash ^ self.reads).u32(..=odds) == 0 {
+        if self.counts_reads && fastrand::Rng::with_seed(hash ^ self.reads).u64(..=odds) == 0 {
             *frequency = frequency.saturating_add(1);
         }
         true

@@ -35,6 +35,8 @@ pub(crate) enum PresumedUntil {
     CaughtUp,
     /// The node has caught up, and `default` has a password.
     PasswordSet,
+    /// The server has written the users of its settings, and calls [`Node::stop_presuming_users`].
+    UsersWritten,
 }
 
 #[derive(Debug)]
@@ -137,6 +139,11 @@ impl Node {
         self.service.presumed = Some((users, until));
     }
 
+    pub(crate) fn stop_presuming_users(&mut self) {
+        self.service.presumed = None;
+        self.note_catch_up();
+    }
+
     /// Whether the state may be newer than the users by which clients are judged.
     pub(super) fn may_outrun_users(&self) -> bool {
         self.service.presumed.as_ref().is_some_and(|(_, until)| *until != PresumedUntil::LogApplied)
@@ -154,6 +161,7 @@ impl Node {
         let default = self.machine.users().get(DEFAULT_USER);
         self.service.presumed.take_if(|(_, until)| match until {
             PresumedUntil::LogApplied => knows_users,
+            PresumedUntil::UsersWritten => false,
             PresumedUntil::CaughtUp => has_caught_up,
             PresumedUntil::PasswordSet => {
                 has_caught_up && default.is_some_and(|it| !it.needs_no_password())

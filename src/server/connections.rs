@@ -8,6 +8,7 @@ use super::admission::{Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
+use super::handlers::protected_mode::DENIED;
 use super::handlers::redis::RedisState;
 use super::handlers::redis::blocking::Waking;
 use super::handlers::redis::settings::adopt_cache_settings;
@@ -127,6 +128,10 @@ impl<D: Disk> Server<D> {
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {
             Handler::Undecided => {
+                // A certificate is judged only once, so its user has to exist by then.
+                if self.declared_users.is_some() && net.is_named_at_tls_port(conn) {
+                    handlers.access.penalties.hold_until(conn, now + config.request_timeout);
+                }
                 (peers.judge_encryption(net, conn), first_login(replica.node(), net, conn))
             }
             Handler::Http => (Ok(()), first_login(replica.node(), net, conn)),
@@ -192,7 +197,8 @@ impl<D: Disk> Server<D> {
         let met = match handler {
             Handler::AwaitingHello => {
                 let is_crowded = self.admission.is_crowded(self.net.established() + 1);
-                let crowd = is_crowded.then(|| self.crowd());
+                let crowd =
+                    self.check_protected_mode(conn, now)?.or(is_crowded.then(|| self.crowd()));
                 self.peers.tell_clients(self.replica.node().standing_to_tell());
                 let met = self.peers.take_hello(&mut self.net, conn, crowd, now);
                 if is_crowded && matches!(met, Err(Pause::CloseAfterFlush)) {
@@ -333,6 +339,25 @@ impl<D: Disk> Server<D> {
         let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);
         let of_all = node.forwarded_bytes_of_all() + self.peers.forwarding_bytes_of_all();
         bytes >= PEER_ANSWERS_BYTES_MAX || (bytes > 0 && self.admission.is_enough_for_peers(of_all))
+    }
+
+    /// Returns the refusal for a client of the binary protocol. A node only gets as far as its hello if
+    /// it has to prove who it is, or else anybody could join and copy the data.
+    #[cold]
+    fn check_protected_mode(
+        &mut self,
+        conn: ConnId,
+        now: Instant,
+    ) -> Result<Option<Refused>, Pause> {
+        let remote = self.net.remote_addr(conn);
+        if !remote.is_some_and(|it| self.handlers.is_protected_from(it, self.replica.node())) {
+            return Ok(None);
+        }
+        let refused = Refused { code: RefusedCode::Busy, reason: DENIED.to_owned() };
+        if self.peers.demands_proof() {
+            return Ok(Some(refused));
+        }
+        Err(self.peers.refuse_before_hello(&mut self.net, conn, refused, now))
     }
 
     /// Why clients are refused at the moment.

@@ -19,6 +19,7 @@ mod abandoned;
 mod admission;
 mod clocks;
 mod connections;
+mod declared_users;
 mod error;
 mod handlers;
 mod housekeeping;
@@ -44,14 +45,17 @@ use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::Answer;
 use crate::net::notify::notify;
+use crate::net::tls::TlsPort;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Service, Ticket};
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
+use crate::util::watched_files::WatchedFiles;
 use crate::wal::{Disk, Identity, PASSWORDS_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
+use declared_users::DeclaredUsers;
 use handlers::redis::held_pops::SETTLE_TICKET;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::requests::ReplyTo;
@@ -96,7 +100,11 @@ pub struct Server<D: Disk> {
     /// As of the last turn.
     service: Service,
     /// The request with [`settings::SETTINGS_TICKET`] is in flight.
-    is_ending_overrides: bool,
+    has_own_write: bool,
+    /// `None` once the cluster has them.
+    declared_users: Option<DeclaredUsers>,
+    /// The settings of `tls-port`, and its files.
+    tls_port: Option<(TlsPort, WatchedFiles)>,
     terminal: Terminal,
     stopping: Option<Stopping>,
     stop_delay: Duration,
@@ -156,7 +164,7 @@ impl<D: Disk> Server<D> {
         info!(
             "{} listens on {}; log up to {}, term {}",
             config.name,
-            net.local_addr(),
+            if config.listen.port() == 0 { config.listen } else { net.local_addr() },
             replica.node().raft().log().last().index,
             replica.node().raft().term()
         );
@@ -194,7 +202,9 @@ impl<D: Disk> Server<D> {
             disk_speeds: DiskSpeeds::default(),
             records: Records::new(syncs, now),
             service: Service::Starting,
-            is_ending_overrides: false,
+            has_own_write: false,
+            declared_users: None,
+            tls_port: None,
             terminal: Terminal::of_this_process(),
             stopping: None,
             stop_delay: Tuning::default().stop_delay,
@@ -211,6 +221,10 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
         self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
+        self.handlers.redis.node_settings.is_protected = tuning.is_protected;
+        self.handlers.configure_at_start(&tuning.redis_settings);
+        self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
+        self.declared_users = DeclaredUsers::open(&tuning.users, &self.config.data_dir);
         let logged = self.replica.logged_users();
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
@@ -227,7 +241,9 @@ impl<D: Disk> Server<D> {
 
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
-        if !self.net.local_addr().ip().is_loopback() && !self.peers.demands_proof() {
+        let is_protected = self.handlers.redis.node_settings.is_protected;
+        if !self.net.local_addr().ip().is_loopback() && !self.peers.demands_proof() && !is_protected
+        {
             warn!(
                 "nothing proves who a node is: anyone who reaches {} can act as a member. Give all \
                  nodes the same --requirepass or --cluster-secret-file, or certificates",
@@ -242,6 +258,7 @@ impl<D: Disk> Server<D> {
             timeout = next;
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
+        self.net.remove_socket_file();
         Ok(())
     }
 
@@ -388,7 +405,10 @@ impl<D: Disk> Server<D> {
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);
         self.end_outdated_overrides();
+        self.write_declared_users(now);
+        self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         self.tick_sentinel(now);
+        self.reload_tls_port(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
         }
@@ -472,7 +492,7 @@ impl<D: Disk> Server<D> {
             } else if ticket == SETTLE_TICKET {
                 self.handlers.redis.held_pops.note_settled();
             } else if ticket == settings::SETTINGS_TICKET {
-                self.is_ending_overrides = false;
+                self.has_own_write = false;
             } else {
                 self.answer(ticket, answer, now);
             }

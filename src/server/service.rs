@@ -14,17 +14,22 @@ impl<D: Disk> Server<D> {
     pub(super) fn presume_users(&mut self, logged: Option<Users>, required: &[Password]) {
         let node = self.replica.inputs();
         let mut users = logged.unwrap_or_else(|| node.users().clone());
-        if required.is_empty() || users.get(DEFAULT_USER).is_some_and(|it| !it.needs_no_password())
-        {
-            return node.presume_users(users, PresumedUntil::LogApplied);
+        let mut until = PresumedUntil::LogApplied;
+        if !required.is_empty() && users.get(DEFAULT_USER).is_none_or(|it| it.needs_no_password()) {
+            let rules: Vec<String> =
+                required.iter().map(|it| format!("#{}", hex(&it.hash))).collect();
+            // No entry has this index, so every login is checked again when the applied users take over.
+            users.carry_out(
+                UsersChange::Set { name: DEFAULT_USER, rules: rules.join(" ").as_bytes() },
+                INDEX_MAX,
+            );
+            until = PresumedUntil::PasswordSet;
         }
-        let rules: Vec<String> = required.iter().map(|it| format!("#{}", hex(&it.hash))).collect();
-        // No entry has this index, so every login is checked again when the applied users take over.
-        users.carry_out(
-            UsersChange::Set { name: DEFAULT_USER, rules: rules.join(" ").as_bytes() },
-            INDEX_MAX,
-        );
-        node.presume_users(users, PresumedUntil::PasswordSet);
+        if let Some(declared) = &self.declared_users {
+            declared.presume(&mut users);
+            until = PresumedUntil::UsersWritten;
+        }
+        node.presume_users(users, until);
     }
 
     /// Once a turn.

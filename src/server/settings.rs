@@ -9,7 +9,7 @@ use crate::raft::number;
 use crate::wal::Disk;
 use log::info;
 
-/// The ticket of the node's own request to end overrides. No client's request has it.
+/// The ticket of the node's own changes of settings and users. No client's request has it.
 pub(super) const SETTINGS_TICKET: Ticket = SETTLE_TICKET - 1;
 
 impl<D: Disk> Server<D> {
@@ -40,7 +40,7 @@ impl<D: Disk> Server<D> {
     /// change, as long as it is a member.
     pub(super) fn end_outdated_overrides(&mut self) {
         let (node, config) = (self.replica.node(), &self.config);
-        if self.is_ending_overrides || !node.service().is_up_to_date() || !node.reaches_leader() {
+        if self.has_own_write || !node.service().is_up_to_date() || !node.reaches_leader() {
             return;
         }
         let is_outdated = |it: &Override| {
@@ -54,8 +54,12 @@ impl<D: Disk> Server<D> {
             return;
         }
         info!("a flag has changed since CONFIG SET replaced its value, so the flag holds again");
-        self.is_ending_overrides = true;
-        let request = Request::Write { command: SettingChange::to_entry(&changes).into() };
+        self.submit_own_write(SettingChange::to_entry(&changes));
+    }
+
+    pub(super) fn submit_own_write(&mut self, command: Vec<u8>) {
+        self.has_own_write = true;
+        let request = Request::Write { command: command.into() };
         let routing = Routing::Forward { client: 0, after: 0 };
         self.replica.inputs().request_as(
             Grant::UNCONDITIONAL.encode(),

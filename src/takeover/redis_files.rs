@@ -14,14 +14,16 @@ pub(crate) struct RedisFiles {
 }
 
 impl RedisFiles {
-    pub fn of(config: &Config, _tuning: &Tuning) -> Self {
+    pub fn of(config: &Config, tuning: &Tuning) -> Self {
+        let given = |name| tuning.redis_settings.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
+        let text = |name, default| given(name).filter(|it| !it.is_empty()).unwrap_or(default);
         RedisFiles {
-            dir: config.data_dir.clone(),
-            dbfilename: "dump.rdb".to_owned(),
-            appendonly: false,
-            appendfilename: "appendonly.aof".to_owned(),
-            appenddirname: "appendonlydir".to_owned(),
-            aof_load_truncated: true,
+            dir: given("dir").map_or(config.data_dir.clone(), PathBuf::from),
+            dbfilename: text("dbfilename", "dump.rdb").to_owned(),
+            appendonly: text("appendonly", "no").eq_ignore_ascii_case("yes"),
+            appendfilename: text("appendfilename", "appendonly.aof").to_owned(),
+            appenddirname: text("appenddirname", "appendonlydir").to_owned(),
+            aof_load_truncated: text("aof-load-truncated", "yes").eq_ignore_ascii_case("yes"),
         }
     }
 

@@ -40,6 +40,8 @@ const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
 /// The server keeps the hashes of its last `--requirepass` in it.
 pub(crate) const PASSWORDS_FILE: &str = "passwords";
+/// The names of the users that the settings of the last start have declared.
+pub(crate) const DECLARED_USERS_FILE: &str = "declared-users";
 /// That file for a node that has had no `--requirepass` yet, and so takes any as a new one.
 pub(crate) const NO_EARLIER_PASSWORDS: &str = "raftkv passwords 1\nsetting\nseen\n";
 
@@ -243,7 +245,9 @@ fn empty<D: Disk>(disk: &mut D) -> Result<(), WalError> {
             LEAVE_FILE,
             LEAVING_FILE,
             PASSWORDS_FILE,
+            DECLARED_USERS_FILE,
             "passwords.tmp",
+            "declared-users.tmp",
         ];
         let series = ["snapshot-", "reserve-"];
         single.contains(&name)

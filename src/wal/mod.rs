@@ -139,8 +139,8 @@ mod undo;
 
 pub use disk::{Disk, FileDisk};
 pub use error::WalError;
+pub(crate) use identity::{DECLARED_USERS_FILE, NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
 pub use identity::{Identity, LEAVE_FILE};
-pub(crate) use identity::{NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
 pub use marker::LOG_BEGINS_ANEW;
 #[cfg(feature = "server")]
 pub(crate) use reading::{StoredHistory, StoredSnapshot};

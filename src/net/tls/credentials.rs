@@ -141,7 +141,17 @@ fn server(
     let mut provider = Arc::unwrap_or_clone(provider);
     let of_tls_12 = ring::ALL_CIPHER_SUITES.iter().filter(|suite| suite.version() == &TLS12);
     provider.cipher_suites.extend(of_tls_12);
-    let mut server = ServerConfig::builder_with_provider(provider.into())
+    server_config(clients, provider.into(), own, key)
+}
+
+/// It speaks the versions for which the provider has a cipher suite.
+pub(super) fn server_config(
+    clients: Arc<dyn ClientCertVerifier>,
+    provider: Arc<CryptoProvider>,
+    own: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ServerConfig, rustls::Error> {
+    let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(clients)
         .with_single_cert(own, key)?;
@@ -153,7 +163,7 @@ fn server(
     Ok(server)
 }
 
-fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, String> {
+pub(super) fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in cas {
         roots.add(certificate.clone()).map_err(|error| format!("the CA: {}", in_words(error)))?;

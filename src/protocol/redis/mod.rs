@@ -18,6 +18,7 @@ mod commands;
 pub(super) mod compat;
 mod edits;
 mod help;
+pub(crate) mod known_settings;
 mod lcs;
 mod logged;
 mod notifications;

@@ -364,7 +364,7 @@ fn next_line<'a>(
 
 /// Splits a line into arguments, as Redis does. `"..."` may have escapes, `'...'` only `\'`, and a space
 /// must follow a closing quote. `None`: the quotes do not match.
-fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {

@@ -23,6 +23,7 @@ pub mod counts;
 pub mod etcd;
 pub mod http1;
 mod latencies;
+pub(crate) mod protected_mode;
 pub mod redis;
 pub mod requests;
 pub mod sentinel;
@@ -147,6 +148,12 @@ impl Handler {
             _ if context.is_http_only => *self = Handler::Http,
             Sniffed::NeedMore => return Err(Pause::NeedMore),
             Sniffed::Refused(reason) => return Err(Pause::Close(reason.to_string())),
+            // The hello of the binary protocol tells a client from a node.
+            sniffed @ (Sniffed::Text | Sniffed::Http | Sniffed::Http2)
+                if context.shared.is_protected_from(context.remote, context.node) =>
+            {
+                return Err(context.deny(sniffed));
+            }
             Sniffed::Text if context.shared.redis.is_closed => return Err(Pause::CloseAfterFlush),
             Sniffed::Text => {
                 if let Some(refused) = context.refusal() {

@@ -2,7 +2,7 @@
 
 use super::View;
 use crate::lines::clean;
-use crate::net::ConnId;
+use crate::net::{ConnId, Entrance};
 use crate::protocol::redis::Clients;
 use crate::protocol::redis::resp::Version;
 use crate::server::admission::memory::CONNECTION_BYTES;
@@ -37,6 +37,7 @@ impl View<'_> {
             (!subscriptions.is_empty(), 'P'),
             (queued.is_some(), 'x'),
             (self.handlers.redis.blocking.is_blocked(client), 'b'),
+            (self.net.entrance_of(conn) == Entrance::Unix, 'U'),
             (info.no_evict, 'e'),
             (info.no_touch, 'T'),
         ];

@@ -3,6 +3,7 @@
 use super::View;
 use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, DEFAULT_USER, glob};
+use crate::protocol::redis::known_settings::{self, LOG_LEVELS, Meaning};
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::protocol::redis::{ConfigQuery, Setting};
 
@@ -29,45 +30,74 @@ impl View<'_> {
             };
             patterns.iter().any(matches)
         };
-        let redis = &self.handlers.redis;
-        // Only the hash of a password is known, so the setting is left out if there is one.
-        let default = self.node.users().get(DEFAULT_USER);
-        let is_open = default.is_some_and(|user| user.needs_no_password());
-        // A client that has set 0 expects to read 0, and not the limit that follows from it.
-        let maxmemory = self.node.configured(ClusterSetting::MaxMemory).map(|it| it as usize);
-        let stats = &self.handlers.counts.commands;
-        let percentiles: Vec<String> = stats.percentiles.iter().map(f64::to_string).collect();
-        let script_ms = self.node.configured(ClusterSetting::ScriptTime);
-        let script_ms =
-            script_ms.unwrap_or(redis.script_runner().time_max(self.node).as_millis() as u64);
-        let mut settings: Vec<_> = [
-            (Setting::DENIALS_MAX, self.handlers.access.denials.entries_max().to_string()),
-            (Setting::TRACKS_LATENCY, if stats.tracks_latency { "yes" } else { "no" }.to_owned()),
-            (Setting::PERCENTILES, percentiles.join(" ")),
-            (
-                "cluster-enabled",
-                if redis.is_cluster_at(self.port) { "yes" } else { "no" }.to_string(),
-            ),
-            ("databases", DATABASES.to_string()),
-            (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
-            ("maxclients", self.config.connections_max.to_string()),
-            (Setting::MAX_MEMORY, maxmemory.or(self.node.maxmemory()).unwrap_or(0).to_string()),
-            (Setting::POLICY, self.node.eviction_policy().name().to_owned()),
-            (Setting::NOTIFICATIONS, redis.notifications().to_string()),
-            ("port", self.port.address(self.net.local_addr()).port().to_string()),
-            ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),
-            (Setting::SLOWER_THAN, redis.slow_log().slower_than().to_string()),
-            (Setting::SLOW_ENTRIES_MAX, redis.slow_log().entries_max().to_string()),
-            (Setting::IDLE_TIMEOUT, redis.idle_timeout.as_secs_f64().ceil().to_string()),
-        ]
-        .into_iter()
-        .chain(Setting::SCRIPT_TIME.map(|name| (name, script_ms.to_string())))
-        .chain(Setting::CONSTANT.map(|(name, value)| (name, value.to_owned())))
-        .chain(self.standalone_settings().iter().map(|(name, value)| (*name, (*value).to_owned())))
-        .chain(is_open.then(|| (Setting::PASSWORD, String::new())))
-        .filter(|(name, _)| is_wanted(name))
-        .collect();
+        let wanted = known_settings::all().filter(|(name, _)| is_wanted(name));
+        let mut settings: Vec<_> = wanted
+            .filter_map(|(name, meaning)| Some((name, self.setting(name, meaning)?)))
+            .collect();
         settings.sort();
         settings
+    }
+
+    /// `None`: the setting has no value here.
+    #[cold]
+    fn setting(&self, name: &str, meaning: Meaning) -> Option<String> {
+        let (redis, stats) = (&self.handlers.redis, &self.handlers.counts.commands);
+        let switch = |is_on: bool| if is_on { "yes" } else { "no" };
+        let shown =
+            redis.node_settings.shown.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
+        let text = match (name, meaning) {
+            (_, Meaning::Constant(value)) => value,
+            ("cluster-enabled", _) => switch(redis.is_cluster_at(self.port)),
+            ("daemonize", _) => shown.unwrap_or("no"),
+            ("latency-tracking", _) => switch(stats.tracks_latency),
+            ("latency-tracking-info-percentiles", _) => {
+                &stats.percentiles.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
+            }
+            ("loglevel", _) => LOG_LEVELS.iter().rfind(|it| it.1 >= log::max_level())?.0,
+            ("maxmemory-policy", _) => self.node.eviction_policy().name(),
+            ("notify-keyspace-events", _) => &redis.notifications().to_string(),
+            ("port", _) if shown == Some("0") => "0",
+            ("protected-mode", _) => switch(redis.node_settings.is_protected),
+            // Only the hash of a password is known, so the setting is left out if there is one.
+            (Setting::PASSWORD, _) => {
+                self.node.users().get(DEFAULT_USER)?.needs_no_password().then_some("")?
+            }
+            _ => match self.numeric_setting(name) {
+                Some(number) => &number.to_string(),
+                None => shown.or(self.standalone_setting(name))?,
+            },
+        };
+        Some(text.to_owned())
+    }
+
+    fn numeric_setting(&self, name: &str) -> Option<i64> {
+        let (redis, node) = (&self.handlers.redis, self.node);
+        Some(match name {
+            "acllog-max-len" => self.handlers.access.denials.entries_max() as i64,
+            "busy-reply-threshold" | "lua-time-limit" => {
+                let of_flag = redis.script_runner().time_max(node).as_millis() as u64;
+                node.configured(ClusterSetting::ScriptTime).unwrap_or(of_flag) as i64
+            }
+            "databases" => DATABASES as i64,
+            "latency-monitor-threshold" => redis.latency.threshold_ms as i64,
+            "lfu-decay-time" => redis.node_settings.lfu.decay_minutes as i64,
+            "lfu-log-factor" => redis.node_settings.lfu.log_factor as i64,
+            "maxclients" => self.config.connections_max as i64,
+            // A client that has set 0 expects to read 0, and not the limit that follows from it.
+            "maxmemory" => {
+                let of_flag = node.maxmemory().unwrap_or(0) as u64;
+                node.configured(ClusterSetting::MaxMemory).unwrap_or(of_flag) as i64
+            }
+            "port" => self.port.address(self.net.local_addr()).port().into(),
+            "proto-max-bulk-len" => self.config.limits.value_bytes_max.into(),
+            "slowlog-log-slower-than" | "commandlog-execution-slower-than" => {
+                redis.slow_log().slower_than()
+            }
+            "slowlog-max-len" | "commandlog-slow-execution-max-len" => {
+                redis.slow_log().entries_max() as i64
+            }
+            "timeout" => redis.idle_timeout.as_secs_f64().ceil() as i64,
+            _ => return None,
+        })
     }
 }

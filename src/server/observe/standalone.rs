@@ -37,8 +37,9 @@ impl View<'_> {
         ])
     }
 
-    /// The settings that only the standalone port has.
-    pub(super) fn standalone_settings(&self) -> &'static [(&'static str, &'static str)] {
-        if self.port.is_standalone() { &REPLICATION_SETTINGS } else { &[] }
+    /// The value of a setting that only the standalone port has.
+    pub(super) fn standalone_setting(&self, name: &str) -> Option<&'static str> {
+        let found = REPLICATION_SETTINGS.iter().find(|(known, _)| *known == name);
+        found.filter(|_| self.port.is_standalone()).map(|(_, value)| *value)
     }
 }

@@ -9,7 +9,7 @@
 use super::Peers;
 use crate::config::{Config, TlsConfig};
 use crate::net::tls::{ChainEnd, Pem, TlsCredentials, TlsMode};
-use crate::net::{ConnId, Net};
+use crate::net::{ConnId, Entrance, Net};
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::raft::{NodeId, node_id, number};
 use crate::util::watched_files::WatchedFiles;
@@ -195,6 +195,8 @@ impl Peers {
     pub fn judge_encryption(&self, net: &Net, conn: ConnId) -> Result<(), Refused> {
         let clients = self.certificates.as_ref().map(|certificates| certificates.config.clients);
         let reason = match (clients, net.is_encrypted(conn)) {
+            // The Unix socket and `tls-port` have settings of their own.
+            _ if net.entrance_of(conn) != Entrance::Tcp => return Ok(()),
             (Some(TlsMode::Required), false) => {
                 "clients have to speak TLS here (cltraft --tls-ca, redis-cli --tls)"
             }

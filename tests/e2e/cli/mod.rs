@@ -13,6 +13,7 @@ mod locks;
 mod moving;
 mod port;
 mod rdb_transfers;
+mod redis_settings;
 mod refusals;
 mod restore_beside_clients;
 mod rewind;

@@ -49,12 +49,9 @@ const ROWS: &[Row] = &[
         .doc("TIME", "the cluster's time: seconds, microseconds"),
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
-        .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
-            `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
-            [`maxmemory` and `maxmemory-policy`](docs/reference/redis-settings.md#eviction), \
-            [`requirepass`](docs/guides/users.md#one-password-for-all), and \
-            [those of timeouts and statistics](docs/reference/redis-settings.md#settings). \
-            Of any other setting it accepts the value in force. \
+        .differs("Each setting is [obeyed, has no effect, or is \
+            refused](docs/reference/redis-settings.md). \
+            Of one that needs a restart, `SET` accepts the value in force. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
     command("slowlog", at_least(1), Anywhere, "@slow", &[], unknown_subcommand)

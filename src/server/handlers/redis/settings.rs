@@ -6,9 +6,10 @@ use super::pending::Pending;
 use super::{RedisHandler, RedisState};
 use crate::config::Config;
 use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange, Settings};
-use crate::node::{CacheSettings, Configured, Node, RequestKind, store_share};
+use crate::node::{CacheSettings, Configured, LfuSettings, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::setting::SharedSetting;
+use crate::protocol::redis::known_settings::{self, is_secret};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk};
 use crate::protocol::redis::{ConfigQuery, Notifications, PasswordChange, Setting, Shape};
 use crate::raft::number;
@@ -20,6 +21,48 @@ use crate::server::handlers::users::Access;
 use crate::util::stamp::unix_ms;
 use log::{info, warn};
 use std::time::Duration;
+
+const NAMES_PER_LINE: usize = 16;
+
+/// The settings of this node that no other part of the handlers holds.
+#[derive(Default)]
+pub(crate) struct NodeSettings {
+    pub is_protected: bool,
+    pub lfu: LfuSettings,
+    /// The values that `CONFIG GET` only repeats.
+    pub shown: Vec<(&'static str, String)>,
+    /// The settings without effect that the log has named.
+    named: Vec<&'static str>,
+}
+
+impl NodeSettings {
+    fn note_without_effect(&mut self, name: &'static str, shown: Option<String>) {
+        if let Some(value) = shown {
+            self.shown.retain(|(known, _)| *known != name);
+            self.shown.push((name, value));
+        }
+        if !self.named.contains(&name) {
+            self.named.push(name);
+        }
+    }
+}
+
+impl Handlers {
+    /// Takes Redis's settings from the command line and the configuration file, which are valid.
+    #[cold]
+    pub(crate) fn configure_at_start(&mut self, given: &[(&'static str, String)]) {
+        let mut settings = Vec::new();
+        for (name, value) in given {
+            let Some((name, meaning)) = known_settings::find(name.as_bytes()) else { continue };
+            match meaning.parse(name, value) {
+                Ok(Some(setting)) => settings.push(setting),
+                _ if is_secret(name) => {}
+                _ => self.redis.node_settings.shown.push((name, value.clone())),
+            }
+        }
+        self.redis.configure_node(&settings, &mut self.access, &mut self.counts);
+    }
+}
 
 impl RedisHandler {
     pub(super) fn set_password(
@@ -71,7 +114,9 @@ impl RedisHandler {
         put_bulk(&mut expected, name);
         put_bulk(&mut expected, value);
         let query = ConfigQuery::Get(vec![name.to_vec()]);
-        context.answer_in(Version::Resp2, &Question::Config(&query), Some(self)) == expected
+        context
+            .answer_in(Version::Resp2, &Question::Config(&query), Some(self))
+            .eq_ignore_ascii_case(&expected)
     }
 }
 
@@ -157,8 +202,15 @@ impl RedisState {
         access: &mut Access,
         counts: &mut ClientCounts,
     ) {
+        let own = &mut self.node_settings;
+        let named_before = own.named.len();
         for setting in settings {
             match setting.clone() {
+                Setting::LogLevel(level) => log::set_max_level(level),
+                Setting::ProtectedMode(is_on) => own.is_protected = is_on,
+                Setting::LfuLogFactor(factor) => own.lfu.log_factor = factor,
+                Setting::LfuDecayTime(minutes) => own.lfu.decay_minutes = minutes,
+                Setting::WithoutEffect { name, shown } => own.note_without_effect(name, shown),
                 Setting::SlowerThan(micros) => self.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => self.slow_log.set_entries_max(entries),
                 Setting::LatencyThreshold(ms) => self.latency.threshold_ms = ms,
@@ -170,8 +222,13 @@ impl RedisState {
                 | Setting::MaxMemory(_)
                 | Setting::Policy(_)
                 | Setting::ScriptTime(_)
+                | Setting::AlreadySo
                 | Setting::Fixed { .. } => {}
             }
+        }
+        // A default file has more of them than fit into one line of the log.
+        for names in own.named[named_before..].chunks(NAMES_PER_LINE) {
+            warn!("these settings of Redis have no effect here: {}", names.join(", "));
         }
     }
 

@@ -176,7 +176,7 @@ pub(super) fn public_words(call: &Call<'_>) -> usize {
         }
         // A setting of Redis that this server refuses may be a secret.
         "config" if call.row.name == "config|set" => {
-            let is_foreign = |pair: &[&[u8]]| Setting::known_name(pair[0]).is_none();
+            let is_foreign = |pair: &[&[u8]]| !Setting::is_live(pair[0]);
             call.args.chunks(2).position(is_foreign).map_or(all, |pair| 3 + 2 * pair)
         }
         _ if call.row.has(Flag::Wraps) => match call.wrapped() {

@@ -45,6 +45,7 @@ pub struct RedisState {
     /// A client has sent `SHUTDOWN`.
     pub wants_shutdown: bool,
     pub is_cluster_mode: bool,
+    pub(crate) node_settings: super::settings::NodeSettings,
     /// `--client-idle-timeout`, until `CONFIG SET timeout` changes it.
     pub idle_timeout: Duration,
     pub scripts: Scripts,
@@ -78,6 +79,7 @@ impl RedisState {
             latency: Latency::default(),
             wants_shutdown: false,
             is_cluster_mode: false,
+            node_settings: Default::default(),
             idle_timeout: config.client_idle_timeout,
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),

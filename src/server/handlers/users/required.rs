@@ -33,6 +33,8 @@ pub struct RequiredPassword {
     /// The version of the users that the history has seen.
     users_version: Index,
     stage: Stage,
+    /// The settings have all rules of `default`, which include these passwords.
+    is_declared: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -71,6 +73,9 @@ impl RequiredPassword {
 
     /// The passwords that `default` shall get. `None`: it keeps those that it has.
     fn change(&self, node: &Node) -> Option<Vec<PasswordHash>> {
+        if self.is_declared {
+            return None;
+        }
         let (default, setting) =
             (node.machine().users().get(DEFAULT_USER)?, hashes(&self.passwords));
         if default.needs_no_password() {
@@ -112,6 +117,7 @@ impl Access {
             history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords), logged),
             users_version: 0,
             stage: Stage::Settled,
+            is_declared: tuning.users.iter().any(|user| user.name == DEFAULT_USER),
         });
         required.begin(tuning.passwords.clone(), now);
     }

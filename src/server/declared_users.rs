@@ -1,0 +1,133 @@
+//! Writes the users of `user` and `aclfile` to the log after each start, where they differ from the
+//! cluster's. The node does not serve until then.
+//!
+//! A file in the data directory has the names that the last start declared. So a user that has left the
+//! settings is deleted, and one that `ACL SETUSER` has made stays.
+
+use super::Server;
+use crate::config::DeclaredUser;
+use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
+use crate::raft::INDEX_MAX;
+use crate::wal::{DECLARED_USERS_FILE, Disk};
+use log::{info, warn};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) struct DeclaredUsers {
+    /// The last one is next.
+    pending: Vec<WantedUser>,
+    record: PathBuf,
+    /// What the record has in the end, one name in each line.
+    names: String,
+}
+
+struct WantedUser {
+    name: String,
+    /// `None`: the user shall not exist.
+    rules: Option<Vec<u8>>,
+    proposed_at: Option<Instant>,
+}
+
+fn rules_from_scratch(user: &User) -> Vec<u8> {
+    [b"reset ", &user.rules()[..]].concat()
+}
+
+impl WantedUser {
+    fn change(&self) -> UsersChange<'_> {
+        match &self.rules {
+            Some(rules) => UsersChange::Set { name: &self.name, rules },
+            None => UsersChange::Delete { names: &self.name },
+        }
+    }
+
+    fn is_in(&self, users: &Users) -> bool {
+        users.get(&self.name).map(rules_from_scratch) == self.rules
+    }
+}
+
+impl DeclaredUsers {
+    /// `None`: neither this start nor the last has declared any.
+    #[cold]
+    pub(super) fn open(users: &[DeclaredUser], data_dir: &Path) -> Option<Self> {
+        let record = data_dir.join(DECLARED_USERS_FILE);
+        let (mut pending, mut names) = (Vec::new(), String::new());
+        for DeclaredUser { name, user } in users {
+            let rules = Some(rules_from_scratch(user));
+            pending.push(WantedUser { name: name.clone(), rules, proposed_at: None });
+            names += &format!("{name}\n");
+        }
+        let mut all_names = names.clone();
+        for name in fs::read_to_string(&record).unwrap_or_default().lines() {
+            if name != DEFAULT_USER && users.iter().all(|user| user.name != name) {
+                pending.push(WantedUser { name: name.to_owned(), rules: None, proposed_at: None });
+                all_names += &format!("{name}\n");
+            }
+        }
+        if pending.is_empty() {
+            return None;
+        }
+        // If this start is interrupted, the next one must know of the old and the new users.
+        save(&record, &all_names);
+        Some(DeclaredUsers { pending, record, names })
+    }
+
+    /// Changes the users by which the node judges clients meanwhile. New users are left out: a login
+    /// names the entry that has made its user, and would not outlast the real one.
+    pub(super) fn presume(&self, users: &mut Users) {
+        for wanted in &self.pending {
+            if users.get(&wanted.name).is_some() && !wanted.is_in(users) {
+                users.carry_out(wanted.change(), INDEX_MAX);
+            }
+        }
+    }
+}
+
+fn save(record: &Path, names: &str) {
+    let draft = record.with_extension("tmp");
+    let write = || -> io::Result<()> {
+        let mut file = File::create(&draft)?;
+        file.write_all(names.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&draft, record)
+    };
+    if let Err(error) = write() {
+        warn!(
+            "{}: {error}; a user that leaves the settings will need ACL DELUSER",
+            record.display()
+        );
+    }
+}
+
+impl<D: Disk> Server<D> {
+    /// Once a tick.
+    pub(super) fn write_declared_users(&mut self, now: Instant) {
+        let (Some(declared), node) = (&mut self.declared_users, self.replica.node()) else {
+            return;
+        };
+        if self.has_own_write || !node.has_caught_up_once() || !node.has_state() {
+            return;
+        }
+        while declared.pending.pop_if(|wanted| wanted.is_in(node.machine().users())).is_some() {}
+        let Some(next) = declared.pending.last_mut() else {
+            if !self.handlers.access.lacks_required_password(node) {
+                save(&declared.record, &declared.names);
+                self.declared_users = None;
+                self.replica.inputs().stop_presuming_users();
+            }
+            return;
+        };
+        match next.proposed_at {
+            Some(at) if now < at + RETRY_PAUSE => return,
+            Some(_) => warn!("the cluster has not taken the user {}; trying again", next.name),
+            None if next.rules.is_some() => info!("the user {} gets its declared rules", next.name),
+            None => info!("the user {} is no longer declared, and is deleted", next.name),
+        }
+        next.proposed_at = Some(now);
+        let command = Command::Users(next.change()).to_bytes();
+        self.submit_own_write(command);
+    }
+}

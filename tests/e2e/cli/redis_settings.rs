@@ -1,0 +1,252 @@
+//! A node that is started like a Redis: with its flags, its configuration file, and under its name.
+
+use crate::support::certificates::Certificates;
+use crate::support::processes::{Cluster, PATIENCE, await_condition, free_ports, run};
+use crate::support::resp::Resp;
+use raftkv::net::tls::TlsStream;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+fn path(cluster: &Cluster, name: &str) -> PathBuf {
+    fs::create_dir_all(cluster.data_dir(0)).unwrap();
+    cluster.data_dir(0).join(name)
+}
+
+fn redis_server(cluster: &Cluster, node: usize, args: &[&str]) -> Command {
+    fs::create_dir_all(cluster.data_dir(node)).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_srvraft"));
+    command.arg0("/bin/redis-server").env_clear().current_dir(cluster.data_dir(node));
+    command.args(["--bind", "127.0.0.1", "--port", &cluster.port(node)]).args(args);
+    command
+}
+
+fn start(cluster: &mut Cluster, args: &[&str]) {
+    cluster.start_command(0, redis_server(cluster, 0, args));
+}
+
+fn connect_to(address: &str) -> TcpStream {
+    await_condition("the port to be open", || TcpStream::connect(address).is_ok());
+    let stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream
+}
+
+fn client(cluster: &Cluster) -> Resp {
+    Resp::over(connect_to(&cluster.address(0)))
+}
+
+fn logged_in(cluster: &Cluster, credentials: &str) -> Resp {
+    let mut client = client(cluster);
+    await_condition("the login", || client.ask(&format!("AUTH {credentials}")) == "+OK");
+    client
+}
+
+#[test]
+fn a_file_with_includes_and_quotes_is_obeyed_and_the_log_names_the_rest_once() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let text = "\u{feff}# It's a comment.\r\nMaxMemory 1mb\r\nrequirepass \"a\\x41#\\\"\"\r\nsave 9 1\r\n\
+        save 60 5\r\nhz 20\r\ninclude *.part\r\ntimeout 7\r\nconnections-max 77\r\nloglevel warning\r\n";
+    fs::write(path(&cluster, "redis.conf"), text).unwrap();
+    fs::write(path(&cluster, "1.part"), "maxmemory 2m\nslowlog-max-len '9'").unwrap();
+    fs::write(path(&cluster, "2.part"), "maxmemory 30m").unwrap();
+    start(&mut cluster, &["redis.conf", "--timeout 70", "--bind", "127.0.0.1", "127.0.0.7"]);
+    let mut other = Resp::over(connect_to(&format!("127.0.0.7:{}", cluster.port(0))));
+    assert!(other.ask("GET a").starts_with("-NOAUTH"));
+    assert!(TcpStream::connect(format!("127.0.0.8:{}", cluster.port(0))).is_err());
+    let mut client = logged_in(&cluster, "aA#\"");
+    client.expect(&[
+        ("CONFIG GET maxmemory maxclients", "[maxclients 77 maxmemory 30000000]"),
+        ("CONFIG GET timeout slowlog-max-len hz", "[hz 20 slowlog-max-len 9 timeout 70]"),
+        ("CONFIG GET protected-mode loglevel", "[loglevel warning protected-mode yes]"),
+        ("CONFIG SET hz 30 appendonly no", "+OK"),
+        ("CONFIG GET hz appendonly", "[appendonly yes hz 30]"),
+    ]);
+    assert!(client.ask("CONFIG SET min-replicas-to-write 1").contains("needs a majority"));
+    assert!(client.ask("CONFIG SET dir /").contains("immutable"));
+    let log = cluster.log(0);
+    let named = log.lines().filter_map(|line| Some(line.split_once("no effect here: ")?.1));
+    assert_eq!(named.collect::<Vec<_>>(), ["save, hz", "appendonly"]);
+    assert!(!log.contains("INFO"), "{log}");
+    assert!(path(&cluster, "raftkv").is_dir());
+}
+
+#[test]
+fn what_cannot_be_obeyed_ends_the_start_with_its_place_and_without_secrets() {
+    let cluster = Cluster::stopped(1, &[]);
+    for (text, part) in [
+        ("hz 1\nrename-command CONFIG s3cret", "a.conf, line 2: rename-command: commands keep"),
+        ("replicaof 127.0.0.1 1", "--peers"),
+        ("requirepas s3cret", "did you mean requirepass?"),
+        ("requirepass s3cret word", "it takes one value, not 2"),
+        ("requirepass \"s3cret", "unbalanced quotes"),
+        ("user app on s3cret", "rule 2 of app: Syntax error"),
+        ("user app on\nuser app off", "declared twice"),
+        ("user default on nopass\nrequirepass s3cret", "lack the password of requirepass"),
+        ("aclfile missing", "cannot read missing"),
+        ("include missing", "cannot read missing"),
+        ("include a.conf", "include each other"),
+        ("dir missing", "dir 'missing'"),
+        ("databases 17", "always 16"),
+        ("appendonly yse", "'yes' or 'no'"),
+        ("tls-port 1\ntls-cert-file a\ntls-key-file b", "or tls-auth-clients no"),
+        ("tls-replication yes\nadvertise 127.0.0.1:1", "--tls-cert"),
+    ] {
+        fs::write(path(&cluster, "a.conf"), text).unwrap();
+        let (status, _, error) = run(&mut redis_server(&cluster, 0, &["a.conf"]));
+        assert!(error.contains(part) && !error.contains("s3cret"), "{text}: {error}");
+        assert_eq!(status, Some(2), "{text}");
+    }
+}
+
+#[test]
+fn declared_users_hold_from_the_first_request_and_follow_their_file_at_each_start() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let both = "user default off\nuser admin on >a ~* &* +@all\n";
+    let file = path(&cluster, "users.acl");
+    fs::write(&file, format!("{both}user app on >b ~app:* +set (~x +get)\nuser old on >c"))
+        .unwrap();
+    start(&mut cluster, &["--aclfile", "users.acl"]);
+    assert!(client(&cluster).ask("SET a 1").starts_with("-NOAUTH"));
+    let mut app = logged_in(&cluster, "app b");
+    app.expect(&[("SET app:1 1", "+OK"), ("GET x", "(nil2)")]);
+    assert!(app.ask("SET a 1").starts_with("-NOPERM"));
+    logged_in(&cluster, "admin a").expect(&[("ACL SETUSER made on", "+OK")]);
+
+    cluster.kill(0);
+    fs::write(&file, format!("{both}user app on >new ~* +get")).unwrap();
+    start(&mut cluster, &["--aclfile", "users.acl"]);
+    assert_ne!(client(&cluster).ask("AUTH app b"), "+OK");
+    logged_in(&cluster, "app new").expect(&[("GET app:1", "1")]);
+    logged_in(&cluster, "admin a").expect(&[("ACL USERS", "[admin app default made]")]);
+    assert_eq!(cluster.log(0).matches("the user admin gets").count(), 1);
+}
+
+#[test]
+fn a_single_node_grows_to_three_that_are_each_a_master_at_their_only_port() {
+    let mut cluster = Cluster::stopped(3, &[]);
+    let access = ["--requirepass", "p", "--user", "app", "on", ">word-1", "~*", "+@all", "-keys"];
+    start(&mut cluster, &access);
+    logged_in(&cluster, "app word-1").expect(&[("SET a 1", "+OK")]);
+    for node in 1..3 {
+        let mut command = redis_server(&cluster, node, &access);
+        command.env("RAFTKV_NAME", format!("raft-{node}"));
+        command.env("RAFTKV_PEERS", format!("raft-0={}", cluster.address(0)));
+        cluster.start_command(node, command);
+        let connect = || Resp::over(connect_to(&cluster.address(node)));
+        await_condition("the node to join", || connect().pipeline(&["AUTH p", "GET a"])[1] == "1");
+        assert!(connect().pipeline(&["AUTH app word-1", "ROLE"])[1].starts_with("[master"));
+    }
+}
+
+#[test]
+fn a_unix_socket_has_its_mode_outlasts_a_crash_and_may_be_the_only_listener() {
+    let mut cluster = Cluster::stopped(2, &[]);
+    let socket = std::env::temp_dir().join(format!("raftkv-{}.sock", std::process::id()));
+    let connect = || {
+        await_condition("the socket", || UnixStream::connect(&socket).is_ok());
+        let stream = UnixStream::connect(&socket).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        Resp::over(OwnedFd::from(stream).into())
+    };
+    let args = ["--port", "0", "--unixsocket", socket.to_str().unwrap(), "--unixsocketperm", "660"];
+    start(&mut cluster, &args);
+    let long = "x".repeat(1 << 20);
+    connect().expect(&[(&format!("SET a {long}"), "+OK"), ("CONFIG GET port", "[port 0]")]);
+    assert_eq!(fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o660);
+    assert!(connect().ask("CLIENT INFO").contains("flags=U"));
+    let tcp = fs::read_to_string("/proc/net/tcp").unwrap();
+    for file in fs::read_dir(format!("/proc/{}/fd", cluster.process_id(0))).unwrap().flatten() {
+        let target = fs::read_link(file.path()).unwrap_or_default();
+        let is_it = |inode| target.ends_with(format!("socket:[{inode}]"));
+        assert!(!tcp.lines().filter_map(|line| line.split_whitespace().nth(9)).any(is_it));
+    }
+    let (status, _, error) = run(&mut redis_server(&cluster, 1, &args));
+    assert!(status == Some(1) && error.contains("in use"), "{error}");
+
+    cluster.kill(0);
+    start(&mut cluster, &args[2..]);
+    let mut waiting = connect();
+    waiting.send_at_once(&["GET a", "BLPOP jobs 0"]);
+    assert!(waiting.hear() == long);
+    client(&cluster).expect(&[("RPUSH jobs one", ":1")]);
+    assert_eq!(waiting.hear(), "[jobs one]");
+    assert!(cluster.terminate(0).success() && !socket.exists());
+}
+
+#[test]
+fn the_tls_port_demands_tls_and_by_default_a_certificate_that_is_no_login() {
+    let (mut cluster, certificates) = (Cluster::stopped(1, &[]), Certificates::new());
+    let port = free_ports(1)[0];
+    let address = format!("127.0.0.1:{port}");
+    let file = |name| certificates.file(name).display().to_string();
+    let text = format!(
+        "tls-port {port}\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\nuser raft-2 on +@all",
+        file("raft-1.pem"),
+        file("raft-1-key.pem"),
+        file("ca.pem")
+    );
+    fs::write(path(&cluster, "a.conf"), text).unwrap();
+    let ask = |name: Option<&str>, command: &str| {
+        let mut stream =
+            TlsStream::connect(connect_to(&address), &certificates.of(name), "raft-1").unwrap();
+        stream.shake_hands().and_then(|()| writeln!(stream, "{command}")).ok()?;
+        BufReader::new(stream).lines().nth(1)?.ok()
+    };
+    for (args, anonymous, certified) in [
+        (&[][..], None, Some("default")),
+        (&["--port 0", "--tls-auth-clients no"], Some("default"), Some("default")),
+        (
+            &["--tls-auth-clients optional", "--tls-auth-clients-user CN"],
+            Some("default"),
+            Some("raft-2"),
+        ),
+        (&["--tls-protocols", "TLSv1.2"], None, None),
+    ] {
+        start(&mut cluster, &[&["a.conf"], args].concat());
+        assert_eq!(ask(None, "ACL WHOAMI").as_deref(), anonymous, "{args:?}");
+        assert_eq!(ask(Some("raft-2"), "ACL WHOAMI").as_deref(), certified, "{args:?}");
+        let mut plain = Resp::over(connect_to(&address));
+        plain.send(&["PING"]);
+        assert!(!plain.hear_all_text().contains("PONG"));
+        assert_eq!(TcpStream::connect(cluster.address(0)).is_err(), args.contains(&"--port 0"));
+        cluster.kill(0);
+    }
+}
+
+/// The file with the process id of a daemon, which is killed if its test fails.
+struct PidFile(PathBuf);
+
+impl PidFile {
+    fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(fs::read_to_string(&self.0).ok()?.trim().parse().ok()?)
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        if let Some(pid) = self.pid() {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+#[test]
+fn a_daemon_takes_its_settings_from_standard_input_and_has_a_log_file_and_a_pid_file() {
+    let cluster = Cluster::stopped(1, &[]);
+    let (input, pid_file) = (path(&cluster, "input"), PidFile(path(&cluster, "pid")));
+    fs::write(&input, "daemonize yes\npidfile pid\nlogfile log\nrequirepass p").unwrap();
+    let parent = redis_server(&cluster, 0, &["-"]).stdin(File::open(input).unwrap()).output();
+    assert!(parent.unwrap().status.success());
+    logged_in(&cluster, "p").expect(&[("SET a 1", "+OK")]);
+    kill_process(pid_file.pid().unwrap(), Signal::TERM).unwrap();
+    await_condition("the daemon to exit", || !pid_file.0.exists());
+    assert!(fs::read_to_string(path(&cluster, "log")).unwrap().contains("raft-0 ends"));
+}
