@@ -6,7 +6,7 @@ use super::{leave, recover};
 pub const SUMMARY: &str = "one node of a replicated key/value store";
 
 pub const USAGE: &str = "\
-srvraft [NAME] [--FLAG VALUE]...
+srvraft [FILE] [NAME] [--FLAG VALUE]...
        srvraft recover NAME [--data-dir DIR] --accept-loss-of NAME,...
        srvraft leave-if-scaled-down [NAME] [--data-dir DIR]";
 
@@ -17,9 +17,33 @@ Without NAME and --peers, it is a single node, raft-0, on 127.0.0.1:6000, with i
 NAME ends in the node's number, such as raft-0; the default is MINOMBREPOD or RAFTKV_NAME.
 Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.
 TIME is a number with ms, s, m or h; SIZE a number of bytes, or with KiB, MiB or GiB. KB, MB and
-GB mean the same. A switch also takes true and false, or yes and no. Redis's --port, --bind, --dir
-and --maxmemory work, too.
+GB mean the same. A switch also takes true and false, or yes and no.
+
+Redis's settings work as flags, too: --port 6379 --maxmemory 1gb --unixsocket PATH. FILE is a
+redis.conf, or - for standard input, and may also have these flags without their dashes. With
+FILE, or under the name redis-server or valkey-server, the node has Redis's defaults: port 6379
+on all addresses, protected mode, and its data in the subdirectory raftkv of --dir.
 ";
+
+/// The titles under which `--help` lists the flags, and the names of those.
+#[rustfmt::skip]
+const GROUPS: &[(&str, &str)] = &[
+    ("Usual flags", "listen data-dir peers advertise requirepass standalone-port memory-limit http \
+        log-level"),
+    ("Cluster", "cluster replicas auto-members learner heartbeat election lease-reads request-timeout \
+        stop-delay resolv-conf hosts"),
+    ("Access", "requirepass-file protected-mode join-password-file cluster-secret-file \
+        cluster-secret-optional local-admin audit audit-writes http-hosts http-keys"),
+    ("TLS", "tls-cert tls-key tls-ca tls-clients tls-peers"),
+    ("Redis clients", "sentinel-port sentinel-requirepass sentinel-requirepass-file cluster-enabled \
+        notify-keyspace-events direct-messages protect-queues script-timeout"),
+    ("Size of the data", "store-bytes-max maxmemory-policy evictable key-bytes-max value-bytes-max"),
+    ("Disk and history", "undo-time history-bytes history-time snapshot-log-bytes segment-bytes"),
+    ("Limits of connections", "connections-max client-idle-timeout client-pipeline-max \
+        client-outbox-bytes-max buffers-bytes-max unread-bytes-max unserved-bytes-max"),
+    ("Limits of replication", "append-bytes-max inflight-messages-max inflight-bytes-max \
+        uncommitted-bytes-max"),
+];
 
 /// What follows the flags: titles and texts.
 pub const CHAPTERS: &[(&str, &str)] = &[
@@ -28,6 +52,9 @@ pub const CHAPTERS: &[(&str, &str)] = &[
         "\
 A single node:
   srvraft
+
+In the place of a Redis:
+  srvraft /etc/redis/redis.conf
 
 One of three, on the machine 10.0.0.1 of a private network:
   srvraft raft-0 --listen 10.0.0.1:6000 --cluster-secret-file secret \\
@@ -71,7 +98,7 @@ cannot be written (INFO: log_lines_dropped), and logs the count as soon as it ca
         "Memory",
         "\
 A node stays within --memory-limit, which defaults to the memory of its container or machine.
-The store may have about three quarters of it, and counts 40 bytes for each key. Large requests,
+The store may have 13/16 of it less 16 MiB, and counts 40 bytes for each key. Large requests,
 replies and snapshots borrow what is free. A full store refuses growth, unless it may evict.
 ",
     ),
@@ -90,13 +117,31 @@ pub fn commands() -> [(&'static str, &'static str, Vec<&'static Flag>); 2] {
 }
 
 pub fn text() -> String {
-    let mut text = format!("srvraft: {SUMMARY}.\n\nUsage: {USAGE}\n\n{INTRODUCTION}\n");
-    let mut row = |usage: &str, help: &str| text.push_str(&format!("  {usage:<30} {help}\n"));
-    for flag in FLAGS {
-        row(&format!("--{} {}", flag.name, flag.value), &flag.described());
+    let mut text = format!("srvraft: {SUMMARY}.\n\nUsage: {USAGE}\n\n{INTRODUCTION}");
+    let row = |usage: &str, help: &str| format!("  {usage:<30} {help}\n");
+    for (title, names) in GROUPS {
+        text += &format!("\n{title}:\n");
+        for flag in names.split(' ').filter_map(|name| FLAGS.iter().find(|it| it.name == name)) {
+            text += &row(&format!("--{} {}", flag.name, flag.value), &flag.described());
+        }
     }
-    row("-h, --help", "this text");
-    row("-V, --version", "version, commit, and versions of the formats");
+    text += "\nAbout the program:\n";
+    text += &row("-h, --help", "this text");
+    text += &row("-V, --version", "version, commit, and versions of the formats");
     text.extend(CHAPTERS.iter().map(|(title, chapter)| format!("\n{title}:\n{chapter}")));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_flag_is_in_one_group() {
+        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let mut all: Vec<_> = FLAGS.iter().map(|flag| flag.name).collect();
+        grouped.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(grouped, all);
+    }
 }
