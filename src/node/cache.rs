@@ -178,6 +178,25 @@ impl Node {
         }
     }
 
+    /// As in Redis, a write raises the frequency of a key, unless it makes the key.
+    pub(crate) fn count_write(&mut self, db: Db, key: &[u8]) {
+        if self.cache.recency.as_ref().is_some_and(|it| it.counts_reads) && self.has_key(db, key) {
+            self.touch(db, key);
+        }
+    }
+
+    /// As far as this node has applied the log, which is enough for statistics.
+    pub(crate) fn has_key(&self, db: Db, key: &[u8]) -> bool {
+        let store = self.machine.store().database(db);
+        store.is_some_and(|store| store.string(key).is_some() || store.is_collection(key))
+    }
+
+    /// `None`: the policy counts none.
+    pub(crate) fn frequency(&self, db: Db, key: &[u8]) -> Option<u8> {
+        let recency = self.cache.recency.as_ref().filter(|it| it.counts_reads)?;
+        Some(recency.frequency(key_hash(db, key)))
+    }
+
     pub(crate) fn note_reported_reads(&mut self, hashes: &[u64]) {
         let now = self.recency_time();
         let Some(recency) = &mut self.cache.recency else { return };

@@ -10,7 +10,7 @@ const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo 
 
 const SUBCOMMANDS: &str = "acl|load acl|save client|capa client|import-source \
     command|getkeysandflags config|rewrite latency|graph latency|histogram memory|doctor \
-    memory|purge object|freq object|idletime object|refcount script|debug \
+    memory|purge object|idletime object|refcount script|debug \
     script|show";
 
 /// What the commands of Redis's modules have before their dot.

@@ -98,6 +98,8 @@ pub(crate) enum Local {
     Time,
     Config(ConfigQuery),
     Configure(Vec<Setting>),
+    /// `OBJECT FREQ` of this key.
+    Frequency(Vec<u8>),
     ResetStats,
     SlowLog(SlowLogQuery),
     Commands(CommandQuery),

@@ -185,3 +185,37 @@ fn a_policy_covers_only_the_keys_that_are_marked_as_evictable() {
     let info = cluster.info(0).expect("it answers");
     assert_eq!([&*info["maxmemory"], &*info["maxmemory_policy"]], ["1", "allkeys-random"]);
 }
+
+#[test]
+fn lfu_keeps_keys_that_were_often_used_long_ago_and_every_node_tells_their_frequency() {
+    let flags = [
+        "--maxmemory 1mb",
+        "--maxmemory-policy allkeys-lfu",
+        "--lfu-log-factor 0",
+        "--lfu-decay-time 0",
+    ];
+    let cluster = Cluster::start(3, &[&STEADY[..], &flags].concat());
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, (leader + 1) % 3);
+    client.expect(&[
+        ("MSET read 1 written 1 cold 1", "+OK"),
+        ("OBJECT FREQ cold", ":5"),
+        ("OBJECT FREQ missing", "(nil2)"),
+    ]);
+    client.pipeline(&["GET read", "SET written 2"].repeat(20));
+    for node in 0..3 {
+        let mut client = Resp::connect(&cluster, node);
+        await_condition("the reports of the uses", || {
+            client.pipeline(&["OBJECT FREQ read", "OBJECT FREQ written"]) == [":25", ":25"]
+        });
+    }
+    let value = "x".repeat(10_000);
+    for key in 0..400 {
+        client.pipeline(&[&format!("SET {key} {value}"), &format!("GET {key}")]);
+    }
+    client.expect(&[
+        ("MGET read written cold", "[1 2 (nil2)]"),
+        ("CONFIG SET maxmemory-policy allkeys-lru", "+OK"),
+    ]);
+    await_condition("the new policy", || client.ask("OBJECT FREQ read").starts_with("-ERR An LFU"));
+}

@@ -8,4 +8,5 @@ mod moving;
 mod python;
 mod queues;
 mod scripts;
+mod settings;
 mod suites;

@@ -25,7 +25,8 @@ const ROWS: &[Row] = &[
     logged("copy").below_level_7(|args| invoke_or(args, copy)),
     logged("touch").below_level_7(exists),
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
-        .doc("OBJECT ENCODING key|HELP", "what Redis would call the form of the value")
+        .doc("OBJECT ENCODING key|FREQ key|HELP",
+            "what Redis would call the form of the value, or how often the key is used")
         .with_subcommands(OBJECT),
     command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)],
         unknown_subcommand)
@@ -45,6 +46,9 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
     logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
+    command("object|freq", exactly(1), NoScript, "readonly no_touch @keyspace @read @slow",
+        &[key(0, Metadata)], |args| local(Local::Frequency(args.value()?.to_vec())))
+        .doc("OBJECT FREQ key", "the logarithmic counter of its uses, under an LFU policy"),
     command("object|help", exactly(0), Anywhere, "@keyspace @slow", &[],
         |_| local(Local::Subcommands("object")))
         .doc("OBJECT HELP", "this list"),
@@ -94,14 +98,14 @@ fn copy(args: &mut Args<'_>) -> Parsed {
     edits::edit(args)
 }
 
-/// Explains two of Redis's subcommands that cannot exist here.
+/// Explains one of Redis's subcommands that cannot exist here.
 fn object(args: &mut Args<'_>) -> Parsed {
-    let Some(name) = ["idletime", "freq"].into_iter().find(|name| args.accept(name)) else {
+    if !args.accept("idletime") {
         return unknown_subcommand(args);
-    };
+    }
     Err(match args.is_empty() {
-        true => wrong_number(&format!("object|{name}")),
-        false => "ERR it is not known here when and how often keys are read".to_owned(),
+        true => wrong_number("object|idletime"),
+        false => "ERR it is not known here when keys are read".to_owned(),
     })
 }
 

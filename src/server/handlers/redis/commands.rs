@@ -263,7 +263,7 @@ impl RedisHandler {
         })
     }
 
-    /// Tells eviction which keys the command reads. The store itself knows when a key was written.
+    /// Tells eviction which keys the command uses. The store itself knows when a key was written.
     #[inline(never)]
     fn touch_keys(&self, context: &mut Context<'_>, call: &Call<'_>) {
         if self.info.no_touch || call.row.has(redis::Flag::NoTouch) {
@@ -273,6 +273,8 @@ impl RedisHandler {
         for (key, access) in call.keys_with_access() {
             if access.is_some_and(|it| it.reads || !it.writes) {
                 context.node.touch(db, key);
+            } else if access.is_some() {
+                context.node.count_write(db, key);
             }
         }
     }
@@ -469,6 +471,7 @@ impl RedisHandler {
             Local::Why => context.say_about(self, &Question::Why),
             Local::Config(query) => context.say_about(self, &Question::Config(&query)),
             Local::Configure(settings) => self.configure(context, &settings),
+            Local::Frequency(key) => self.tell_frequency(context, &key),
             Local::ResetStats => {
                 context.shared.counts.reset_stats();
                 context.say_ok(self)

@@ -233,8 +233,8 @@ fn each_subcommand_that_exists_can_stand_in_a_rule() {
     for name in redis::SPECS.iter().filter(|spec| spec.has_subcommands()).map(|spec| spec.name) {
         for word in words.iter().filter(|word| !word.is_empty()) {
             let exists = match parse(&format!("{name} {word}")) {
-                // These two only explain why they cannot exist here.
-                _ if name == "object" && ["freq", "idletime"].contains(word) => false,
+                // This one only explains why it cannot exist here.
+                _ if name == "object" && *word == "idletime" => false,
                 TextCommand::Error(error) => error.contains("wrong number of arguments"),
                 _ => true,
             };

@@ -117,12 +117,8 @@ fn the_form_of_a_value_has_the_name_that_redis_gives_it() {
         let expected = format!("${} {encoding}", encoding.len());
         assert_eq!(client.ask("OBJECT ENCODING a"), expected, "{value}");
     }
-    let unknown = "-ERR it is not known here when and how often keys are read";
-    client.expect(&[
-        ("OBJECT ENCODING nothing", "$-1"),
-        ("OBJECT IDLETIME a", unknown),
-        ("OBJECT FREQ a", unknown),
-    ]);
+    let unknown = "-ERR it is not known here when keys are read";
+    client.expect(&[("OBJECT ENCODING nothing", "$-1"), ("OBJECT IDLETIME a", unknown)]);
 }
 
 #[test]

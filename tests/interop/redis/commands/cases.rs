@@ -4,7 +4,7 @@
 /// Cases whose last reply differs, each with the words of COMMANDS.md that say why.
 pub const DIFFERENT: &[(&str, &str)] = &[
     ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
-    ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `FREQ`, `IDLETIME`, `REFCOUNT` |"),
+    ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `IDLETIME`, `REFCOUNT` |"),
     ("SET a 1; MEMORY USAGE a", "`USAGE` is what the key counts towards `maxmemory`"),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
