@@ -19,6 +19,7 @@ mod restore_beside_clients;
 mod rewind;
 mod run_sh;
 mod single_node;
+mod takeover;
 mod undo;
 mod users;
 mod verify;

@@ -1,0 +1,260 @@
+//! A node that starts in the directory of a Redis. The stage `docker` has files of real servers.
+
+use crate::support::processes::{Cluster, PATIENCE, await_condition, run};
+use crate::support::redis_data::{contents, write_all_types};
+use crate::support::resp::Resp;
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const SRVRAFT: &str = env!("CARGO_BIN_EXE_srvraft");
+const APPEND_ONLY: [&str; 2] = ["--appendonly", "yes"];
+
+/// Database 0, with short strings and without a checksum.
+fn rdb<K: AsRef<str>>(pairs: &[(K, &str)]) -> Vec<u8> {
+    let mut bytes = b"REDIS0010\xfa\x09redis-ver\x057.0.0\xfe\x00".to_vec();
+    for (key, value) in pairs {
+        bytes.push(0);
+        for text in [key.as_ref(), value] {
+            bytes.push(text.len() as u8);
+            bytes.extend(text.bytes());
+        }
+    }
+    [&bytes[..], b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+fn aof(lines: &[&str]) -> String {
+    let command = |line: &&str| {
+        let words: Vec<_> =
+            line.split(' ').map(|it| format!("${}\r\n{it}\r\n", it.len())).collect();
+        format!("*{}\r\n{}", words.len(), words.concat())
+    };
+    lines.iter().map(command).collect()
+}
+
+struct RedisDir {
+    cluster: Cluster,
+    path: PathBuf,
+    program: PathBuf,
+}
+
+impl RedisDir {
+    fn with(name: &str, bytes: impl AsRef<[u8]>) -> Self {
+        let cluster = Cluster::stopped(1, &[]);
+        let dir = RedisDir { path: cluster.data_dir(0), cluster, program: SRVRAFT.into() };
+        dir.write(name, bytes);
+        dir
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        let path = self.path.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+
+    /// Kills the node if it runs.
+    fn start(&mut self, flags: &[&str]) {
+        if !self.cluster.running().is_empty() {
+            self.cluster.kill(0);
+        }
+        File::create(self.cluster.log_path(0)).unwrap();
+        let mut node = Command::new(&self.program);
+        node.arg0("redis-server").env_clear().current_dir(&self.path).args(flags);
+        node.args(["--bind", "127.0.0.1", "--port", &self.cluster.port(0)]);
+        node.args(["--http", "127.0.0.1:0"]);
+        self.cluster.start_command(0, node);
+    }
+
+    /// The first connection that the node accepts.
+    fn serve(&mut self, flags: &[&str]) -> Resp {
+        self.start(flags);
+        let mut stream = None;
+        await_condition("the node to listen", || {
+            stream = TcpStream::connect(self.cluster.address(0)).ok();
+            stream.is_some()
+        });
+        let stream = stream.unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        Resp::over(stream)
+    }
+
+    fn refuses(&mut self, flags: &[&str], cause: &str) {
+        self.start(flags);
+        assert_eq!(self.cluster.await_exit(0).code(), Some(1), "{cause}");
+        assert!(self.cluster.log(0).contains(cause), "{cause}: {}", self.cluster.log(0));
+    }
+
+    fn export(&self) {
+        let mut export = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        export.env_clear().args(["--servers", &self.cluster.address(0), "export"]);
+        let file = self.path.join("exported");
+        let (status, _, errors) = run(export.args(["--for", "redis-8.8", "--rdb"]).arg(&file));
+        assert_eq!(status, Some(0), "{errors}");
+        fs::rename(file, self.path.join("dump.rdb")).unwrap();
+    }
+
+    fn remove_own_data(&mut self) {
+        if !self.cluster.running().is_empty() {
+            self.cluster.kill(0);
+        }
+        fs::remove_dir_all(self.path.join("raftkv")).unwrap();
+    }
+}
+
+#[test]
+fn all_types_and_functions_arrive_once_and_behind_the_password() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&[]);
+    write_all_types(&mut client, "", 300, true);
+    let code = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
+    client.send(&["FUNCTION", "LOAD", code]);
+    assert_eq!(client.hear(), "lib");
+    let before = contents(&mut client, true);
+    dir.export();
+    dir.remove_own_data();
+    let file = fs::read(dir.path.join("dump.rdb")).unwrap();
+
+    let flags = ["--requirepass", "secret"];
+    let mut client = dir.serve(&flags);
+    assert!(client.ask("DBSIZE").starts_with("-NOAUTH"));
+    client.expect(&[("AUTH secret", "+OK"), ("FCALL seven 0", ":7")]);
+    assert_eq!(contents(&mut client, true), before);
+    client.expect(&[("FLUSHALL", "+OK")]);
+    dir.serve(&flags).expect(&[("AUTH secret", "+OK"), ("DBSIZE", ":0")]);
+    assert_eq!(fs::read(dir.path.join("dump.rdb")).unwrap(), file);
+}
+
+#[test]
+fn the_settings_choose_the_files_as_in_redis() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("from", "dump")]));
+    dir.write("other.rdb", rdb(&[("from", "other")]));
+    dir.write("old.aof", aof(&["SET from old"]));
+    dir.write("empty.aof", "");
+    dir.write("logs/appendonly.aof.1.base.rdb", rdb(&[("from", "base")]));
+    dir.write("logs/appendonly.aof.1.incr.aof", aof(&["APPEND from +more", "SET gone 1 PXAT 5"]));
+    dir.write(
+        "logs/appendonly.aof.manifest",
+        "file appendonly.aof.1.base.rdb seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n",
+    );
+    for (flags, value, keys) in [
+        ("--appenddirname logs", "dump", ":1"),
+        ("--dbfilename other.rdb", "other", ":1"),
+        ("--appendonly yes --appenddirname logs", "base+more", ":1"),
+        ("--appendonly yes --appendfilename old.aof", "old", ":1"),
+        ("--appendonly yes --appendfilename empty.aof", "(nil2)", ":0"),
+    ] {
+        let flags: Vec<_> = flags.split(' ').collect();
+        dir.serve(&flags).expect(&[("DBSIZE", keys), ("GET from", value)]);
+        dir.remove_own_data();
+    }
+}
+
+#[test]
+fn a_torn_last_transaction_is_left_out_unless_that_is_forbidden() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a 1", "MULTI", "SET a 2"]));
+    dir.refuses(&["--appendonly", "yes", "--aof-load-truncated", "no"], "ends within the write");
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "1")]);
+    dir.cluster.await_log(0, "ends within the write");
+}
+
+#[test]
+fn what_cannot_be_taken_ends_the_start_and_leaves_the_node_new() {
+    let whole = rdb(&[("colour", "blue")]);
+    let mut dir = RedisDir::with("dump.rdb", &whole[..whole.len() - 12]);
+    dir.refuses(&[], "dump.rdb is damaged");
+    dir.write("dump.rdb", "");
+    dir.refuses(&[], "it is empty");
+    dir.write("dump.rdb", &whole);
+    dir.refuses(&APPEND_ONLY, "start once with --appendonly no");
+    for (line, cause) in [
+        ("JSON.SET a $ 1", "raftkv lacks that command"),
+        ("SELECT 16", "the last database is 15"),
+        ("FUNCTION LOAD nonsense", "cannot load the functions"),
+        (&format!("SET {} 1", "k".repeat(70_000)), "--key-bytes-max"),
+        ("SETRANGE long 100000000 x", "do not fit into memory"),
+    ] {
+        dir.write("appendonly.aof", aof(&[line, "SET b 1"]));
+        dir.refuses(&["--appendonly", "yes", "--memory-limit", "96MiB"], cause);
+    }
+    dir.write("appendonlydir/appendonly.aof.1.incr.aof", aof(&["SET a 1"]));
+    dir.refuses(&APPEND_ONLY, "appendonly.aof.manifest");
+    dir.serve(&[]).expect(&[("KEYS *", "[colour]")]);
+}
+
+#[test]
+fn a_node_with_peers_begins_no_cluster_of_its_own() {
+    let mut cluster = Cluster::stopped(3, &[]);
+    fs::create_dir_all(cluster.data_dir(0)).unwrap();
+    fs::write(cluster.data_dir(0).join("dump.rdb"), rdb(&[("a", "1")])).unwrap();
+    cluster.start_node(0);
+    assert!(!cluster.await_exit(0).success());
+    cluster.await_log(0, "only a single node takes over");
+}
+
+#[test]
+fn a_stray_file_in_a_data_directory_only_gets_a_warning() {
+    let mut cluster = Cluster::start(1, &[]);
+    Resp::connect(&cluster, cluster.await_leader()).expect(&[("SET a own", "+OK")]);
+    cluster.kill(0);
+    fs::write(cluster.data_dir(0).join("dump.rdb"), rdb(&[("a", "1")])).unwrap();
+    cluster.start_node(0);
+    Resp::connect(&cluster, cluster.await_leader()).expect(&[("GET a", "own")]);
+    cluster.await_log(0, "dump.rdb is not loaded");
+}
+
+#[test]
+fn after_redis_has_written_again_a_person_chooses() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
+    dir.serve(&[]).expect(&[("INCR a", ":2")]);
+    // Neither a copy of the volume nor a backup of the node is a write of Redis.
+    dir.write("dump.rdb", rdb(&[("a", "1")]));
+    dir.serve(&APPEND_ONLY).expect(&[("INCR a", ":3")]);
+    dir.export();
+    dir.serve(&[]).expect(&[("INCR a", ":4")]);
+
+    dir.write("dump.rdb", rdb(&[("a", "9")]));
+    dir.refuses(&[], "dump.rdb is new or has changed");
+    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
+    dir.serve(&[]).expect(&[("GET a", "4")]);
+    dir.write("dump.rdb", rdb(&[("a", "9")]));
+    dir.remove_own_data();
+    dir.serve(&[]).expect(&[("GET a", "9")]);
+}
+
+#[test]
+fn a_start_that_is_killed_at_any_step_is_repeated() {
+    let pairs: Vec<_> = (0..50_000).map(|key| (format!("key:{key}"), "value")).collect();
+    let mut dir = RedisDir::with("dump.rdb", rdb(&pairs));
+    let own = dir.path.join("raftkv");
+    for prefix in ["LOCK", "takeover", "wal-", "snapshot-"] {
+        dir.start(&[]);
+        await_condition(prefix, || {
+            let mut entries = fs::read_dir(&own).into_iter().flatten().flatten();
+            entries.any(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
+        });
+        dir.cluster.kill(0);
+        await_condition("cltraft to end", || {
+            let lock = File::open(own.join("LOCK")).unwrap();
+            lock.try_lock().is_ok() && lock.unlock().is_ok()
+        });
+        dir.serve(&[]).expect(&[("DBSIZE", ":50000")]);
+        dir.remove_own_data();
+    }
+}
+
+#[test]
+fn without_cltraft_only_a_node_that_has_data_starts() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
+    let alone =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("srvraft-{}", fastrand::u64(..)));
+    fs::hard_link(SRVRAFT, &alone).unwrap();
+    dir.program.clone_from(&alone);
+    dir.refuses(&[], "dump.rdb is not read");
+    dir.program = SRVRAFT.into();
+    dir.serve(&[]).expect(&[("INCR a", ":2")]);
+    dir.program.clone_from(&alone);
+    dir.serve(&[]).expect(&[("GET a", "2")]);
+    fs::remove_file(alone).unwrap();
+}
