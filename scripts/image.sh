@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Builds the two images from static binaries for this machine's architecture. Two builds of one commit
+# Builds the images from static binaries for this machine's architecture. Two builds of one commit
 # have the same digest. Sourced by run.sh.
 #
 # A builder records its own time: in every file and folder that it makes, and in the image's
@@ -32,10 +32,10 @@ image_tar() {
 # The folder with the files of an image.
 image_folder() { printf '%s/images/%s\n' "$TARGET_DIR" "$1"; }
 
-# image_dockerfile server|client: this part of docker/Dockerfile. Its files come from an archive, and not
+# image_dockerfile STAGE: this part of docker/Dockerfile. Its files come from an archive, and not
 # from a build in a container.
 image_dockerfile() {
-    sed -n -e '/^ARG BASE=/p' -e "/^FROM .* AS $1\$/,/^\$/p" "$ROOT/docker/Dockerfile" |
+    sed -n -e '/^ARG \(BASE\|DEBIAN\|REDIS_BASE\)=/p' -e "/^FROM .* AS $1\$/,/^\$/p" "$ROOT/docker/Dockerfile" |
         sed -e 's|^COPY --from=build /[a-z]* /$|ADD files.tar /|' -e '/^COPY /d'
 }
 
@@ -59,7 +59,7 @@ image_files() {
     rm -rf "$files"
 }
 
-# image_build TAG server|client ARGUMENT...
+# image_build TAG server|client|redis ARGUMENT...
 image_build() {
     local tag=$1 folder log
     folder=$(image_folder "$2")
@@ -108,6 +108,24 @@ client_base() {
         complain "(it works the same, but has no shell and no nc; RAFTKV_CLIENT_BASE names another base)"
         printf 'scratch\n'
     fi
+}
+
+# redis_image_files BINARIES [BASE]: the context of the image that takes Redis's place. Without BASE,
+# its build pulls Debian and installs the client.
+redis_image_files() {
+    local folder files
+    folder=$(image_folder redis)
+    mkdir -p "$folder"
+    if [[ -n ${2-} ]]; then
+        image_dockerfile redis | sed "s|^ARG REDIS_BASE=.*|ARG REDIS_BASE=$2|"
+    else
+        image_dockerfile 'redis\(-base\)\?'
+    fi >"$folder/Dockerfile"
+    files=$(mktemp -d)
+    "$ROOT/docker/redis/install.sh" "$1" "$files"
+    rm -f "$folder/files.tar"
+    (cd "$files" && image_tar "$folder/files.tar" 0 usr)
+    rm -rf "$files"
 }
 
 images_build() {

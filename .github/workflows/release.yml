@@ -57,9 +57,9 @@ jobs:
       - run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
-      - name: Push both images for this architecture
+      - name: Push the images for this architecture
         run: |
-          for target in server client; do
+          for target in server client redis; do
             image=$REGISTRY/${GITHUB_REPOSITORY,,}/$target:${GITHUB_REF_NAME#v}-${RUNNER_ARCH,,}
             docker build --file docker/Dockerfile --target "$target" --tag "$image" \
               --build-arg "VERSION=${GITHUB_REF_NAME#v}" --build-arg "REVISION=${GITHUB_SHA::12}" \
@@ -84,9 +84,10 @@ jobs:
       - name: Give each image one tag for both architectures, and push a chart that names those tags
         run: |
           repository=$REGISTRY/${GITHUB_REPOSITORY,,} version=${GITHUB_REF_NAME#v}
-          for target in server client; do
+          for target in server client redis; do
             image=$repository/$target:$version
             docker buildx imagetools create --tag "$image" "$image-x64" "$image-arm64"
+            [[ $target != redis ]] || continue
             sed --in-place "s|^  $target: .*|  $target: $image|" kubernetes/chart/{values,Chart}.yaml
             grep --fixed-strings "$image" kubernetes/chart/values.yaml
           done

@@ -1,0 +1,58 @@
+#!/bin/bash
+# Runs srvraft under this script's name, which gives it Redis's defaults, and as the user redis. The
+# entry point cannot drop the privileges, because many services start the server from `sh -c`.
+set -euo pipefail
+
+SERVER=/usr/local/libexec/${0##*/}
+AS_REDIS=(setpriv --reuid redis --regid redis --clear-groups --no-new-privs)
+
+# setting NAME ARGUMENT...: the last value in the configuration file and the flags.
+setting() {
+    local name=$1 value=
+    shift
+    if [[ -f ${1-} ]]; then
+        value=$(sed -En "s/^\s*$name\s+[\"']?(.*[^\"'[:space:]]).*/\1/Ip" "$1")
+    fi
+    while (($#)); do
+        case $1 in
+            "--$name") value=${2-} ;;
+            "--$name"[=\ ]*) value=${1#"--$name"?} ;;
+        esac
+        shift
+    done
+    printf '%s\n' "${value##*$'\n'}"
+}
+
+# A bind mount may hold other files too, and those keep their owner.
+own_data() {
+    local dir snapshot log logs path
+    dir=$(setting dir "$@") snapshot=$(setting dbfilename "$@")
+    log=$(setting appendfilename "$@") logs=$(setting appenddirname "$@")
+    dir=${dir:-$PWD}
+    [[ -d $dir && ! $dir -ef / ]] || return 0
+    find "$dir/" -maxdepth 0 ! -user redis -exec chown redis {} + || "${AS_REDIS[@]}" test -w "$dir" ||
+        return
+    for path in "$dir"/{raftkv,"${snapshot:-dump.rdb}","${log:-appendonly.aof}","${logs:-appendonlydir}"}; do
+        [[ ! -e $path ]] || find "$path" ! -user redis -exec chown --no-dereference redis {} + ||
+            "${AS_REDIS[@]}" test -r "$path" || return
+    done
+}
+
+stay_root() { printf '%s: warning: the server runs as root, because %s\n' "${0##*/}" "$1" >&2; }
+
+read -ra extra_flags <<<"${VALKEY_EXTRA_FLAGS-}"
+set -- "$@" "${extra_flags[@]}"
+
+# Other users of the host must not read the data in a bind mount.
+[[ $(umask) != 0022 ]] || umask 0077
+
+if ((EUID == 0)) && [[ -z ${SKIP_DROP_PRIVS-} ]]; then
+    if ! "${AS_REDIS[@]}" true 2>/dev/null; then
+        stay_root "the container lacks the capabilities SETUID and SETGID"
+    elif [[ -z ${SKIP_FIX_PERMS-} ]] && ! own_data "$@"; then
+        stay_root "its data cannot be given to the user redis"
+    else
+        exec "${AS_REDIS[@]}" "$SERVER" "$@"
+    fi
+fi
+exec "$SERVER" "$@"

@@ -1,0 +1,102 @@
+"""Real servers fill the services of compose.yaml. Then only the image changes."""
+
+from project import HERE, ORIGINAL, PASSWORD, RAFTKV, Project, check, run
+
+SERVICES = ["bind-mount", "anonymous", "flags", "valkey-shell", "few-capabilities", "redis-shell", "locked-down"]
+APPEND_ONLY = ["valkey-shell", "locked-down"]
+WRITES = r"""
+SET string value PXAT 4102444800000
+RPUSH list a b c
+HSET hash field 1
+HPEXPIREAT hash 4102444800000 FIELDS 1 field
+SADD set member
+ZADD sorted 1.5 member
+XADD stream 1-1 field value
+XGROUP CREATE stream group 0
+XREADGROUP GROUP group worker STREAMS stream >
+FUNCTION LOAD "#!lua name=lib\nredis.register_function('hello', function() return 'from a function' end)"
+SELECT 3
+SET elsewhere 3
+SAVE
+"""
+READS = """
+DBSIZE
+MGET string unsaved
+PEXPIRETIME string
+LRANGE list 0 -1
+HGETALL hash
+HPEXPIRETIME hash FIELDS 1 field
+SMEMBERS set
+ZRANGE sorted 0 -1 WITHSCORES
+XRANGE stream - +
+XPENDING stream group
+FCALL hello 0
+SELECT 3
+GET elsewhere
+"""
+HASHES = "find . -name raftkv -prune -o -type f -exec sha256sum {} +"
+
+
+def client(service: str) -> str:
+    return f"redis-cli -a {PASSWORD}" if service.endswith("-shell") else "redis-cli"
+
+
+def fill(project: Project, service: str) -> str:
+    # The last line keeps the server from saving again, so only append-only files have the key before it.
+    unsaved = "SELECT 0\nSET unsaved 1\n" if service in APPEND_ONLY else ""
+    replies = project.shell(service, client(service), f'{WRITES}{unsaved}CONFIG SET save ""\n')
+    contents = project.shell(service, client(service), READS)
+    assert "ERR" not in replies + contents and "from a function" in contents, replies + contents
+    return contents
+
+
+def server_users(project: Project, service: str) -> list[str]:
+    processes = run("docker", "top", project.container(service), "-o", "uid,pid,comm").splitlines()
+    return [line.split()[0] for line in processes if line.endswith("-server")]
+
+
+def swap(project: Project) -> None:
+    project.up(ORIGINAL)
+    contents = {service: fill(project, service) for service in SERVICES}
+    hashes = {service: project.shell(service, HASHES) for service in SERVICES}
+    project.up(RAFTKV)
+    for service in SERVICES:
+        remote = f"{client(service)} -h {service}"
+        check(f"{service}: the application finds its data", project.shell("app", remote, READS), contents[service])
+        check(f"{service}: it writes", project.shell("app", f"{remote} incr new"), "1")
+        assert "raft_name:raft-0" in project.shell("app", f"{remote} info everything")
+        check(f"{service}: Redis's files are unchanged", project.shell(service, HASHES), hashes[service])
+        user = "1234" if service == "locked-down" else "999"
+        check(f"{service}: the server is unprivileged", server_users(project, service), [user])
+    check("the server replaces its shell", project.shell("redis-shell", "cat /proc/1/comm"), "redis-server")
+    check("a password is demanded", project.shell("app", "redis-cli -h redis-shell get string")[:6], "NOAUTH")
+
+
+def go_back_and_forth(project: Project) -> None:
+    """Follows the manual, with a service of each kind."""
+    both = ["flags", "locked-down"]
+    export = "cltraft export --for redis-7.4 --rdb"
+    project.shell("flags", f"mv dump.rdb dump.rdb.old && {export} dump.rdb")
+    project.shell("locked-down", f"mv appendonlydir appendonlydir.old && {export} appendonly.aof")
+    project.up(ORIGINAL, *both)
+    for service in both:
+        replies = project.shell(service, "redis-cli", "INCR new\nSAVE\n")
+        check(f"{service}: Redis has the write of raftkv", replies, "2\nOK")
+    project.compose("stop", *both)
+    project.write(".env", f"IMAGE={RAFTKV}\n")
+    for service in both:
+        errors = project.compose("run", "--rm", service, status=1)
+        check(f"{service}: outdated data are not served", "is new or has changed" in errors, True)
+        project.compose("run", "--rm", service, "mv", "raftkv", "raftkv.old")
+    project.up(RAFTKV, *both)
+    for service in both:
+        check(f"{service}: raftkv has the write of Redis", project.shell(service, "redis-cli incr new"), "3")
+
+
+def test() -> None:
+    project = Project("services", depends_on=[])
+    project.write("compose.yaml", (HERE / "compose.yaml").read_text())
+    project.write("redis.conf", "dir /data\nappendonly yes\nmaxmemory 64mb\nmaxmemory-policy allkeys-lru\n")
+    with project:
+        swap(project)
+        go_back_and_forth(project)
