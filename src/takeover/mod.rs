@@ -12,8 +12,11 @@ pub(crate) use redis_files::RedisFiles;
 
 use crate::config::{Config, Tuning};
 use crate::wal::{Disk, FileDisk, holds_snapshot};
+use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
+use rustix::process::{Pid, WaitOptions, waitpid};
+use std::ffi::CStr;
+use std::io;
 use std::path::Path;
-use std::process::Command;
 
 /// The file in the data directory that lists what was taken over. It is written before the data.
 pub(crate) const RECEIPT_FILE: &str = "takeover";
@@ -33,13 +36,13 @@ pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
         return Ok(());
     };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
-    let why = match Command::new(&program).args(plan::arguments(config, &files)).status() {
-        Ok(status) if status.success() => return Ok(()),
-        Ok(status) if status.code() == Some(EXIT_REFUSED.into()) => {
+    let why = match execute(&plan::command_line(&program, config, &files)) {
+        Ok(Some(0)) => return Ok(()),
+        Ok(Some(status)) if status == i32::from(EXIT_REFUSED) => {
             let dir = files.dir.display();
             return Err(format!("Redis's files in {dir} are not taken over: the cause is above"));
         }
-        Ok(status) if status.code().is_none() => "was killed, perhaps for lack of memory".into(),
+        Ok(None) => "was killed, perhaps for lack of memory".into(),
         Ok(_) => "has failed, and may be of another version".into(),
         Err(error) => format!("cannot be run: {error}"),
     };
@@ -49,6 +52,19 @@ pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     }
     log::warn!("{what}. The node starts with its own data");
     Ok(())
+}
+
+/// Returns the exit status, unless a signal has ended the program. The program gets no environment.
+fn execute(mut command_line: &[u8]) -> io::Result<Option<i32>> {
+    let mut words = Vec::new();
+    while let Ok(word) = CStr::from_bytes_until_nul(command_line) {
+        command_line = &command_line[word.count_bytes() + 1..];
+        words.push(word);
+    }
+    let (actions, attributes) = (PosixSpawnFileActions::init()?, PosixSpawnAttr::init()?);
+    let child = posix_spawnp::<_, &CStr>(words[0], &actions, &attributes, &words, &[])?;
+    let ended = waitpid(Pid::from_raw(child.as_raw()), WaitOptions::empty())?;
+    Ok(ended.and_then(|(_, status)| status.exit_status()))
 }
 
 /// A takeover that was interrupted leaves its receipt, but no snapshot.

@@ -5,7 +5,7 @@ use super::RedisFiles;
 use crate::config::Config;
 use crate::kv::Limits;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 const FLAG: &str = concat!("--take-over-for-", env!("CARGO_PKG_VERSION"));
@@ -22,11 +22,10 @@ pub(crate) struct TakeoverPlan {
     pub memory_limit_bytes: usize,
 }
 
-/// In the order in which [`TakeoverPlan::from_arguments`] reads them. One text is split, because that
-/// takes the least code in the server. No argument of a program can have a zero byte.
-pub(super) fn arguments(config: &Config, files: &RedisFiles) -> Vec<OsString> {
+/// Each word ends in a zero byte. [`TakeoverPlan::from_arguments`] reads them in the same order.
+pub(super) fn command_line(program: &Path, config: &Config, files: &RedisFiles) -> Vec<u8> {
     let text = format!(
-        "{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}",
+        "{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0",
         files.dbfilename,
         files.appendonly,
         files.appendfilename,
@@ -40,11 +39,9 @@ pub(super) fn arguments(config: &Config, files: &RedisFiles) -> Vec<OsString> {
         config.limits.value_bytes_max,
         config.memory_limit.unwrap_or(usize::MAX),
     );
-    let mut words = vec![FLAG.into(), (&files.dir).into(), (&config.data_dir).into()];
-    for word in text.split('\0') {
-        words.push(word.into());
-    }
-    words
+    let [program, dir, data_dir] =
+        [program, &files.dir, &config.data_dir].map(|path| path.as_os_str().as_encoded_bytes());
+    [program, FLAG.as_bytes(), dir, data_dir, text.as_bytes()].join(&0)
 }
 
 impl TakeoverPlan {
