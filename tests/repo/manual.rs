@@ -64,6 +64,16 @@ fn every_link_and_anchor_resolves() {
 }
 
 #[test]
+fn the_index_lists_every_page() {
+    let docs = Path::new(ROOT).join("docs");
+    let index = docs.join("README.md");
+    let listed: Vec<PathBuf> = links(&read(&index)).iter().map(|link| docs.join(link)).collect();
+    for page in pages().iter().filter(|page| page.starts_with(&docs) && **page != index) {
+        assert!(listed.contains(page), "docs/README.md has no link to {}", page.display());
+    }
+}
+
+#[test]
 fn a_broken_link_is_noticed() {
     let readme = Path::new(ROOT).join("README.md");
     for link in ["docs/none.md", "docs/none.md#tls", "docs/guides/operations.md#none", "#none"] {
