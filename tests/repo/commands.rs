@@ -1,4 +1,5 @@
-//! The tables in `COMMANDS.md` are those of the code. `UPDATE=1 cargo test --test repo commands` writes them.
+//! The tables of commands in the manual are those of the code.
+//! `UPDATE=1 cargo test --test repo commands` writes them.
 
 use raftkv::kv::Limits;
 use raftkv::protocol::acl::names_in;
@@ -8,10 +9,67 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/COMMANDS.md");
+const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/upgrades.md");
 const DOCUMENT: &str = include_str!("../../COMMANDS.md");
 const REDIS_COMMANDS: &str = include_str!("redis_commands.txt");
 /// Every command is in one of them.
 const CATEGORIES: [&str; 2] = ["fast", "slow"];
+/// ACL categories. Other commands, and those with subcommands, keep rows that say what they do here.
+const GROUPS: &str = "string bitmap hyperloglog hash list set sortedset geo stream keyspace transaction pubsub connection";
+
+fn listed(names: &[&str]) -> String {
+    format!("`{}`", names.join("`, `").to_ascii_uppercase())
+}
+
+/// The table of all commands, divided for the manual.
+struct Tables {
+    /// Only the names of the commands that behave as in Redis.
+    same: String,
+    different: String,
+    levels: String,
+}
+
+fn tables() -> Tables {
+    let all = markdown_table();
+    let mut tables = Tables {
+        same: "| group | commands |\n|---|---|\n".to_owned(),
+        different: all.split_inclusive('\n').take(2).collect(),
+        levels: "| from level | commands |\n|---|---|\n".to_owned(),
+    };
+    let group_of: BTreeMap<String, &str> = GROUPS
+        .rsplit(' ')
+        .flat_map(|group| names_in(group).into_iter().map(move |name| (name, group)))
+        .collect();
+    let mut same: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut levels: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+    for row in all.lines().skip(2) {
+        let name = row["| `".len()..].split([' ', '`']).next().expect("a name");
+        let mut row = row.strip_suffix(" |").expect("a row");
+        if let Some((rest, level)) =
+            row.split_once(" Needs [feature level](docs/guides/upgrades.md) ")
+        {
+            levels
+                .entry(level.trim_end_matches('.').parse().expect("a level"))
+                .or_default()
+                .push(name);
+            row = rest;
+        }
+        let is_in_redis = REDIS_COMMANDS.lines().any(|it| it.eq_ignore_ascii_case(name));
+        match group_of.get(&name.to_lowercase()) {
+            Some(group) if row.ends_with('|') && is_in_redis => {
+                same.entry(group).or_default().push(name)
+            }
+            _ => tables.different += &format!("{row} |\n"),
+        }
+    }
+    for group in GROUPS.split(' ') {
+        tables.same += &format!("| {group} | {} |\n", listed(&same[group]));
+    }
+    for (level, names) in levels {
+        tables.levels += &format!("| {level} | {} |\n", listed(&names));
+    }
+    tables
+}
 
 /// The commands of Redis that the table lacks, and the missing subcommands of those that it has.
 fn missing_commands() -> String {
@@ -27,7 +85,6 @@ fn missing_commands() -> String {
             Some(_) => {}
         }
     }
-    let listed = |names: &[&str]| format!("`{}`", names.join("`, `").to_ascii_uppercase());
     let mut table = format!("| missing | names |\n|---|---|\n| commands | {} |\n", listed(&absent));
     for (command, words) in lacking {
         table += &format!("| subcommands of {} | {} |\n", listed(&[command]), listed(&words));
@@ -35,19 +92,25 @@ fn missing_commands() -> String {
     table
 }
 
-/// One test writes both, because two would overwrite each other's page.
+/// One test writes all, because two would overwrite each other's page.
 #[test]
 fn the_page_has_the_tables_of_the_code() {
-    let page = fs::read_to_string(PAGE).expect("the page exists");
+    let Tables { same, different, levels } = tables();
+    check_tables(PAGE, &[same, different, missing_commands()]);
+    check_tables(UPGRADES, &[levels]);
+}
+
+fn check_tables(path: &str, tables: &[String]) {
+    let page = fs::read_to_string(path).expect("the page exists");
     let mut expected = page.clone();
-    for (header, table) in [("| command |", markdown_table()), ("| missing |", missing_commands())]
-    {
+    for table in tables {
+        let header = table.lines().next().expect("a header");
         let start = expected.find(header).expect("the table has a header");
         let end = start + expected[start..].find("\n\n").expect("text follows the table") + 1;
-        expected.replace_range(start..end, &table);
+        expected.replace_range(start..end, table);
     }
     if env::var_os("UPDATE").is_some() {
-        return fs::write(PAGE, expected).expect("a page");
+        return fs::write(path, expected).expect("a page");
     }
     let advice = "UPDATE=1 cargo test --test repo commands writes the tables";
     for (row, expected) in page.lines().zip(expected.lines()) {
