@@ -60,7 +60,10 @@ impl<D: Disk> Server<D> {
         if handler.is_none() && self.peers.certificates().is_some() && self.net.is_closed(conn) {
             return;
         }
-        let mut handler = handler.unwrap_or(Handler::Undecided);
+        let mut handler = handler.unwrap_or_else(|| {
+            self.hold_for_declared_user(conn, now);
+            Handler::Undecided
+        });
         self.admission.serve(conn, now);
         self.expect_input(self.unread(conn), handler.pending_bytes(), now);
         let pause = loop {
@@ -128,10 +131,6 @@ impl<D: Disk> Server<D> {
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {
             Handler::Undecided => {
-                // A certificate is judged only once, so its user has to exist by then.
-                if self.declared_users.is_some() && net.is_named_at_tls_port(conn) {
-                    handlers.access.penalties.hold_until(conn, now + config.request_timeout);
-                }
                 (peers.judge_encryption(net, conn), first_login(replica.node(), net, conn))
             }
             Handler::Http => (Ok(()), first_login(replica.node(), net, conn)),

@@ -7,6 +7,8 @@
 use super::Server;
 use crate::config::DeclaredUser;
 use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
+use crate::net::ConnId;
+use crate::protocol::acl::is_administrator;
 use crate::raft::INDEX_MAX;
 use crate::wal::{DECLARED_USERS_FILE, Disk};
 use log::{info, warn};
@@ -23,6 +25,8 @@ pub(super) struct DeclaredUsers {
     record: PathBuf,
     /// What the record has in the end, one name in each line.
     names: String,
+    /// Once these users are written, nobody is an administrator without a password.
+    restricts_default: bool,
 }
 
 struct WantedUser {
@@ -72,7 +76,10 @@ impl DeclaredUsers {
         }
         // If this start is interrupted, the next one must know of the old and the new users.
         save(&record, &all_names);
-        Some(DeclaredUsers { pending, record, names })
+        let restricts_default = users.iter().any(|DeclaredUser { name, user }| {
+            name == DEFAULT_USER && !(user.needs_no_password() && is_administrator(user))
+        });
+        Some(DeclaredUsers { pending, record, names, restricts_default })
     }
 
     /// Changes the users by which the node judges clients meanwhile. New users are left out: a login
@@ -103,6 +110,21 @@ fn save(record: &Path, names: &str) {
 }
 
 impl<D: Disk> Server<D> {
+    /// Whether the settings close a cluster whose log may still leave it open. Other nodes then have to
+    /// authenticate from the start, or anybody could join and copy the data.
+    pub(super) fn awaits_logins(&self) -> bool {
+        self.handlers.access.lacks_required_password(self.replica.node())
+            || self.declared_users.as_ref().is_some_and(|it| it.restricts_default)
+    }
+
+    /// The certificate of a new client is judged only once, so its user has to exist by then.
+    #[cold]
+    pub(super) fn hold_for_declared_user(&mut self, conn: ConnId, now: Instant) {
+        if self.declared_users.is_some() && self.net.is_named_at_tls_port(conn) {
+            self.handlers.access.penalties.hold_until(conn, now + self.config.request_timeout);
+        }
+    }
+
     /// Once a tick.
     pub(super) fn write_declared_users(&mut self, now: Instant) {
         let (Some(declared), node) = (&mut self.declared_users, self.replica.node()) else {

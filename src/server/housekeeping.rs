@@ -97,10 +97,10 @@ impl<D: Disk> Server<D> {
 
     /// Goes on with what operators have asked for with Redis's commands and flags.
     pub(super) fn serve_operators(&mut self, now: Instant) {
+        let is_awaited = self.awaits_logins();
         let super::Handlers { all, redis, access, requests, .. } = &mut self.handlers;
         let mut resumed = access.set_required_password(requests, self.replica.inputs(), now);
         let (node, storage) = (self.replica.node(), self.replica.storage());
-        let is_awaited = access.lacks_required_password(node);
         self.peers.set_required_passwords(access.required_passwords(), is_awaited);
         let snapshots = Snapshots {
             newest: storage.newest_snapshot.map_or(0, |file| file.position.index),

@@ -233,7 +233,7 @@ impl<D: Disk> Server<D> {
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let history = self.config.data_dir.join(PASSWORDS_FILE);
         access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
-        self.peers.set_required_passwords(&tuning.passwords, access.lacks_required_password(node));
+        self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());
         self.peers.follow(&mut self.net, node, now);

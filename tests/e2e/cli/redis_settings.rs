@@ -147,6 +147,26 @@ fn a_single_node_grows_to_three_that_are_each_a_master_at_their_only_port() {
 }
 
 #[test]
+fn with_declared_users_a_node_needs_masterauth_to_join_even_before_the_log_has_them() {
+    let users = ["--user default off", "--user admin on >a ~* &* +@all"];
+    let mut cluster = Cluster::with_joiners(4, 3, &users);
+    cluster.start_node(0);
+    cluster.start_node(3);
+    cluster.await_log(3, "it refuses this node");
+    cluster.kill(3);
+    cluster.start_node(1);
+    cluster.start_node(2);
+    logged_in(&cluster, "admin a").expect(&[("SET a 1", "+OK")]);
+    let mut command = cluster.command(3);
+    command.args(["--masterauth", "a"]);
+    cluster.start_command(3, command);
+    let connect = || Resp::over(connect_to(&cluster.address(3)));
+    await_condition("the node to join", || {
+        connect().pipeline(&["AUTH admin a", "GET a"])[1] == "1"
+    });
+}
+
+#[test]
 fn a_unix_socket_has_its_mode_outlasts_a_crash_and_may_be_the_only_listener() {
     let mut cluster = Cluster::stopped(2, &[]);
     let socket = std::env::temp_dir().join(format!("raftkv-{}.sock", std::process::id()));
