@@ -13,9 +13,10 @@ use std::{env, fs};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// No program is found, and a pattern that matches no file is an error.
+/// No program is found, and a pattern that matches no file is an error. The reader has set the
+/// password that the Compose files use.
 const PRELUDE: &str = r#"
-set -u; shopt -s failglob; PATH=/nonexistent; HOME=/expanded-tilde
+set -u; shopt -s failglob; PATH=/nonexistent; HOME=/expanded-tilde; REDIS_PASSWORD=secret
 record() { local IFS=$'\x1f'; printf '%s\x1e' "$*" >> ../calls; }
 command_not_found_handle() { record "$@"; }
 cd() { record cd "$@"; }
