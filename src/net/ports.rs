@@ -99,6 +99,10 @@ impl Net {
         }
     }
 
+    pub(crate) fn is_main_standalone(&self) -> bool {
+        self.acceptor.port.is_standalone()
+    }
+
     pub(crate) fn entrance_of(&self, conn: ConnId) -> Entrance {
         self.known(conn).map_or(Entrance::Tcp, |known| known.entrance)
     }

@@ -46,6 +46,10 @@ impl<D: Disk> Server<D> {
             }
             (Service::Stalled, _) => info!("{name} serves clients again"),
             (Service::Starting | Service::Restoring, _) => {
+                // Scripts and test harnesses wait for these words in the log of a Redis.
+                if service == Service::Serving && self.net.is_main_standalone() {
+                    info!("Ready to accept connections");
+                }
                 for conn in self.handlers.access.penalties.release() {
                     self.admission.note(conn);
                 }

@@ -134,6 +134,7 @@ fn a_single_node_grows_to_three_that_are_each_a_master_at_their_only_port() {
     let mut cluster = Cluster::stopped(3, &[]);
     let access = ["--requirepass", "p", "--user", "app", "on", ">word-1", "~*", "+@all", "-keys"];
     start(&mut cluster, &access);
+    cluster.await_log(0, "Ready to accept connections");
     logged_in(&cluster, "app word-1").expect(&[("SET a 1", "+OK")]);
     for node in 1..3 {
         let mut command = redis_server(&cluster, node, &access);
