@@ -126,7 +126,7 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
         StartSetting::Dir if redis.has_its_defaults => redis.dir.push(value?),
         StartSetting::Dir => raw.data_dir = Some(value?.into()),
         StartSetting::Databases => {
-            if parse_count(value?)? > DATABASES as usize {
+            if parse_count(value?)? > DATABASES {
                 return Err(format!("there are always {DATABASES} databases"));
             }
         }

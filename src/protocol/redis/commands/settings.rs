@@ -130,7 +130,11 @@ fn fixed(name: &str, meaning: Meaning, value: &[u8]) -> Setting {
         Meaning::Flag(flag) => Some(flag),
         Meaning::Start(StartSetting::BulkBytesMax) => Some("value-bytes-max"),
         Meaning::Start(StartSetting::Databases) => None,
-        _ => Some(name),
+        Meaning::Live(_)
+        | Meaning::Start(_)
+        | Meaning::Constant(_)
+        | Meaning::NoEffect
+        | Meaning::Refused { .. } => Some(name),
     };
     let advice = flag.map(|flag| format!(": restart one node at a time with --{flag}"));
     let why = format!("can't set immutable config{}", advice.unwrap_or_default());
