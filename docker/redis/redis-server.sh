@@ -30,8 +30,8 @@ own_data() {
     log=$(setting appendfilename "$@") logs=$(setting appenddirname "$@")
     dir=${dir:-$PWD}
     [[ -d $dir && ! $dir -ef / ]] || return 0
-    find "$dir/" -maxdepth 0 ! -user redis -exec chown redis {} + || "${AS_REDIS[@]}" test -w "$dir" ||
-        return
+    find "$dir/" -maxdepth 0 ! -user redis -exec chown --quiet redis {} + ||
+        "${AS_REDIS[@]}" test -w "$dir" || return
     for path in "$dir"/{raftkv,"${snapshot:-dump.rdb}","${log:-appendonly.aof}","${logs:-appendonlydir}"}; do
         [[ ! -e $path ]] || find "$path" ! -user redis -exec chown --no-dereference redis {} + ||
             "${AS_REDIS[@]}" test -r "$path" || return

@@ -2,8 +2,8 @@
 x-service: &service
   image: ${IMAGE}
 x-check: &check
-  interval: 1s
-  retries: 120
+  interval: 2s
+  retries: 60
 
 services:
   # No command, and a bind mount that Docker creates for root.

@@ -1,6 +1,6 @@
 """Real servers fill the services of compose.yaml. Then only the image changes."""
 
-from project import HERE, ORIGINAL, PASSWORD, RAFTKV, Project, check, run
+from project import BASE, HERE, ORIGINAL, PASSWORD, RAFTKV, Project, check, run
 
 SERVICES = ["bind-mount", "anonymous", "flags", "valkey-shell", "few-capabilities", "redis-shell", "locked-down"]
 APPEND_ONLY = ["valkey-shell", "locked-down"]
@@ -34,7 +34,6 @@ FCALL hello 0
 SELECT 3
 GET elsewhere
 """
-HASHES = "find . -name raftkv -prune -o -type f -exec sha256sum {} +"
 
 
 def client(service: str) -> str:
@@ -55,19 +54,31 @@ def server_users(project: Project, service: str) -> list[str]:
     return [line.split()[0] for line in processes if line.endswith("-server")]
 
 
+def redis_files(project: Project) -> set[str]:
+    """The hash and the path of each file in the volumes, apart from those of raftkv."""
+    template = '{{range .Mounts}}{{if eq .Destination "/data"}}{{or .Name .Source}}{{end}}{{end}}'
+    sources = run("docker", "inspect", "--format", template, *map(project.container, SERVICES)).splitlines()
+    mounts = [f"--volume={source}:/all/{service}:ro" for service, source in zip(SERVICES, sources, strict=True)]
+    find = "find /all -name raftkv -prune -o -type f -exec sha256sum {} +"
+    return set(run("docker", "run", "--rm", "--network", "none", *mounts, BASE, "sh", "-c", find).splitlines())
+
+
 def swap(project: Project) -> None:
     project.up(ORIGINAL)
     contents = {service: fill(project, service) for service in SERVICES}
-    hashes = {service: project.shell(service, HASHES) for service in SERVICES}
+    # Redis 8 writes to its manifest as it stops.
+    project.compose("stop", "--timeout", "1", *SERVICES)
+    hashes = redis_files(project)
+    assert len(hashes) > len(SERVICES), hashes
     project.up(RAFTKV)
     for service in SERVICES:
         remote = f"{client(service)} -h {service}"
         check(f"{service}: the application finds its data", project.shell("app", remote, READS), contents[service])
         check(f"{service}: it writes", project.shell("app", f"{remote} incr new"), "1")
         assert "raft_name:raft-0" in project.shell("app", f"{remote} info everything")
-        check(f"{service}: Redis's files are unchanged", project.shell(service, HASHES), hashes[service])
         user = "1234" if service == "locked-down" else "999"
         check(f"{service}: the server is unprivileged", server_users(project, service), [user])
+    check("Redis's files are unchanged", redis_files(project), hashes)
     check("the server replaces its shell", project.shell("redis-shell", "cat /proc/1/comm"), "redis-server")
     check("a password is demanded", project.shell("app", "redis-cli -h redis-shell get string")[:6], "NOAUTH")
 
