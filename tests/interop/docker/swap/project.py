@@ -51,7 +51,13 @@ class Project:
     def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
         if failure:
             print(self.compose("logs", "--tail", "20"))
+        # Compose leaves an anonymous volume that it has passed on to a second container.
+        containers = self.compose("ps", "--all", "--quiet").split()
+        template = "{{range .Mounts}}{{if .Driver}}{{.Name}} {{end}}{{end}}"
+        volumes = run("docker", "inspect", "--format", template, *containers).split() if containers else []
         self.compose("down", "--volumes", "--remove-orphans", "--timeout", "0")
+        if volumes:
+            run("docker", "volume", "rm", "--force", *volumes)
         # The files in bind mounts belong to other users.
         container = ["--rm", "--network", "none", "--volume", f"{self.directory}:/project", BASE]
         run("docker", "run", *container, "find", "/project", "-mindepth", "1", "-delete")
