@@ -1,11 +1,13 @@
 //! The settings that concern the process rather than the node: `daemonize`, `logfile` and `pidfile`.
 
 use super::redis::RedisValues;
+use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 
 /// Tells a process that it is the one in the background.
 const DAEMON_VARIABLE: &str = "SRVRAFT_IS_DAEMON";
@@ -54,16 +56,25 @@ impl ProcessSettings {
 
     /// A fork would need unsafe code, so the program starts itself again.
     fn start_daemon(&self) -> io::Result<()> {
-        let mut args = std::env::args_os();
-        let daemon = Command::new(std::env::current_exe()?)
-            .arg0(args.next().unwrap_or_default())
-            .args(args)
-            .env(DAEMON_VARIABLE, "1")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
-        daemon.stdin.expect("it is piped").write_all(&self.standard_input)
+        let program = CString::new(std::env::current_exe()?.as_os_str().as_bytes())?;
+        let mut args = Vec::new();
+        for arg in std::env::args_os() {
+            args.push(CString::new(arg.as_bytes())?);
+        }
+        let mut variables = vec![CString::new(format!("{DAEMON_VARIABLE}=1").as_bytes())?];
+        for (name, value) in std::env::vars_os() {
+            variables.push(CString::new(&[name.as_bytes(), b"=", value.as_bytes()].concat()[..])?);
+        }
+        let (reader, mut writer) = io::pipe()?;
+        let null = File::options().write(true).open("/dev/null")?;
+        let mut streams = PosixSpawnFileActions::init()?;
+        streams.add_dup2(reader.as_raw_fd(), 0)?;
+        streams.add_dup2(null.as_raw_fd(), 1)?;
+        streams.add_dup2(null.as_raw_fd(), 2)?;
+        posix_spawnp(&program, &streams, &PosixSpawnAttr::init()?, &args, &variables)?;
+        // With this end open, the write would block for ever if the daemon exits early.
+        drop(reader);
+        writer.write_all(&self.standard_input)
     }
 
     /// As in Redis, a failure does not stop the node: default files name a directory of root's.
