@@ -9,7 +9,7 @@ use super::lifetime::shift::{Setback, TimeShift};
 use super::load::following::{FollowState, FollowStep};
 use super::load::{ExistingKeys, Load, LoadStep, Loads};
 use super::op::{Op, Ops, Step};
-use super::redis::{Run, StreamedReply};
+use super::redis::Run;
 use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
 use super::steps::Execution;
@@ -66,7 +66,6 @@ impl Machine {
     pub fn apply(&mut self, entry: &Entry) -> Result<Option<Executed>, Malformed> {
         loop {
             if let Progress::Whole(executed) = self.apply_some(entry, true)? {
-                self.discard_deferred_replies();
                 return Ok(executed);
             }
         }
@@ -530,21 +529,6 @@ impl Machine {
     /// Ends a read of Redis, and frees what it has held over the next turns.
     pub(crate) fn discard_run(&mut self, run: Run) {
         self.store.discard_run(run);
-    }
-
-    /// The replies that the outcome of this entry lacks (`steps/long_reads.rs`).
-    pub(crate) fn take_deferred_replies(&mut self, index: Index) -> Option<Vec<StreamedReply>> {
-        self.resumer.deferred.remove(&self.revision_of(index))
-    }
-
-    /// Frees those that nobody has taken.
-    #[inline]
-    pub(crate) fn discard_deferred_replies(&mut self) {
-        while let Some((_, replies)) = self.resumer.deferred.pop_first() {
-            for run in replies.into_iter().flat_map(StreamedReply::into_runs) {
-                self.discard_run(run);
-            }
-        }
     }
 
     /// See [`Store::evacuate`].

@@ -151,7 +151,7 @@ pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary
 pub(crate) use snapshot::members_of_snapshot;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
-pub(crate) use steps::{DEFERRED_REPLY, moment_of};
+pub(crate) use steps::moment_of;
 pub(crate) use store::CollectionSize;
 #[cfg(feature = "server")]
 pub(crate) use store::Flush;

@@ -8,7 +8,6 @@
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
 use super::lifetime::shift::{ShiftCursor, TimeShift};
 use super::op::{Op, Ops};
-use super::redis::StreamedReply;
 use super::steps::Execution;
 use super::store::Revisions;
 use super::{
@@ -71,8 +70,6 @@ pub(super) struct Resumer {
     unfinished: Option<Unfinished>,
     /// By the tag of their transaction. Tags rise.
     awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,
-    /// The deferred replies of Redis's transactions, by revision, until the next turn.
-    pub deferred: BTreeMap<Index, Vec<StreamedReply>>,
     pub work_per_turn: u64,
     /// The work for which the node has memory in this turn.
     pub affordable_work: u64,
@@ -83,7 +80,6 @@ impl Default for Resumer {
         Resumer {
             unfinished: None,
             awaited: BTreeMap::new(),
-            deferred: BTreeMap::new(),
             work_per_turn: ENTRY_WORK_PER_TURN,
             affordable_work: u64::MAX,
         }
@@ -165,14 +161,7 @@ impl Resumer {
                 end_leases(store, (ended, at), slice, deleted).ok()
             }
             (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. }, _)) => {
-                let outcome =
-                    execution.resume(store, (ops, EntryMoment { index: at, now_ms }), work);
-                if outcome.is_some()
-                    && let Some(replies) = execution.take_deferred()
-                {
-                    self.deferred.insert(at, replies);
-                }
-                outcome
+                execution.resume(store, (ops, EntryMoment { index: at, now_ms }), work)
             }
             (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {
                 let work_max = store.work().saturating_add(work);

@@ -1,14 +1,11 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
-mod long_reads;
 mod needs;
 mod undo_budget;
 
 use super::op::{Op, Ops, Step};
 use super::read::Budget;
-use super::redis::{
-    Bounds, Db, Edited, Invocation, Listing, Reading, Run, Sees, StreamedReply, Writable,
-};
+use super::redis::{Bounds, Db, Edited, Invocation, Listing, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
@@ -17,11 +14,8 @@ use super::{
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
-use long_reads::LongReads;
 use std::rc::Rc;
 use undo_budget::UndoBudget;
-
-pub(crate) use long_reads::DEFERRED_REPLY;
 
 /// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
 /// than [`STEPS_MAX`] of them.
@@ -98,7 +92,6 @@ struct StepsDone {
     can_undo: bool,
     /// From feature level 10 on, unless the transaction has never needed an undo.
     undo_budget: Option<UndoBudget>,
-    long_reads: LongReads,
     /// As in [`Execution`].
     is_measured: bool,
     is_remembered: bool,
@@ -155,13 +148,6 @@ impl Execution {
     #[inline]
     pub fn is_in_place(&self) -> bool {
         self.is_measured || self.steps.as_ref().is_some_and(|steps| steps.has_dropped_undo())
-    }
-
-    /// After the end: the reply for each [`DEFERRED_REPLY`] in the outcome.
-    #[inline]
-    pub fn take_deferred(&mut self) -> Option<Vec<StreamedReply>> {
-        let deferred = &mut self.steps.as_mut()?.long_reads.deferred;
-        (!deferred.is_empty()).then(|| std::mem::take(deferred))
     }
 
     /// Whether the operation may need more than one slice.
@@ -383,7 +369,6 @@ impl StepsDone {
             bounds,
             can_undo,
             undo_budget,
-            long_reads: LongReads::default(),
             is_measured,
             is_remembered,
         }
@@ -404,12 +389,7 @@ impl StepsDone {
                     self.command(command, store, (step.db, invocation), place)
                 }
                 Op::ReadCommand(encoded) => {
-                    let read = &Reading::invocation(encoded);
-                    if self.may_defer(store, step.db, read) {
-                        self.long_read(command, store, (step.db, read), place)
-                    } else {
-                        self.command(command, store, (step.db, read), place)
-                    }
+                    self.command(command, store, (step.db, &Reading::invocation(encoded)), place)
                 }
                 // Below level 8 there is no allowance, and a long `KEYS` is refused as in 0.3.0.
                 Op::Read(ReadOp::Range(range), Sees::Keys(None))

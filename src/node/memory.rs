@@ -206,16 +206,11 @@ impl Node {
 
     /// How far this node is beyond the mark at which the store must not grow, without the
     /// `borrowed_bytes` that its connections can give back. The leader obeys that. A node that replays
-    /// its log reports nothing, because it has old data, and neither does one with a small store, unless
-    /// a reply `keeps_old_data`.
-    pub(crate) fn memory_pressure_bytes(
-        &self,
-        borrowed_bytes: usize,
-        keeps_old_data: bool,
-    ) -> usize {
+    /// its log reports nothing, because it has old data, and neither does one with a small store.
+    pub(crate) fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
         let Some(memory) = &self.capacity.memory else { return 0 };
         let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 4;
-        if !(is_filled || keeps_old_data) || !self.has_caught_up_once() {
+        if !is_filled || !self.has_caught_up_once() {
             return 0;
         }
         memory.resident_bytes.get().saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))

@@ -102,7 +102,6 @@ impl Node {
                 self.confirm_read(read.id);
             }
         }
-        self.machine.discard_deferred_replies();
         self.apply_committed()?;
         self.note_catch_up();
         self.wake_waiters();

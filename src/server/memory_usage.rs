@@ -15,7 +15,7 @@ const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
 
 impl<D: Disk> Server<D> {
     pub(super) fn measure_memory(&mut self, buffers: Buffers) {
-        let Server { config, replica, net, peers, admission, handlers, .. } = self;
+        let Server { config, replica, net, peers, admission, .. } = self;
         let Some((limit_bytes, own_bytes)) =
             config.memory_limit.zip(admission.memory.meter.bytes())
         else {
@@ -33,9 +33,7 @@ impl<D: Disk> Server<D> {
         });
         replica.inputs().defragment(held_bytes + kernel_bytes);
         let node = replica.node();
-        let keeps_old_data = handlers.redis.streamed.has_transaction();
-        let pressure_bytes =
-            node.memory_pressure_bytes(held_bytes - buffers.connections, keeps_old_data);
+        let pressure_bytes = node.memory_pressure_bytes(held_bytes - buffers.connections);
         let pressure = MemoryReport::Pressure(pressure_bytes.next_multiple_of(PRESSURE_STEP_BYTES));
         peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());

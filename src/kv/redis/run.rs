@@ -303,7 +303,7 @@ impl Run {
     }
 
     /// Takes away what it has written since the last call.
-    pub(in crate::kv) fn take_piece(&mut self) -> Vec<u8> {
+    pub(super) fn take_piece(&mut self) -> Vec<u8> {
         self.context.passed_bytes.set(self.context.mark());
         let mut piece = self.context.reply.take();
         piece.shrink_to_fit();

@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 /// What one edit copies of a tree whose old version is kept: a leaf of the elements and one of an index.
 const EDIT_BYTES: usize = 4096;
 /// A step may use so much whatever those before it have used.
-pub(super) const STEP_BYTES_MIN: usize = 64 * 1024;
-/// What a long reply leaves for the reply of each later step.
+const STEP_BYTES_MIN: usize = 64 * 1024;
+/// What a pop with a count leaves for the reply of each later step.
 const LATER_REPLY_BYTES: usize = 1024;
 
 #[derive(Default)]
@@ -35,8 +35,6 @@ pub(super) struct UndoBudget {
     shared_bytes: BTreeMap<(Db, Key), usize>,
     /// What the steps after the drop may reply, and pops with a count have to leave to them.
     reserved_bytes: usize,
-    /// A deferred reply holds old versions, so dropping the undo would free nothing.
-    is_pinned: bool,
     /// See [`only_pops`]. `None` until that matters.
     only_pops: Option<bool>,
 }
@@ -99,9 +97,7 @@ impl StepsDone {
 
     /// Returns false if the rest of the transaction may still need the undo.
     fn drop_undo(&mut self, store: &mut Store, steps: &Steps<'_>) -> bool {
-        let Some(budget) = self.undo_budget.as_mut().filter(|it| !it.is_pinned) else {
-            return false;
-        };
+        let Some(budget) = &mut self.undo_budget else { return false };
         let Some(needs) = Needs::of_rest(store, steps, self.bytes, budget.may_cut_pops(steps))
         else {
             return false;
@@ -119,25 +115,8 @@ impl StepsDone {
         true
     }
 
-    /// The present versions stay too, so later edits copy their blocks again.
-    pub(super) fn keep_undo(&mut self) {
-        if let Some(budget) = &mut self.undo_budget {
-            budget.is_pinned = true;
-            budget.shared_bytes.clear();
-        }
-    }
-
-    /// The longest reply of the present step that leaves space for those after it.
-    pub(super) fn fitting_reply_bytes(&self, steps: &Steps<'_>) -> usize {
-        let later_steps = steps.count() - self.count as usize;
-        let usual_bytes = (later_steps * LATER_REPLY_BYTES).min(self.bounds.reply_bytes / 2);
-        let reserved_bytes = self.undo_budget.as_ref().map_or(0, |it| it.reserved_bytes);
-        let later_bytes = usual_bytes.max(reserved_bytes) + STEP_BYTES_MIN;
-        self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes)
-    }
-
     /// What the next command may use before its first change. Without an undo, it cannot fail.
-    pub(super) fn bounds_left(&self) -> Bounds {
+    fn bounds_left(&self) -> Bounds {
         let Some(budget) = self.undo_budget.as_ref().filter(|_| self.can_undo) else {
             return Bounds::NONE;
         };
@@ -170,12 +149,16 @@ impl StepsDone {
             && !command.1.needs_undo()
             && let Some(budget) = &mut self.undo_budget
         {
-            let may_cut = budget.may_cut_pops(place.steps);
-            run.fit_into(if may_cut {
-                self.fitting_reply_bytes(place.steps)
-            } else {
-                bounds.reply_bytes
-            });
+            let mut bytes = bounds.reply_bytes;
+            if budget.may_cut_pops(place.steps) {
+                // The pop leaves space for the replies after it.
+                let later_steps = place.steps.count() - self.count as usize;
+                let usual_bytes =
+                    (later_steps * LATER_REPLY_BYTES).min(self.bounds.reply_bytes / 2);
+                let later_bytes = usual_bytes.max(budget.reserved_bytes) + STEP_BYTES_MIN;
+                bytes = self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes + later_bytes);
+            }
+            run.fit_into(bytes);
         }
         run
     }
@@ -218,10 +201,6 @@ impl StepsDone {
             return Err(Stop::TooLarge);
         }
         let mut used = self.used.plus(slice.used);
-        // A removal takes as long as it does alone, where nothing limits it.
-        if slice.has_written && !command.1.grows && !command.1.needs_undo() {
-            used.work = self.used.work;
-        }
         // A command that may fail after its first change keeps the undo to its end. Otherwise its pauses
         // would decide whether it fails first, or drops the undo first.
         if self.can_undo && command.1.needs_undo() {

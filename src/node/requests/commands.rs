@@ -126,13 +126,6 @@ impl Node {
         self.reads.streamed.remove(&ticket)
     }
 
-    /// In the turn of this answer to a transaction: the replies that its outcome lacks.
-    #[inline]
-    pub(crate) fn take_deferred_replies(&mut self, answer: &Answer) -> Option<Vec<StreamedReply>> {
-        let Answer::Written { outcome, index, .. } = answer else { return None };
-        outcome.has_deferred_reply().then(|| self.machine.take_deferred_replies(*index))?
-    }
-
     pub(crate) fn discard_streamed_reply(&mut self, reply: StreamedReply) {
         reply.into_runs().into_iter().for_each(|run| self.machine.discard_run(run));
     }

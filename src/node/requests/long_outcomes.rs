@@ -27,10 +27,9 @@ pub(in crate::node) fn is_left_out(
     level: FeatureLevel,
 ) -> bool {
     let is_traced = || matches!(payload, Payload::Command(bytes) if Envelope::is_one(bytes));
-    outcome.has_deferred_reply()
-        || outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
-            && (is_long(Envelope::command_in(payload), outcome)
-                || (level >= LEVEL_10 && outcome.as_reply().is_none() && is_traced()))
+    outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
+        && (is_long(Envelope::command_in(payload), outcome)
+            || (level >= LEVEL_10 && outcome.as_reply().is_none() && is_traced()))
 }
 
 /// How much of an answer with this length the leader sends.

@@ -4,7 +4,7 @@ use super::pinned::machine_at;
 use super::*;
 use crate::kv::redis::Bounds;
 use crate::kv::steps::Execution;
-use crate::kv::{DEFERRED_REPLY, EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
+use crate::kv::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
 
 const MIB: usize = 1 << 20;
 
@@ -76,7 +76,6 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
         repeated("SET a b; hgetdel h fields 15000", " #", 15_000) + "; DEL h",
         "zremrangebyrank z 0 4999; rename l m; lrange m 0 -1; DEL m".to_owned(),
         repeated("scard s", "; spop s", 15_000),
-        repeated("READ lrange l 0 -1", "; zrem z @", 3000) + "; DEL l",
         "lpop l 20000; DEL l".to_owned(),
         "lrange l 0 5999; lpop l 6000".to_owned(),
         "lpop l 9000; spop s 9000".to_owned(),
@@ -88,55 +87,6 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
             "{commands:.60}"
         );
     }
-}
-
-#[test]
-fn a_reply_that_does_not_fit_is_deferred_wherever_its_entry_pauses() {
-    let commands = [
-        "READ lrange l 0 3999",
-        "READ hgetall h",
-        "READ smembers s",
-        "READ lrange l 0 3999",
-        "DEL l",
-    ];
-    let [whole, paused] = [u64::MAX, 1000].map(|work| {
-        let mut machine = with_jobs();
-        machine.limit_entry_work(work);
-        let outcome = apply_at_limit(&mut machine, transaction(&lines(0, &commands), u32::MAX));
-        assert_eq!(size(&machine, "l"), 0);
-        outcome
-    });
-    assert!(whole == paused);
-    let Outcome::Transaction(Some(steps)) = whole else { panic!("it is refused") };
-    let deferred: Vec<_> = steps.iter().map(|it| *it == DEFERRED_REPLY).collect();
-    assert_eq!(deferred, [false, true, true, true, false]);
-}
-
-#[test]
-fn only_what_a_transaction_does_besides_removing_is_too_much_work() {
-    let mut store = Store::default();
-    store.set_agreed_level(LEVEL_10);
-    let commands = [
-        repeated("rpush l", " #", 1000),
-        repeated("llen l", "; lrem l 0 #", 50),
-        repeated("llen l", "; lpos l x", 50),
-    ];
-    let are_done: Vec<_> = (1..)
-        .zip(commands)
-        .map(|(index, commands)| {
-            let bytes = transaction(&lines(0, &commands.split("; ").collect::<Vec<_>>()), u32::MAX);
-            let Ok(Command::Write { op, .. }) = Command::decode(&bytes) else { panic!("a write") };
-            let mut execution =
-                Execution::within(Bounds { work: 2_000_000, ..Bounds::allowance(2 * MIB) });
-            let outcome = execution.resume(
-                &mut store,
-                (&op.ops(), EntryMoment { index, now_ms: 1 }),
-                u64::MAX,
-            );
-            matches!(outcome, Some(Outcome::Transaction(Some(_))))
-        })
-        .collect();
-    assert_eq!(are_done, [true, true, false]);
 }
 
 #[test]

@@ -13,8 +13,8 @@ mod snapshots;
 
 use super::{Db, Invocation, RedisOp, Writing, row_named};
 use crate::kv::{
-    Command, Expiry, FreeBudget, Loader, Machine, Outcome, Progress, ReadOp, StepBuffer,
-    TimeCondition, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
+    Command, Expiry, FreeBudget, Loader, Machine, Outcome, Progress, StepBuffer, TimeCondition,
+    TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
 use crate::raft::{Entry, Index, Payload};
 
@@ -131,14 +131,7 @@ fn single(db: Db, line: &str) -> Vec<u8> {
 
 fn transaction(lines: &[Line], answer_bytes_max: u32) -> Vec<u8> {
     let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
-    for line in lines {
-        match line.1.strip_prefix("READ ") {
-            Some(read) => with_words(read, |it| {
-                steps.push(&TransactionStep::Read(ReadOp::of_command(line.0, &it)))
-            }),
-            None => with_op(line, |op| steps.push(&op.into())),
-        }
-    }
+    lines.iter().for_each(|line| with_op(line, |op| steps.push(&op.into())));
     let (watched, steps) = (watched.watched(), steps.steps());
     let op = TimedOp::Transaction(Transaction { watched, answer_bytes_max, steps, reply: None });
     encode(WriteOp::Timed { stamp: 0, op })

@@ -14,7 +14,6 @@ use super::edits::Editing;
 use super::get_runs::GetRun;
 use super::scripts::pipeline::PendingScript;
 use super::slots::{SlotId, append_reply};
-use super::streamed_replies::Pieces;
 use super::subscriptions::Name;
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
@@ -190,7 +189,7 @@ impl RedisHandler {
             }
             Pending::Exec(mut exec) => {
                 published = exec.take_published(&answer);
-                self.finish_exec(context, &exec, &answer, form);
+                self.send_reply(context, exec.reply(&answer, form));
             }
             Pending::Script(mut script) => {
                 let progress = self.resume_script(context, &mut script, &answer, form);
@@ -210,27 +209,6 @@ impl RedisHandler {
             }
         }
         published
-    }
-
-    fn finish_exec(
-        &mut self,
-        context: &mut AnswerContext<'_>,
-        exec: &PendingExec,
-        answer: &Answer,
-        form: Reply,
-    ) {
-        let Recipient { conn, is_silent, .. } = context.asked.recipient;
-        if !is_silent
-            && !self.consumer.is_cut_off
-            && let Some(deferred) = context.node.take_deferred_replies(answer)
-        {
-            let finished = exec.finished_parts(answer, form);
-            let pieces = Pieces::Transaction { finished, deferred: deferred.into() };
-            context.redis.streamed.add(conn, context.slot, pieces);
-            self.has_popped = true;
-        } else {
-            self.send_reply(context, exec.reply(answer, form));
-        }
     }
 
     #[cold]

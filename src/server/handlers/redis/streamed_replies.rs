@@ -50,28 +50,13 @@ pub enum Pieces {
         value: Value,
         rest: Range<usize>,
     },
-    /// The reply to `EXEC`: finished bytes, each followed by a deferred reply, except for the last.
-    Transaction {
-        finished: VecDeque<Vec<u8>>,
-        deferred: VecDeque<StreamedReply>,
-    },
 }
 
 impl Pieces {
     /// The next piece, and whether it is the last.
-    fn next_piece(&mut self, node: &mut Node) -> (Vec<u8>, bool) {
+    fn next_piece(&mut self) -> (Vec<u8>, bool) {
         match self {
             Pieces::Command(reply) => reply.next_piece(),
-            Pieces::Transaction { finished, deferred } => {
-                if finished.len() > deferred.len() {
-                    return (finished.pop_front().unwrap_or_default(), deferred.is_empty());
-                }
-                let (piece, is_last) = deferred[0].next_piece();
-                if is_last && let Some(reply) = deferred.pop_front() {
-                    node.discard_streamed_reply(reply);
-                }
-                (piece, false)
-            }
             Pieces::Value { head, value, rest } => {
                 let part = &value[rest.start..][..rest.len().min(VALUE_PIECE_BYTES)];
                 rest.start += part.len();
@@ -85,14 +70,8 @@ impl Pieces {
     }
 
     fn discard(self, node: &mut Node) {
-        match self {
-            Pieces::Command(reply) => node.discard_streamed_reply(*reply),
-            Pieces::Transaction { deferred, .. } => {
-                for reply in deferred {
-                    node.discard_streamed_reply(reply);
-                }
-            }
-            Pieces::Value { .. } => {}
+        if let Pieces::Command(reply) = self {
+            node.discard_streamed_reply(*reply);
         }
     }
 }
@@ -123,11 +102,6 @@ impl RedisHandler {
 impl StreamedReplies {
     pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Pieces) {
         self.running.push_back(Running { conn, slot, reply, is_stalled: false, waits_since: None });
-    }
-
-    /// Whether a reply may have the only copy of what its transaction has removed.
-    pub fn has_transaction(&self) -> bool {
-        self.running.iter().any(|it| matches!(it.reply, Pieces::Transaction { .. }))
     }
 
     pub fn has_work(&self, net: &Net) -> bool {
@@ -161,7 +135,7 @@ impl StreamedReplies {
             {
                 clients.close(it.conn, "it does not read a long reply, or no memory is free");
             } else if moves {
-                let (piece, is_last) = it.reply.next_piece(node);
+                let (piece, is_last) = it.reply.next_piece();
                 append_reply(outbox, piece);
                 pieces += 1;
                 if is_last {

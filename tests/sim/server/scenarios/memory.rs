@@ -1,6 +1,6 @@
 //! Nodes whose memory differs, or that do not know yet how full the store is.
 
-use crate::support::processes::{Cluster, await_condition, sleep};
+use crate::support::processes::{Cluster, await_condition};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -44,42 +44,5 @@ fn a_node_that_has_not_applied_a_delete_refuses_no_write() {
             let replies = clients[1].pipeline(&["MULTI", "SET k v", "EXEC"]);
             assert_eq!(replies, ["+OK", "+QUEUED", "[+OK]"]);
         }
-    }
-}
-
-#[test]
-fn a_transaction_drains_collections_that_are_larger_than_the_free_memory() {
-    let cluster = Cluster::start(3, &["--memory-limit", "96MiB"]);
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let set_resident =
-        |mib: usize| (0..3).for_each(|it| cluster.machine(it).resident_bytes.set(mib << 20));
-    let words =
-        |part: usize| (0..100).map(|it| format!(" {it} {part}:{it:01000}")).collect::<String>();
-    for node in [leader, (leader + 1) % 3] {
-        let mut client = Resp::connect(&cluster, node);
-        set_resident(50);
-        await_condition("space", || client.ask("RPUSH l first") == ":1");
-        for part in 0..30 {
-            client
-                .pipeline(&[&format!("RPUSH l{}", words(part)), &format!("ZADD z{}", words(part))]);
-        }
-        let reads = ["LRANGE l 0 -1", "ZRANGEBYSCORE z -inf +inf WITHSCORES", "LRANGE l 2 -1"];
-        let [list, set, rest] = reads.map(|line| client.ask(line));
-        set_resident(86);
-        sleep(Duration::from_secs(1));
-        let lines = [
-            "MULTI",
-            reads[0],
-            reads[1],
-            "LTRIM l 2 -1",
-            "PING",
-            reads[0],
-            "DEL l z",
-            "EXEC",
-            "DBSIZE",
-        ];
-        let replies = client.pipeline(&lines);
-        assert!(replies[7] == format!("[{list} {set} +OK +PONG {rest} :2]"), "{:.200}", replies[7]);
-        assert_eq!(replies[8], ":0");
     }
 }

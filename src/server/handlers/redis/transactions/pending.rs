@@ -1,10 +1,9 @@
 //! `WATCH` and `EXEC` while they wait for the node's answer.
 
 use super::queue::{Collected, WATCH_BYTES};
-use crate::kv::{Answer, CreationWatch, DEFERRED_REPLY, Found, Outcome};
-use crate::protocol::redis::resp::{put_array, put_simple};
+use crate::kv::{Answer, CreationWatch, Found, Outcome};
+use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// A `WATCH` that waits for the versions of its keys.
@@ -76,27 +75,6 @@ impl PendingExec {
         let is_done =
             matches!(answer, Answer::Written { outcome: Outcome::Transaction(Some(_)), .. });
         if is_done { std::mem::take(&mut self.published) } else { Vec::new() }
-    }
-
-    /// The bytes of the reply before, between and after those of its deferred steps.
-    #[cold]
-    pub fn finished_parts(&self, answer: &Answer, form: Reply) -> VecDeque<Vec<u8>> {
-        let Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. } = answer else {
-            unreachable!("only a transaction that is done has deferred replies")
-        };
-        let (mut steps, mut finished, mut out) = (steps.iter(), VecDeque::new(), Vec::new());
-        put_array(&mut out, self.parts.len());
-        for part in &self.parts {
-            match part {
-                ExecPart::Ready(reply) => out.extend_from_slice(reply),
-                ExecPart::Step(format) => match steps.next().expect("this node has applied it") {
-                    step if *step == DEFERRED_REPLY => finished.push_back(std::mem::take(&mut out)),
-                    step => format.put_step(step, form.version, &mut out),
-                },
-            }
-        }
-        finished.push_back(out);
-        finished
     }
 
     pub fn reply(&self, answer: &Answer, form: Reply) -> Vec<u8> {
