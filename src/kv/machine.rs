@@ -479,12 +479,8 @@ impl Machine {
             }
             Ops::Transaction(_) if self.store.agreed_level() >= super::LEVEL_10 => {
                 let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
-                let execution = Execution::of_entry(stamp, &self.store, is_remembered);
-                return execution.with_shared_values().resume(
-                    &mut self.store,
-                    (&ops, at),
-                    u64::MAX,
-                );
+                let mut execution = Execution::of_entry(stamp, &self.store, is_remembered);
+                return execution.resume(&mut self.store, (&ops, at), u64::MAX);
             }
             // A new leader may have proposed it before it had applied the beginning of the load.
             Ops::One(Step { op: Op::RemoveExpired { .. }, .. }) if self.is_expiry_suspended() => {

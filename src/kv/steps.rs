@@ -133,17 +133,6 @@ impl Execution {
         Execution { is_measured, is_remembered, ..Execution::within(bounds) }
     }
 
-    /// For typed steps, whose outcomes share long values with the store. So their replies have one copy
-    /// less.
-    pub fn with_shared_values(mut self) -> Self {
-        self.bounds.reply_bytes = if self.bounds.is_allowance {
-            self.bounds.reply_bytes.saturating_mul(2)
-        } else {
-            usize::MAX
-        };
-        self
-    }
-
     /// Whether a transaction keeps no old versions, so that the history need not keep them either.
     #[inline]
     pub fn is_in_place(&self) -> bool {
@@ -351,14 +340,18 @@ impl StepsDone {
             store.begin();
         }
         let mut answer_bytes = transaction.answer_bytes_max as usize;
-        if can_undo && bounds.is_allowance {
+        let is_counted = can_undo && store.agreed_level() >= LEVEL_10;
+        if is_counted && bounds.is_allowance {
+            // A binary client gets its typed outcomes in a frame, which is a copy.
+            answer_bytes = answer_bytes.min(bounds.reply_bytes.max(Bounds::ALLOWANCE_BYTES_MIN));
+            bounds.reply_bytes = undo_budget::share_of_replies(bounds.reply_bytes);
+        } else if can_undo && bounds.is_allowance {
             // The replies of the steps are copied once more, into that of the transaction.
             bounds.reply_bytes = (bounds.reply_bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
             answer_bytes = answer_bytes.min(bounds.reply_bytes);
         }
         let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
-        let is_counted = can_undo && store.agreed_level() >= LEVEL_10;
         let undo_budget = is_counted.then(UndoBudget::default);
         StepsDone {
             bytes: 0,
@@ -504,6 +497,9 @@ impl StepsDone {
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
             None if self.can_undo => return Err(Stop::TooLarge),
             left => self.budget.answer_bytes = left.unwrap_or(0),
+        }
+        if self.undo_budget.is_some() && self.bounds.is_allowance {
+            self.used.reply_bytes += outcome.bytes() - STEP_ANSWER_BYTES;
         }
         self.outcomes.push(outcome);
         Ok(())

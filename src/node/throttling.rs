@@ -2,7 +2,7 @@
 //!
 //! A snapshot, the freeing of garbage and the defragmentation each advance by a fixed amount per turn.
 //! While memory is short, entries must not overtake them. Otherwise a node that catches up would fill
-//! its store again beside the keys that it has just deleted.
+//! its store again beside the keys that it has just deleted, or that a client is still being sent.
 
 use super::Node;
 use crate::raft::Waits;
@@ -25,6 +25,9 @@ impl Node {
     /// The bytes of log and the work after which this turn applies no further entry.
     #[inline]
     pub(super) fn apply_limits(&self) -> (usize, u64) {
+        if self.awaits_reader() {
+            return (0, 0);
+        }
         if self.is_short_of_memory() && self.is_reclaiming_memory() {
             // One entry can copy much of a collection, which a snapshot releases only at its end.
             return match self.is_memory_critical() {

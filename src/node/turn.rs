@@ -60,7 +60,7 @@ impl Node {
             || self.mixed.has_work()
             || self.has_waiters_to_wake()
             || self.leader_to_ask().is_some()
-            || self.machine.applied() < self.raft.commit_index()
+            || (self.machine.applied() < self.raft.commit_index() && !self.awaits_reader())
     }
 
     /// What the caller has to write, and the messages that it may send before that: a leader's entries

@@ -15,7 +15,7 @@ const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
 
 impl<D: Disk> Server<D> {
     pub(super) fn measure_memory(&mut self, buffers: Buffers) {
-        let Server { config, replica, net, peers, admission, .. } = self;
+        let Server { config, replica, net, peers, admission, handlers, .. } = self;
         let Some((limit_bytes, own_bytes)) =
             config.memory_limit.zip(admission.memory.meter.bytes())
         else {
@@ -30,6 +30,7 @@ impl<D: Disk> Server<D> {
             kernel_bytes,
             voters_limit_bytes: peers.lowest_memory_limit(),
             voters_pressure_bytes: peers.highest_memory_pressure(),
+            sends_transaction: handlers.redis.streamed.sends_transaction(),
         });
         replica.inputs().defragment(held_bytes + kernel_bytes);
         let node = replica.node();

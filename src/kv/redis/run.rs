@@ -187,6 +187,8 @@ pub(crate) struct Run {
     pub rewritten_bytes: usize,
     /// It has ended beyond its bounds, and has changed nothing.
     pub is_too_large: bool,
+    /// The memory for its reply, if that may not hold a second copy of it. Otherwise 0.
+    pub reply_space_bytes: usize,
     /// While its entry can be undone.
     pub edited: Option<Rc<Edited>>,
 }
@@ -246,6 +248,7 @@ impl Run {
             source_bytes: 0,
             rewritten_bytes: 0,
             is_too_large: false,
+            reply_space_bytes: 0,
             edited: None,
         }
     }
@@ -292,7 +295,9 @@ impl Run {
             }
             Ok(Poll::Ready(())) => {
                 let mut reply = self.context.reply.take();
-                reply.shrink_to(reply.len().max(LONG_REPLY_BYTES));
+                if reply.capacity() > LONG_REPLY_BYTES && self.may_copy(&reply) {
+                    reply.shrink_to(reply.len().max(LONG_REPLY_BYTES));
+                }
                 Some(reply)
             }
             Err(error) => {
@@ -319,13 +324,20 @@ impl Run {
         self.context.fitting_bytes.set(bytes);
     }
 
+    fn may_copy(&self, reply: &[u8]) -> bool {
+        self.reply_space_bytes == 0 || reply.len() <= self.reply_space_bytes / 2
+    }
+
     /// Doubling the reply later would copy many megabytes in one turn. Pages that stay unused cost
     /// nothing.
     fn reserve_for_long_reply(&self) {
         let mut reply = self.context.reply.borrow_mut();
         // A much larger buffer was made for one long value, which must not be copied twice.
-        if reply.len() >= LONG_REPLY_BYTES && reply.capacity() < 4 * LONG_REPLY_BYTES {
-            let missing = RESERVED_REPLY_BYTES_MAX.saturating_sub(reply.len());
+        let may_move = reply.capacity() < 4 * LONG_REPLY_BYTES
+            || (self.reply_space_bytes > 0 && self.may_copy(&reply));
+        if reply.len() >= LONG_REPLY_BYTES && may_move {
+            let missing =
+                (RESERVED_REPLY_BYTES_MAX + self.reply_space_bytes).saturating_sub(reply.len());
             reply.reserve_exact(missing);
         }
     }

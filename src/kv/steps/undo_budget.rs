@@ -1,12 +1,15 @@
 //! How long a transaction can be undone, from feature level 10 on.
 //!
 //! A transaction begins with an undo, so that one whose replies or results do not fit does nothing. The
-//! old versions are counted as they grow. When they exceed the entry's allowance, the transaction drops
+//! old versions are counted as they grow. When they exceed their share, the transaction drops
 //! them and goes on in place, so removals need no memory. It does that only if all its further replies
 //! and results are sure to fit (`needs.rs`), and is given up otherwise. In `LRANGE a 0 -1; DEL a` or
 //! `ZUNIONSTORE c 2 a b; DEL a b`, a step that failed alone would lose the data.
 //!
-//! For the same reason, a pop takes less than its count only if its transaction does nothing else.
+//! The allowance is half of the free memory. Replies and results share two thirds of that memory, and
+//! the old versions have a quarter. An undo that cannot be dropped gets half, at the replies' expense.
+//!
+//! A pop takes less than its count only if its transaction does nothing else.
 //!
 //! Every figure here is the same at every node, and part of the log's format. The size of the old
 //! versions only grows, and the decision uses nothing else of the present step, so pauses do not change
@@ -27,6 +30,12 @@ const STEP_BYTES_MIN: usize = 64 * 1024;
 /// What a pop with a count leaves for the reply of each later step.
 const LATER_REPLY_BYTES: usize = 1024;
 
+/// What the replies of a transaction with this allowance may take. They are in memory once.
+pub(super) fn share_of_replies(allowance_bytes: usize) -> usize {
+    let beyond_min = allowance_bytes.saturating_sub(Bounds::ALLOWANCE_BYTES_MIN);
+    Bounds::ALLOWANCE_BYTES_MIN.saturating_add(beyond_min).saturating_add(beyond_min / 3)
+}
+
 #[derive(Default)]
 pub(super) struct UndoBudget {
     /// The old records, and what the finished steps have copied of trees.
@@ -35,6 +44,8 @@ pub(super) struct UndoBudget {
     shared_bytes: BTreeMap<(Db, Key), usize>,
     /// What the steps after the drop may reply, and pops with a count have to leave to them.
     reserved_bytes: usize,
+    /// The old versions have outgrown their quarter, and could not be dropped.
+    is_extended: bool,
     /// See [`only_pops`]. `None` until that matters.
     only_pops: Option<bool>,
 }
@@ -64,6 +75,12 @@ fn only_pops(steps: &Steps<'_>) -> bool {
     })
 }
 
+/// Whether replies and results exceed the memory that they share.
+fn exceed_together(used: Bounds, bounds: Bounds) -> bool {
+    let bytes = (used.reply_bytes + used.built_bytes).saturating_sub(Bounds::ALLOWANCE_BYTES_MIN);
+    bounds.is_allowance && bytes > share_of_replies(bounds.built_bytes)
+}
+
 impl SliceResult {
     /// What the command has copied of a tree, if an old version has shared all of it.
     pub(super) fn copied_bytes(&self, command: &Invocation<'_>) -> usize {
@@ -90,8 +107,20 @@ impl StepsDone {
             return Ok(());
         };
         budget.kept_bytes += store.take_undo_bytes();
-        let fits =
-            budget.kept_bytes + copied_bytes + self.used.built_bytes <= self.bounds.built_bytes;
+        let kept_bytes = budget.kept_bytes + copied_bytes;
+        let half = |bytes: usize| (bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
+        if self.bounds.is_allowance
+            && !budget.is_extended
+            && kept_bytes > half(self.bounds.built_bytes)
+        {
+            budget.is_extended = true;
+            if self.drop_undo(store, steps) {
+                return Ok(());
+            }
+            self.bounds.reply_bytes = half(self.bounds.reply_bytes);
+            self.limit_typed_outcomes();
+        }
+        let fits = kept_bytes + self.used.built_bytes <= self.bounds.built_bytes;
         if fits || self.drop_undo(store, steps) { Ok(()) } else { Err(Stop::TooLarge) }
     }
 
@@ -102,9 +131,15 @@ impl StepsDone {
         else {
             return false;
         };
-        let reply_bytes = self.budget.answer_bytes.min(self.bounds.reply_bytes);
-        if needs.reply_bytes > reply_bytes.saturating_sub(self.used.reply_bytes).max(STEP_BYTES_MIN)
+        let reply_bytes = self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes);
+        let rest = Bounds {
+            reply_bytes: needs.reply_bytes,
+            built_bytes: needs.built_bytes,
+            ..Bounds::default()
+        };
+        if needs.reply_bytes > reply_bytes.min(self.budget.answer_bytes).max(STEP_BYTES_MIN)
             || needs.built_bytes > self.bounds.built_bytes.saturating_sub(self.used.built_bytes)
+            || exceed_together(self.used.plus(rest), self.bounds)
         {
             return false;
         }
@@ -129,6 +164,13 @@ impl StepsDone {
         }
     }
 
+    /// Typed steps get only what the replies of commands have left.
+    fn limit_typed_outcomes(&mut self) {
+        if self.bounds.is_allowance {
+            self.budget.answer_bytes = self.budget.answer_bytes.min(self.bounds_left().reply_bytes);
+        }
+    }
+
     fn begin_command(
         &mut self,
         store: &mut Store,
@@ -143,8 +185,15 @@ impl StepsDone {
         if let Some((budget, (_, name))) = self.undo_budget.as_mut().zip(command.1.passes_lease()) {
             budget.shared_bytes.remove(&(command.0, name.into()));
         }
-        let (moment, bounds) = (moment_of(place.at, self.count), self.bounds_left());
+        let (moment, mut bounds) = (moment_of(place.at, self.count), self.bounds_left());
+        // `SORT` replies beside what it has built.
+        if bounds.is_allowance && command.1.builds_from_keys() {
+            bounds.reply_bytes /= 2;
+        }
         let mut run = Run::new(command, moment, &Writable(store, place.at.index), bounds);
+        if self.bounds.is_allowance {
+            run.reply_space_bytes = self.bounds.reply_bytes.saturating_sub(self.used.reply_bytes);
+        }
         if command.1.may_be_given_up()
             && !command.1.needs_undo()
             && let Some(budget) = &mut self.undo_budget
@@ -185,6 +234,10 @@ impl StepsDone {
         0
     }
 
+    fn is_too_much(&self, used: Bounds) -> bool {
+        self.bounds.exceeded_by(used).is_some() || exceed_together(used, self.bounds)
+    }
+
     pub(super) fn counted_command(
         &mut self,
         running: &mut Option<Run>,
@@ -201,11 +254,15 @@ impl StepsDone {
             return Err(Stop::TooLarge);
         }
         let mut used = self.used.plus(slice.used);
+        // A removal takes as long as it does alone, where nothing limits it.
+        if slice.has_written && !command.1.grows && !command.1.needs_undo() {
+            used.work = self.used.work;
+        }
         // A command that may fail after its first change keeps the undo to its end. Otherwise its pauses
         // would decide whether it fails first, or drops the undo first.
         if self.can_undo && command.1.needs_undo() {
             let built_bytes = used.built_bytes + slice.copied_bytes(command.1);
-            if self.bounds.exceeded_by(Bounds { built_bytes, ..used }).is_some() {
+            if self.is_too_much(Bounds { built_bytes, ..used }) {
                 return Err(Stop::TooLarge);
             } else if slice.reply.is_none() {
                 return Err(Stop::Paused);
@@ -215,12 +272,20 @@ impl StepsDone {
             let unfinished_bytes = self.count_copies(command.0, command.1, &slice);
             self.check_undo(store, place.steps, unfinished_bytes)?;
         }
-        if self.can_undo && slice.reply.is_some() && self.bounds.exceeded_by(used).is_some() {
+        // A write is judged at its end, because it may drop the undo until then.
+        let is_judged = slice.reply.is_some() || command.1.row.signature.has(Flag::ReadOnly);
+        if self.can_undo && is_judged && self.is_too_much(used) {
             return Err(Stop::TooLarge);
         }
-        self.outcomes.push(StepOutcome::Found(Found::reply(slice.reply.ok_or(Stop::Paused)?)));
+        let mut reply = slice.reply.ok_or(Stop::Paused)?;
+        // A short reply may fill only half of its buffer, which the allocator would not shrink.
+        if self.used.reply_bytes > STEP_BYTES_MIN && reply.len() < Bounds::ALLOWANCE_BYTES_MIN / 2 {
+            reply = reply.as_slice().to_vec();
+        }
+        self.outcomes.push(StepOutcome::Found(Found::reply(reply)));
         used.built_bytes = used.built_bytes.saturating_sub(slice.rewritten_bytes);
         self.used = used;
+        self.limit_typed_outcomes();
         Ok(())
     }
 }

@@ -90,6 +90,33 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
 }
 
 #[test]
+fn only_what_a_transaction_does_besides_removing_is_too_much_work() {
+    let mut store = Store::default();
+    store.set_agreed_level(LEVEL_10);
+    let commands = [
+        repeated("rpush l", " #", 1000),
+        repeated("llen l", "; lrem l 0 #", 50),
+        repeated("llen l", "; lpos l x", 50),
+    ];
+    let are_done: Vec<_> = (1..)
+        .zip(commands)
+        .map(|(index, commands)| {
+            let bytes = transaction(&lines(0, &commands.split("; ").collect::<Vec<_>>()), u32::MAX);
+            let Ok(Command::Write { op, .. }) = Command::decode(&bytes) else { panic!("a write") };
+            let mut execution =
+                Execution::within(Bounds { work: 2_000_000, ..Bounds::allowance(2 * MIB) });
+            let outcome = execution.resume(
+                &mut store,
+                (&op.ops(), EntryMoment { index, now_ms: 1 }),
+                u64::MAX,
+            );
+            matches!(outcome, Some(Outcome::Transaction(Some(_))))
+        })
+        .collect();
+    assert_eq!(are_done, [true, true, false]);
+}
+
+#[test]
 fn one_long_job_does_not_keep_a_transaction_from_removing_the_short_ones() {
     let mut machine = with_jobs();
     let long = "x".repeat(50_000);

@@ -14,6 +14,7 @@ use super::edits::Editing;
 use super::get_runs::GetRun;
 use super::scripts::pipeline::PendingScript;
 use super::slots::{SlotId, append_reply};
+use super::streamed_replies::Pieces;
 use super::subscriptions::Name;
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
@@ -189,7 +190,7 @@ impl RedisHandler {
             }
             Pending::Exec(mut exec) => {
                 published = exec.take_published(&answer);
-                self.send_reply(context, exec.reply(&answer, form));
+                self.finish_exec(context, &mut exec, answer, form);
             }
             Pending::Script(mut script) => {
                 let progress = self.resume_script(context, &mut script, &answer, form);
@@ -209,6 +210,26 @@ impl RedisHandler {
             }
         }
         published
+    }
+
+    fn finish_exec(
+        &mut self,
+        context: &mut AnswerContext<'_>,
+        exec: &mut PendingExec,
+        mut answer: Answer,
+        form: Reply,
+    ) {
+        let Recipient { conn, is_silent, .. } = context.asked.recipient;
+        match exec.long_reply(&mut answer, form, context.node) {
+            None => self.send_reply(context, exec.reply(&answer, form)),
+            Some(_) if is_silent || self.consumer.is_cut_off => {
+                self.send_reply(context, Vec::new())
+            }
+            Some(reply) => {
+                self.has_popped = true;
+                context.redis.streamed.add(conn, context.slot, Pieces::Transaction(reply));
+            }
+        }
     }
 
     #[cold]

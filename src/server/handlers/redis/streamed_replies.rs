@@ -4,6 +4,7 @@
 use super::RedisHandler;
 use super::pending::Pending;
 use super::slots::{SlotId, append_reply};
+use super::transactions::long_reply::LongReply;
 use crate::kv::redis::StreamedReply;
 use crate::kv::{Answer, Found, Value};
 use crate::net::{ConnId, Net};
@@ -22,6 +23,8 @@ const VALUE_PIECE_BYTES: usize = 128 * 1024;
 const PIECES_PER_TURN: usize = 64;
 /// A reply keeps an old version of its keys, so its client has to take a piece within this time.
 const STREAMED_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same while the log waits for that client, because no memory is free (`node/throttling.rs`).
+const AWAITED_SILENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct StreamedReplies {
@@ -37,13 +40,30 @@ struct Running {
     reply: Pieces,
     /// Its client had too much to read in the last turn.
     is_stalled: bool,
+    /// No earlier reply of its connection was missing in the last turn.
+    is_next: bool,
     /// Since when it has waited for its client.
     waits_since: Option<Instant>,
+}
+
+impl Running {
+    /// A read can be repeated, so it gives way as soon as no memory is free. A transaction cannot.
+    fn is_given_up(&self, node: &Node, now: Instant) -> bool {
+        let waited = self.waits_since.map_or(Duration::ZERO, |since| now - since);
+        let is_used_up = node.free_memory_bytes() == 0;
+        match self.reply {
+            Pieces::Transaction(_) if is_used_up => waited > AWAITED_SILENT_TIMEOUT,
+            Pieces::Transaction(_) => node.is_short_of_memory() && waited > STREAMED_SILENT_TIMEOUT,
+            _ => waited > STREAMED_SILENT_TIMEOUT || (self.is_stalled && is_used_up),
+        }
+    }
 }
 
 /// Where the pieces of a reply come from.
 pub enum Pieces {
     Command(Box<StreamedReply>),
+    /// It may have the only copy of what its transaction has removed.
+    Transaction(LongReply),
     /// A bulk string with these bytes of a value, after what is left of its head.
     Value {
         head: Vec<u8>,
@@ -57,6 +77,7 @@ impl Pieces {
     fn next_piece(&mut self) -> (Vec<u8>, bool) {
         match self {
             Pieces::Command(reply) => reply.next_piece(),
+            Pieces::Transaction(reply) => reply.next_piece(),
             Pieces::Value { head, value, rest } => {
                 let part = &value[rest.start..][..rest.len().min(VALUE_PIECE_BYTES)];
                 rest.start += part.len();
@@ -101,7 +122,19 @@ impl RedisHandler {
 
 impl StreamedReplies {
     pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Pieces) {
-        self.running.push_back(Running { conn, slot, reply, is_stalled: false, waits_since: None });
+        self.running.push_back(Running {
+            conn,
+            slot,
+            reply,
+            is_stalled: false,
+            is_next: true,
+            waits_since: None,
+        });
+    }
+
+    /// Whether the reply of a transaction is being sent, which frees memory without any further entry.
+    pub fn sends_transaction(&self) -> bool {
+        self.running.iter().any(|it| it.is_next && matches!(it.reply, Pieces::Transaction(_)))
     }
 
     pub fn has_work(&self, net: &Net) -> bool {
@@ -129,10 +162,9 @@ impl StreamedReplies {
             let is_next = client.slots.first_id() == it.slot;
             let moves = is_next && !is_stalled;
             it.is_stalled = is_stalled;
+            it.is_next = is_next;
             it.waits_since = it.waits_since.or(Some(now)).filter(|_| is_next && !moves);
-            if it.waits_since.is_some_and(|since| now > since + STREAMED_SILENT_TIMEOUT)
-                || (is_stalled && node.free_memory_bytes() == 0)
-            {
+            if it.is_given_up(node, now) {
                 clients.close(it.conn, "it does not read a long reply, or no memory is free");
             } else if moves {
                 let (piece, is_last) = it.reply.next_piece();

@@ -1,6 +1,6 @@
 //! Nodes whose memory differs, or that do not know yet how full the store is.
 
-use crate::support::processes::{Cluster, await_condition};
+use crate::support::processes::{Cluster, await_condition, sleep};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -44,5 +44,36 @@ fn a_node_that_has_not_applied_a_delete_refuses_no_write() {
             let replies = clients[1].pipeline(&["MULTI", "SET k v", "EXEC"]);
             assert_eq!(replies, ["+OK", "+QUEUED", "[+OK]"]);
         }
+    }
+}
+
+#[test]
+fn a_transaction_drains_over_half_of_the_free_memory_and_its_reply_is_never_given_up() {
+    let cluster = Cluster::start(3, &["--memory-limit", "96MiB"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let set_resident = |mib: usize| {
+        (0..3).for_each(|it| cluster.machine(it).resident_bytes.set(mib << 20));
+        sleep(Duration::from_secs(1));
+    };
+    let words = |part| (0..100).map(|it| format!(" {it} {part}:{it:01000}")).collect::<String>();
+    for node in [leader, (leader + 1) % 3] {
+        let [mut client, mut other] = [node; 2].map(|it| Resp::connect(&cluster, it));
+        set_resident(50);
+        for part in 0..32 {
+            let pushes = ["RPUSH l", "ZADD z"].map(|head| format!("{head}{}", words(part)));
+            client.pipeline(&[&pushes[0], &pushes[1], "SET a 1"]);
+        }
+        let reads = ["LRANGE l 0 -1", "ZRANGEBYSCORE z -inf +inf WITHSCORES", "MGET a b a"];
+        let found = reads.map(|line| client.ask(line)).join(" ");
+        set_resident(77);
+        client.pipeline(
+            &[&["MULTI"], &reads[..], &["PING", "ZREMRANGEBYSCORE z 0 98", "DEL l z"]].concat(),
+        );
+        client.send_line("EXEC");
+        await_condition("the transaction", || other.ask("EXISTS l") == ":0");
+        set_resident(91);
+        let reply = client.hear();
+        assert!(reply == format!("[{found} +PONG :3168 :2]"), "{reply:.200}");
+        other.expect(&[("DEL a", ":1")]);
     }
 }

@@ -9,6 +9,7 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub mod apart;
+pub mod long_reply;
 pub mod pending;
 pub mod queue;
 mod scripted;

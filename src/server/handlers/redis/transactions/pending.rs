@@ -1,7 +1,9 @@
 //! `WATCH` and `EXEC` while they wait for the node's answer.
 
+use super::long_reply::LongReply;
 use super::queue::{Collected, WATCH_BYTES};
 use crate::kv::{Answer, CreationWatch, Found, Outcome};
+use crate::node::Node;
 use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
 use std::rc::Rc;
@@ -75,6 +77,22 @@ impl PendingExec {
         let is_done =
             matches!(answer, Answer::Written { outcome: Outcome::Transaction(Some(_)), .. });
         if is_done { std::mem::take(&mut self.published) } else { Vec::new() }
+    }
+
+    /// Takes the outcomes out of the answer, if they are too long to be copied.
+    pub fn long_reply(
+        &mut self,
+        answer: &mut Answer,
+        form: Reply,
+        node: &Node,
+    ) -> Option<LongReply> {
+        let Answer::Written { outcome, .. } = answer else { return None };
+        let is_long = node.prefers_pieces(outcome.value_bytes());
+        let Outcome::Transaction(Some(steps)) = outcome else { return None };
+        let queued = self.parts.iter().filter(|part| matches!(part, ExecPart::Step(_)));
+        (is_long && queued.count() == steps.len()).then(|| {
+            LongReply::new(std::mem::take(&mut self.parts), std::mem::take(steps), form.version)
+        })
     }
 
     pub fn reply(&self, answer: &Answer, form: Reply) -> Vec<u8> {
