@@ -210,7 +210,7 @@ impl RedisHandler {
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
         let step = match blocking {
-            Some(command) => self.begin_blocking(context, command),
+            Some(command) => self.begin_blocking(context, command, words.is_line),
             None => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);

@@ -219,6 +219,7 @@ impl RedisHandler {
     fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let deadline = *self.held_since.get_or_insert(context.now) + context.config.request_timeout;
         if context.now < deadline {
+            self.has_stalled = true;
             context.shared.access.penalties.hold_until(context.conn, deadline);
             return Err(Pause::Stalled);
         }

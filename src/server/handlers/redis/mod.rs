@@ -54,6 +54,8 @@ pub struct RedisHandler {
     sequence: Sequence,
     /// The next command has to wait for them.
     pub is_blocked: bool,
+    /// A command has had to wait since the last blocking command that ended a pipeline.
+    has_stalled: bool,
     /// A reply that it may not have received has data from a write, which the store may have no more.
     pub has_popped: bool,
     pub consumer: held_pops::Consumer,
@@ -104,6 +106,7 @@ impl RedisHandler {
             slots: Slots::new(all_held, all_kept),
             sequence: Sequence::default(),
             is_blocked: false,
+            has_stalled: false,
             has_popped: false,
             consumer: held_pops::Consumer::default(),
             written: 0,

@@ -106,6 +106,7 @@ impl RedisHandler {
     /// The connection goes on when all its requests are answered.
     pub(super) fn stall(&mut self) -> Pause {
         self.is_blocked = true;
+        self.has_stalled = true;
         self.consumer.note_stall();
         Pause::Stalled
     }

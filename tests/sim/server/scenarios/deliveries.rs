@@ -241,3 +241,16 @@ fn a_job_that_comes_before_its_worker_is_parked_returns_too() {
         assert_eq!(writer.ask(look), found);
     }
 }
+
+#[test]
+fn a_pop_that_has_waited_behind_its_pipeline_takes_nothing_from_the_other_workers() {
+    let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
+    let mut worker = Resp::connect(&cluster, follower);
+    worker.expect(&[("PING", "+PONG")]);
+    worker.send(&["HSET", "workers", "one", "idle"]);
+    worker.send(&["BLPOP", "l", "0"]);
+    drop(worker);
+    writer.expect(&[("RPUSH l a", ":1")]);
+    sleep(10 * ROUND_TRIP);
+    writer.expect(&[("LRANGE l 0 -1", "[a]"), ("HLEN workers", ":1")]);
+}

@@ -275,7 +275,12 @@ impl RedisHandler {
     }
 
     /// All earlier commands of the connection are answered.
-    pub fn begin_blocking(&mut self, context: &mut Context<'_>, command: BlockingCommand) -> Step {
+    pub fn begin_blocking(
+        &mut self,
+        context: &mut Context<'_>,
+        command: BlockingCommand,
+        is_line: bool,
+    ) -> Step {
         let keys = command.awaited.keys.len();
         if keys > BLOCKING_KEYS_MAX {
             let error = format!(
@@ -297,6 +302,9 @@ impl RedisHandler {
             _ if command.is_in_session() => Try::Pop,
             promising => promising.unwrap_or(Try::Read),
         };
+        // A script that pipes lines into `nc` closes its side at once, and still reads the replies.
+        let has_waited = self.has_stalled && !is_line;
+        self.has_stalled &= !context.unread.is_empty();
         let waiter = Waiter {
             conn: context.conn,
             slot: self.slots.next_id(),
@@ -304,7 +312,7 @@ impl RedisHandler {
             deadline: command.timeout.and_then(|timeout| context.now.checked_add(timeout)),
             command,
             stage: Stage::Due(what),
-            has_waited: false,
+            has_waited,
             has_found_nothing: false,
             parked_at: None,
             is_polled: false,
