@@ -259,8 +259,9 @@ impl StepsDone {
             used.work = self.used.work;
         }
         // A command that may fail after its first change keeps the undo to its end. Otherwise its pauses
-        // would decide whether it fails first, or drops the undo first.
-        if self.can_undo && command.1.needs_undo() {
+        // would decide whether it fails first, or drops the undo first. A read is judged as it goes too.
+        if self.can_undo && (command.1.needs_undo() || command.1.row.signature.has(Flag::ReadOnly))
+        {
             let built_bytes = used.built_bytes + slice.copied_bytes(command.1);
             if self.is_too_much(Bounds { built_bytes, ..used }) {
                 return Err(Stop::TooLarge);
@@ -272,9 +273,7 @@ impl StepsDone {
             let unfinished_bytes = self.count_copies(command.0, command.1, &slice);
             self.check_undo(store, place.steps, unfinished_bytes)?;
         }
-        // A write is judged at its end, because it may drop the undo until then.
-        let is_judged = slice.reply.is_some() || command.1.row.signature.has(Flag::ReadOnly);
-        if self.can_undo && is_judged && self.is_too_much(used) {
+        if self.can_undo && slice.reply.is_some() && self.is_too_much(used) {
             return Err(Stop::TooLarge);
         }
         let mut reply = slice.reply.ok_or(Stop::Paused)?;

@@ -15,10 +15,14 @@ fn repeated(head: &str, form: &str, count: usize) -> String {
 }
 
 /// Applies an entry whose allowance is 2 MiB, as at a full node.
-fn apply_at_limit(machine: &mut Machine, mut command: Vec<u8>) -> Outcome {
+fn apply_at_limit(machine: &mut Machine, command: Vec<u8>) -> Outcome {
+    apply_within(machine, command, 2 * MIB)
+}
+
+fn apply_within(machine: &mut Machine, mut command: Vec<u8>, allowance_bytes: usize) -> Outcome {
     Command::stamp_in_place(
         &mut command,
-        Stamp { now_ms: 1, allowance_bytes: Some(2 * MIB) }.encode(),
+        Stamp { now_ms: 1, allowance_bytes: Some(allowance_bytes) }.encode(),
     );
     let entry =
         Entry { term: 1, index: machine.applied() + 1, payload: Payload::Command(command.into()) };
@@ -114,6 +118,27 @@ fn only_what_a_transaction_does_besides_removing_is_too_much_work() {
         })
         .collect();
     assert_eq!(are_done, [true, true, false]);
+}
+
+#[test]
+fn replies_and_old_versions_share_the_memory_wherever_their_entry_pauses() {
+    let (reads, removal) = ("lrange l 0 -1; lrange l 0 7999", repeated("", "; zrem z @", 700));
+    for (commands, is_done) in [
+        (format!("{reads}; DEL l"), true),
+        (format!("{reads}{removal}; DEL l"), true),
+        (format!("llen l{removal}; zrangebyscore z 0 999; zrangebyscore z 0 999"), true),
+        (format!("{reads}{removal}; zrangebyscore z 0 999"), false),
+        (format!("{reads}; sunionstore c s; DEL s"), false),
+    ] {
+        let [whole, paused] = [u64::MAX, 1000].map(|work| {
+            let mut machine = with_jobs();
+            machine.limit_entry_work(work);
+            let steps = lines(0, &commands.split("; ").collect::<Vec<_>>());
+            (apply_within(&mut machine, transaction(&steps, u32::MAX), 4 * MIB), machine.digest())
+        });
+        assert!(whole == paused, "{commands:.60}");
+        assert_eq!(matches!(whole.0, Outcome::Transaction(Some(_))), is_done, "{commands:.60}");
+    }
 }
 
 #[test]
