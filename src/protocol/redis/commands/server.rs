@@ -42,9 +42,8 @@ const ROWS: &[Row] = &[
             each problem. Works without a leader. The page at `/` shows the same."),
     command("wait", exactly(2), Anywhere, "@slow @connection", &[], wait)
         .doc("WAIT replicas milliseconds", "wait until so many followers have this connection's writes")
-        .differs("A majority has every answered write, so up to one of three nodes, or two of five, \
-            it answers with that number at once. It also does so in scripts and transactions, and \
-            below feature level 9."),
+        .differs("`WAIT 1` returns at once with three nodes, and `WAIT 2` with five: acknowledged \
+            writes are already replicated. In scripts and transactions it never waits."),
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
         .doc("TIME", "the cluster's time: seconds, microseconds"),
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
