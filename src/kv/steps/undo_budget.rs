@@ -255,7 +255,10 @@ impl StepsDone {
         }
         let mut used = self.used.plus(slice.used);
         // A removal takes as long as it does alone, where nothing limits it.
-        if slice.has_written && !command.1.grows && !command.1.needs_undo() {
+        if slice.has_written
+            && !command.1.row.signature.has(Flag::DenyOom)
+            && !command.1.needs_undo()
+        {
             used.work = self.used.work;
         }
         // A command that may fail after its first change keeps the undo to its end. Otherwise its pauses
