@@ -90,6 +90,7 @@ pub mod util {
     pub mod environment;
     pub mod protobuf;
     pub(crate) mod resp;
+    pub(crate) mod sorting;
     pub mod stamp;
     pub mod suggest;
     pub(crate) mod text_file;

@@ -19,6 +19,7 @@ mod packet;
 pub use config::{HOST_NAME_MAX, Hosts, NAMESERVERS_MAX, ResolvConf, SEARCH_DOMAINS_MAX};
 pub use config::{is_host_name, literal};
 
+use crate::util::sorting;
 use packet::{AddressKind, DnsAnswer};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -312,7 +313,7 @@ impl Lookup {
     /// A name has many search domains in Kubernetes. What came of most of them is no news, so it is left
     /// out.
     fn in_words(&mut self) -> String {
-        self.problems.sort_by(|(_, a), (_, b)| a.cmp(b));
+        sorting::sort_by(&mut self.problems, |(_, a), (_, b)| a.cmp(b));
         self.problems.dedup_by(|(_, b), (_, a)| a == b);
         if let [(_, (_, why))] = &self.problems[..] {
             return format!("{}: {why}", self.host.trim_end_matches('.'));

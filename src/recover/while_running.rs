@@ -13,7 +13,7 @@
 use super::alone;
 use crate::config::{Config, RecoverRequest, cluster_id};
 use crate::raft::Raft;
-use std::collections::BTreeSet;
+use crate::util::sorting;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -107,7 +107,7 @@ fn request(config: &Config, names: &str) -> RecoverRequest {
         cluster_id: cluster_id(&config.cluster),
         data_dir: config.data_dir.clone(),
         segment_bytes: config.segment_bytes,
-        accept_loss_of: names.lines().map(str::to_owned).collect::<BTreeSet<_>>(),
+        accept_loss_of: sorting::inserted(names.lines().map(str::to_owned)),
     }
 }
 

@@ -9,6 +9,7 @@ use super::active::{self, Spare};
 use super::snapshots::file::{self, SnapshotHeader};
 use super::{Disk, SPARES_MAX, Wal, WalError};
 use crate::raft::Position;
+use crate::util::sorting;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Files that are removed at once. After a long downtime all are due.
@@ -63,7 +64,7 @@ pub(super) struct UndoFiles {
 impl UndoFiles {
     pub fn among(names: &[String]) -> Self {
         let mut files: Vec<_> = names.iter().filter_map(|name| UndoFile::parse(name)).collect();
-        files.sort_unstable();
+        sorting::sort_by(&mut files, Ord::cmp);
         let mut undo = UndoFiles::default();
         files.into_iter().for_each(|file| undo.push(file));
         undo
@@ -110,7 +111,8 @@ impl<D: Disk> Wal<D> {
     pub(crate) fn kept_states(&self) -> Vec<Position> {
         let kept = self.undo.files.iter().filter_map(|it| file::position_in(&it.former_name));
         let own = self.snapshots().iter().map(|it| it.position);
-        let states: BTreeSet<_> = kept.chain(own).chain([Position { index: 0, term: 0 }]).collect();
+        let states: BTreeSet<_> =
+            sorting::inserted(kept.chain(own).chain([Position { index: 0, term: 0 }]));
         let oldest = self.index_before_kept_log();
         states.into_iter().filter(|it| it.index >= oldest).collect()
     }

@@ -29,6 +29,7 @@ use super::{EntryMoment, FeatureLevel, LEVEL_9, Outcome, Store, glob, parse_inte
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_array, put_integer};
+use crate::util::sorting;
 use deliveries::Deliveries;
 use jobs::JobId;
 use records::WaitingCopy;
@@ -383,7 +384,7 @@ impl Queues {
         at: EntryMoment,
     ) -> usize {
         let mut holds: Vec<_> = holders.iter().filter_map(|it| self.remove(*it)).collect();
-        holds.sort_by_key(|hold| std::cmp::Reverse(hold.index));
+        sorting::sort_by_key(&mut holds, |hold| std::cmp::Reverse(hold.index));
         let mut ended = 0;
         for mut hold in holds.into_iter().map(Rc::unwrap_or_clone) {
             let returns = hold.returns.saturating_add(counted);
@@ -432,9 +433,10 @@ impl Queues {
     pub(super) fn decode_head(bytes: &[u8]) -> Result<(Self, u64), Malformed> {
         let (mut reader, mut queues) = (Reader::new(bytes), Queues::default());
         let patterns = read_list(&mut reader, Protected::read)?;
-        queues.set_patterns(patterns.into_iter().map(|it| (it.pattern, it.rule)).collect());
+        queues
+            .set_patterns(sorting::inserted(patterns.into_iter().map(|it| (it.pattern, it.rule))));
         let returns = read_list(&mut reader, |it| Ok((it.u64("element")?, it.u8("returns")?)))?;
-        queues.returns = returns.into_iter().collect();
+        queues.returns = sorting::inserted(returns);
         queues.returned_elements = reader.u64("returned elements")?;
         let holds = reader.u64("number of holds")?;
         while !reader.is_empty() {

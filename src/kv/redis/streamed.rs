@@ -6,6 +6,7 @@
 
 use super::context::LateHead;
 use super::{ReadOnly, Run};
+use crate::util::sorting;
 
 /// The work for one piece, which then has up to about 128 KiB. Each client that does not read keeps one.
 const PIECE_WORK: u64 = 32 * 1024;
@@ -34,7 +35,7 @@ impl StreamedReply {
                 // Of two heads at one place, the later one is that of the outer aggregate.
                 Some(_) => {
                     let heads = self.heads.insert(self.rehearsal.take_late_heads());
-                    heads.sort_by_key(|head| std::cmp::Reverse(head.mark));
+                    sorting::sort_by_key(heads, |head| std::cmp::Reverse(head.mark));
                 }
                 None => drop(self.rehearsal.take_piece()),
             }

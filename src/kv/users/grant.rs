@@ -14,6 +14,7 @@
 //! - A starting node may have accepted a replaced password. It names the user with all its passwords.
 
 use super::{DEFAULT_USER, User, Users};
+use crate::util::sorting;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const IS_GRANT: u64 = 1 << 51;
@@ -80,7 +81,7 @@ impl Users {
         let mut grants: Vec<Grant> = enabled.map(Grant::of_user).collect();
         let open = self.get(DEFAULT_USER).filter(|it| it.is_on() && it.needs_no_password());
         grants.extend(open.map(|default| Grant::anonymous(default, &[])));
-        grants.sort_unstable();
+        sorting::sort_by(&mut grants, Ord::cmp);
         grants
     }
 

@@ -24,6 +24,7 @@ pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
 pub(crate) use rule::{rule_words, selector_rules};
 pub use user::User;
 
+use crate::util::sorting;
 use role::ROOT;
 
 use crate::raft::Index;
@@ -86,7 +87,7 @@ pub enum UserError {
 
 impl Default for Users {
     fn default() -> Self {
-        let by_name = BTreeMap::from([(DEFAULT_USER.into(), User::initial_default())]);
+        let by_name = sorting::inserted([(DEFAULT_USER.into(), User::initial_default())]);
         let (roles, grants) = Default::default();
         let users = Users { by_name, roles, changed_at: 0, digest: 0, encoded_bytes: 0, grants };
         Users { grants: users.list_grants(), ..users }

@@ -1,6 +1,7 @@
 //! Connections are closed when all together have too much: those that hold most, as many as it takes.
 
 use crate::net::ConnId;
+use crate::util::sorting;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
@@ -37,7 +38,7 @@ impl ClosedCount {
 
 /// Those that hold most, as many as it takes to free `to_free` bytes.
 pub fn greediest(mut holders: Vec<Holder>, to_free: usize) -> Vec<Holder> {
-    holders.sort_unstable_by_key(|one| Reverse(one.bytes));
+    sorting::sort_by_key(&mut holders, |one| Reverse(one.bytes));
     let mut freed = 0;
     let is_needed = |one: &Holder| {
         let is_needed = freed < to_free;

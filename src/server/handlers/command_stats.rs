@@ -5,6 +5,7 @@
 use super::latencies::Latencies;
 use crate::protocol::redis::Row;
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
+use crate::util::sorting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -86,7 +87,8 @@ impl CommandStats {
 
     /// The reply to `LATENCY HISTOGRAM`. The name of a command stands for its subcommands, too.
     pub fn histograms(&self, wanted: &[Vec<u8>], version: Version) -> Vec<u8> {
-        let wanted: BTreeSet<_> = wanted.iter().map(|name| name.to_ascii_lowercase()).collect();
+        let wanted: BTreeSet<_> =
+            sorting::inserted(wanted.iter().map(|name| name.to_ascii_lowercase()));
         let is_named = |name: &str| wanted.is_empty() || wanted.contains(name.as_bytes());
         let found = self.latencies(|name| is_named(name) || name.split('|').take(1).any(is_named));
         let mut out = Vec::new();

@@ -8,6 +8,7 @@ use crate::protocol::redis::resp::Version;
 use crate::server::admission::memory::CONNECTION_BYTES;
 use crate::server::handlers::context::Moment;
 use crate::server::handlers::redis::RedisHandler;
+use crate::util::sorting;
 
 impl View<'_> {
     /// The clients that `clients` selects, oldest first.
@@ -16,7 +17,7 @@ impl View<'_> {
         let all = self.handlers.redis_clients().chain(moment.asking);
         let mut wanted: Vec<_> =
             all.filter(|(_, client)| client.is_one_of(clients, local, self.now)).collect();
-        wanted.sort_unstable_by_key(|(_, client)| client.info.id);
+        sorting::sort_by_key(&mut wanted, |(_, client)| client.info.id);
         wanted.iter().map(|(conn, client)| self.client_line(*conn, client, moment)).collect()
     }
 

@@ -11,6 +11,7 @@ use crate::protocol::redis::resp::{
 };
 use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS};
 use crate::raft::{Index, NodeId};
+use crate::util::sorting;
 
 const LAST_SLOT: u16 = HASH_SLOTS - 1;
 
@@ -79,9 +80,9 @@ impl View<'_> {
             })
         });
         let mut nodes: Vec<ShardNode> = nodes.collect();
-        nodes.sort_by_key(|node| (!node.is_master, !node.is_up));
+        sorting::sort_by_key(&mut nodes, |node| (!node.is_master, !node.is_up));
         if nodes.first().is_some_and(|first| !first.is_master) {
-            nodes.sort_by_key(|node| !node.is_myself);
+            sorting::sort_by_key(&mut nodes, |node| !node.is_myself);
             nodes[0].is_master = true;
         }
         nodes

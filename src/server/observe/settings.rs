@@ -6,6 +6,7 @@ use crate::kv::{ClusterSetting, DEFAULT_USER, glob};
 use crate::protocol::redis::known_settings::{self, LOG_LEVELS, Meaning};
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::protocol::redis::{ConfigQuery, Setting};
+use crate::util::sorting;
 
 /// The longest pattern, in bytes.
 const CONFIG_PATTERN_BYTES_MAX: usize = 256;
@@ -34,7 +35,7 @@ impl View<'_> {
         let mut settings: Vec<_> = wanted
             .filter_map(|(name, meaning)| Some((name, self.setting(name, meaning)?)))
             .collect();
-        settings.sort();
+        sorting::sort_by(&mut settings, Ord::cmp);
         settings
     }
 

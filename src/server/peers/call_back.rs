@@ -14,6 +14,7 @@ use crate::protocol::binary::credentials::{PublicKey, put_known_members};
 use crate::protocol::binary::frame;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::raft::{Membership, NodeId, number};
+use crate::util::sorting;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -46,7 +47,8 @@ pub(super) struct UnprovedCaller {
 
 impl CallBacks {
     pub fn new(config: &Config) -> Self {
-        let configured = config.members.iter().map(|(at, it)| (*at, it.address())).collect();
+        let configured =
+            sorting::inserted(config.members.iter().map(|(at, it)| (*at, it.address())));
         CallBacks { configured, subdomain: None, found: BTreeMap::new(), callers: BTreeMap::new() }
     }
 }

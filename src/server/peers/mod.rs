@@ -30,6 +30,7 @@ use crate::protocol::binary::credentials::ProcessKey;
 use crate::protocol::binary::hello::{VERSION_MAX, Welcome};
 use crate::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
 use crate::raft::{Distrust, Membership, NodeId, number};
+use crate::util::sorting;
 use crate::wal::Identity;
 use call_back::CallBacks;
 use certificates::Certificates;
@@ -148,8 +149,10 @@ impl Peers {
             }
         }
         let link = |name: &String| Link::new(name.clone(), true, now);
-        let peers = others().map(|(number, member)| (*number, link(&member.name))).collect();
-        let names = others().map(|(number, member)| (*number, member.name.clone())).collect();
+        let peers =
+            sorting::inserted(others().map(|(number, member)| (*number, link(&member.name))));
+        let names =
+            sorting::inserted(others().map(|(number, member)| (*number, member.name.clone())));
         let welcome = welcome(config, &identity);
         Ok(Peers {
             identity,

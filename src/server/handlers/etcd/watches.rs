@@ -20,6 +20,7 @@ use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
 use crate::protocol::etcd::{Responder, put_header};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
+use crate::util::sorting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -220,7 +221,7 @@ impl Watches {
     pub fn forget(&mut self, conn: ConnId) {
         let watches = self.all.range((conn, 0, i64::MIN)..=(conn, CallId::MAX, i64::MAX));
         let mut calls: BTreeSet<CallPlace> =
-            watches.map(|((_, call, _), _)| (conn, *call)).collect();
+            sorting::inserted(watches.map(|((_, call, _), _)| (conn, *call)));
         calls.extend(self.progress.range(calls_of(conn)).map(|(call, _)| call));
         calls.extend(self.queues.range(calls_of(conn)).map(|(call, _)| call));
         calls.into_iter().for_each(|call| self.end_call(call));

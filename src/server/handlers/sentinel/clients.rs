@@ -8,6 +8,7 @@ use crate::lines::clean;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{CLIENT_HELP, Call, ClientCommand, Clients, Replies};
 use crate::server::handlers::context::Context;
+use crate::util::sorting;
 
 impl SentinelClient {
     pub(super) fn client_command(
@@ -73,7 +74,7 @@ impl SentinelClient {
     fn list(&self, context: &Context<'_>, clients: &Clients) -> String {
         let all = context.shared.sentinel_clients().map(|(_, client)| client).chain([self]);
         let mut wanted: Vec<_> = all.filter(|client| client.is_one_of(clients, context)).collect();
-        wanted.sort_unstable_by_key(|client| client.info.id);
+        sorting::sort_by_key(&mut wanted, |client| client.info.id);
         wanted.iter().map(|client| client.line(context)).collect()
     }
 

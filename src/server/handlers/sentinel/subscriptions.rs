@@ -6,6 +6,7 @@ use crate::net::Net;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{CHANNEL_BYTES_MAX, Subscribe};
 use crate::server::handlers::{Handler, HandlerTable};
+use crate::util::sorting;
 use std::collections::BTreeSet;
 
 /// Channels of one client. A sentinel of Redis has about fifty kinds of events.
@@ -44,7 +45,8 @@ impl EventSubscriptions {
             false => (&mut self.channels, self.patterns.len(), SENTINEL_CHANNELS_MAX),
         };
         if wanted {
-            let new: BTreeSet<_> = names.iter().filter(|name| !own.contains(*name)).collect();
+            let new: BTreeSet<_> =
+                sorting::inserted(names.iter().filter(|name| !own.contains(*name)));
             let is_long = new.iter().any(|name| name.len() > CHANNEL_BYTES_MAX);
             if is_long || own.len() + new.len() > names_max {
                 return Err(format!(

@@ -14,6 +14,7 @@ use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
 use crate::kv::redis::{DATABASES, Db};
 use crate::util::base64;
+use crate::util::sorting;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -77,7 +78,7 @@ impl<'a> Viewer<'a> {
         let held_of =
             |it: &Candidate<'_>| held.get(&(it.db, it.key)).map_or(0, |(count, _)| *count);
         let is_in_use = |it: &Candidate<'_>| it.library.is_some() || it.blocked + held_of(it) > 0;
-        found.sort_by_key(|it| Reverse((is_in_use(it), it.length)));
+        sorting::sort_by_key(&mut found, |it| Reverse((is_in_use(it), it.length)));
         let row = |it| self.queue_row(it).with("held_elements", held_of(it));
         let rows: Vec<_> = found.iter().take(PAGE_ROWS_MAX).map(row).collect();
         let object = Object::default().with("omitted", found.len() - rows.len());
@@ -99,7 +100,7 @@ impl<'a> Viewer<'a> {
     fn missing_keys(&mut self, held: &Held<'a>) -> Vec<Candidate<'a>> {
         let waited_for = self.waiting.waited_keys().map(|(db, key, it)| ((db, key), it.key_type()));
         let keys = held.iter().map(|(key, (_, key_type))| (*key, *key_type)).chain(waited_for);
-        let keys: BTreeMap<_, _> = keys.take(PAGE_LOOKED_KEYS_MAX).collect();
+        let keys: BTreeMap<_, _> = sorting::inserted(keys.take(PAGE_LOOKED_KEYS_MAX));
         let mut found = Vec::new();
         for ((db, key), key_type) in keys {
             if self.has_looked_enough() {

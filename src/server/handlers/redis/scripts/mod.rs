@@ -30,6 +30,7 @@ use crate::script::{NO_FUNCTION, Pulse, Script, declares_no_writes};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisState;
+use crate::util::sorting;
 use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
 use runner::RunnerContext;
@@ -112,7 +113,7 @@ impl RedisHandler {
         mut scripts: Vec<Rc<Script>>,
         exec: PendingExec,
     ) -> Step {
-        scripts.sort_by(|one, other| one.hash.cmp(&other.hash));
+        sorting::sort_by(&mut scripts, |one, other| one.hash.cmp(&other.hash));
         scripts.dedup_by(|one, other| one.hash == other.hash);
         let bytes = self.encode_call(context, request, body, None);
         let texts = scripts.iter().map(|script| size_of::<u32>() + script.text().len());

@@ -4,6 +4,7 @@
 use super::{NAME_BYTES, PubSub};
 use crate::protocol::binary::subscribers::{SubscriberCounts, Topic};
 use crate::raft::NodeId;
+use crate::util::sorting;
 use std::collections::BTreeSet;
 
 /// A turn passes on so many changes, or this part of them, so that it keeps up with any rate.
@@ -39,7 +40,7 @@ impl PubSub {
             let here = all.iter().filter(|(_, subscribers)| !subscribers.here.is_empty());
             here.map(move |(name, _)| Topic { is_pattern, name: name.clone() })
         });
-        topics.collect()
+        sorting::inserted(topics)
     }
 
     pub(crate) fn count_here(&self, topic: &Topic) -> u32 {
