@@ -54,8 +54,8 @@ pub(crate) struct MemoryUsage {
     pub voters_limit_bytes: Option<usize>,
     /// The highest [`Node::memory_pressure_bytes`] among them.
     pub voters_pressure_bytes: usize,
-    /// A client reads the long reply of a transaction, which must not be given up.
-    pub sends_transaction: bool,
+    /// A client is being sent what it has removed, which must not be given up.
+    pub sends_removed: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -72,7 +72,7 @@ pub(super) struct Memory {
     /// The resident memory before the present snapshot, or the present freeing of garbage, has begun.
     quiet_resident_bytes: usize,
     voters_pressure_bytes: usize,
-    sends_transaction: bool,
+    sends_removed: bool,
     store_bytes_max: Option<usize>,
     defragmentation: Defragmentation,
 }
@@ -88,7 +88,7 @@ impl Memory {
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
             voters_pressure_bytes: 0,
-            sends_transaction: false,
+            sends_removed: false,
             store_bytes_max,
             defragmentation: Defragmentation::default(),
         }
@@ -203,7 +203,7 @@ impl Node {
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
             voters_pressure_bytes,
-            sends_transaction: usage.sends_transaction,
+            sends_removed: usage.sends_removed,
             defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
         });
@@ -215,7 +215,7 @@ impl Node {
     pub(crate) fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
         let Some(memory) = &self.capacity.memory else { return 0 };
         let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 4;
-        if !(is_filled || memory.sends_transaction) || !self.has_caught_up_once() {
+        if !(is_filled || memory.sends_removed) || !self.has_caught_up_once() {
             return 0;
         }
         memory.resident_bytes.get().saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))
@@ -284,7 +284,7 @@ impl Node {
     /// Whether nothing is free until a client has read what its transaction has removed.
     #[inline]
     pub(super) fn awaits_reader(&self) -> bool {
-        self.capacity.memory.as_ref().is_some_and(|it| it.sends_transaction && it.free_bytes() == 0)
+        self.capacity.memory.as_ref().is_some_and(|it| it.sends_removed && it.free_bytes() == 0)
     }
 
     /// What connections have to give back, so that something is free again.

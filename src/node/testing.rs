@@ -69,7 +69,7 @@ pub fn finish(node: &mut Node) {
 /// The node uses so much of 128 MiB. It is short from 104 on.
 pub fn measure(node: &mut Node, resident_mib: usize) {
     node.set_memory(MemoryUsage {
-        sends_transaction: false,
+        sends_removed: false,
         limit_bytes: 128 * MIB,
         resident_bytes: resident_mib * MIB,
         kernel_bytes: 0,

@@ -30,7 +30,7 @@ impl<D: Disk> Server<D> {
             kernel_bytes,
             voters_limit_bytes: peers.lowest_memory_limit(),
             voters_pressure_bytes: peers.highest_memory_pressure(),
-            sends_transaction: handlers.redis.streamed.sends_transaction(),
+            sends_removed: handlers.redis.streamed.sends_removed(),
         });
         replica.inputs().defragment(held_bytes + kernel_bytes);
         let node = replica.node();

@@ -40,21 +40,23 @@ struct Running {
     reply: Pieces,
     /// Its client had too much to read in the last turn.
     is_stalled: bool,
-    /// No earlier reply of its connection was missing in the last turn.
-    is_next: bool,
+    /// It is the next reply of a connection that is owed what its writes have removed.
+    owes_removed: bool,
     /// Since when it has waited for its client.
     waits_since: Option<Instant>,
 }
 
 impl Running {
-    /// A read can be repeated, so it gives way as soon as no memory is free. A transaction cannot.
-    fn is_given_up(&self, node: &Node, now: Instant) -> bool {
+    /// A read can be repeated, so it gives way as soon as no memory is free. A removal cannot.
+    fn is_given_up(&self, has_popped: bool, node: &Node, now: Instant) -> bool {
         let waited = self.waits_since.map_or(Duration::ZERO, |since| now - since);
         let is_used_up = node.free_memory_bytes() == 0;
-        match self.reply {
-            Pieces::Transaction(_) if is_used_up => waited > AWAITED_SILENT_TIMEOUT,
-            Pieces::Transaction(_) => node.is_short_of_memory() && waited > STREAMED_SILENT_TIMEOUT,
-            _ => waited > STREAMED_SILENT_TIMEOUT || (self.is_stalled && is_used_up),
+        if !has_popped {
+            waited > STREAMED_SILENT_TIMEOUT || (self.is_stalled && is_used_up)
+        } else if is_used_up {
+            waited > AWAITED_SILENT_TIMEOUT
+        } else {
+            node.is_short_of_memory() && waited > STREAMED_SILENT_TIMEOUT
         }
     }
 }
@@ -122,19 +124,20 @@ impl RedisHandler {
 
 impl StreamedReplies {
     pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Pieces) {
+        let owes_removed = matches!(reply, Pieces::Transaction(_));
         self.running.push_back(Running {
             conn,
             slot,
             reply,
             is_stalled: false,
-            is_next: true,
+            owes_removed,
             waits_since: None,
         });
     }
 
-    /// Whether the reply of a transaction is being sent, which frees memory without any further entry.
-    pub fn sends_transaction(&self) -> bool {
-        self.running.iter().any(|it| it.is_next && matches!(it.reply, Pieces::Transaction(_)))
+    /// Whether removed data are on their way to a client, which frees memory without any further entry.
+    pub fn sends_removed(&self) -> bool {
+        self.running.iter().any(|it| it.owes_removed)
     }
 
     pub fn has_work(&self, net: &Net) -> bool {
@@ -162,9 +165,9 @@ impl StreamedReplies {
             let is_next = client.slots.first_id() == it.slot;
             let moves = is_next && !is_stalled;
             it.is_stalled = is_stalled;
-            it.is_next = is_next;
+            it.owes_removed = is_next && client.has_popped;
             it.waits_since = it.waits_since.or(Some(now)).filter(|_| is_next && !moves);
-            if it.is_given_up(node, now) {
+            if it.is_given_up(client.has_popped, node, now) {
                 clients.close(it.conn, "it does not read a long reply, or no memory is free");
             } else if moves {
                 let (piece, is_last) = it.reply.next_piece();

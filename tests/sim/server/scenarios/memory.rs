@@ -77,3 +77,23 @@ fn a_transaction_drains_over_half_of_the_free_memory_and_its_reply_is_never_give
         other.expect(&[("DEL a", ":1")]);
     }
 }
+
+#[test]
+fn a_long_read_does_not_give_way_if_a_pop_waits_behind_it() {
+    let cluster = Cluster::start(1, &["--memory-limit", "96MiB"]);
+    cluster.await_leader();
+    cluster.machine(0).resident_bytes.set(70 << 20);
+    let [mut client, mut other] = [0; 2].map(|it| Resp::connect(&cluster, it));
+    let push = format!("RPUSH log{}", format!(" {:01000}", 0).repeat(100));
+    for _ in 0..60 {
+        client.ask(&push);
+    }
+    client.expect(&[("RPUSH jobs a", ":1")]);
+    client.send_at_once(&["LRANGE log 0 -1", "LPOP jobs"]);
+    await_condition("the pop", || other.ask("EXISTS jobs") == ":0");
+    sleep(Duration::from_secs(1));
+    cluster.machine(0).resident_bytes.set(91 << 20);
+    sleep(Duration::from_secs(1));
+    assert_eq!(client.hear().len(), 6000 * 1001 + 1);
+    assert_eq!(client.hear(), "a");
+}
