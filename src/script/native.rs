@@ -158,7 +158,9 @@ impl Call<'_> {
     #[inline]
     pub fn check_length(&self, bytes: usize) -> Result<()> {
         match bytes > self.meter.string_bytes_max() {
-            true => Err(self.error("the string would be too long for the free memory")),
+            true => {
+                Err(self.error("the string would be too long for the free memory (--memory-limit)"))
+            }
             false => Ok(()),
         }
     }
