@@ -135,11 +135,8 @@ impl<D: Disk> Server<D> {
         }
         while declared.pending.pop_if(|wanted| wanted.is_in(node.machine().users())).is_some() {}
         let Some(next) = declared.pending.last_mut() else {
-            if !self.handlers.access.lacks_required_password(node) {
-                save(&declared.record, &declared.names);
-                self.declared_users = None;
-                self.replica.inputs().stop_presuming_users();
-            }
+            save(&declared.record, &declared.names);
+            self.declared_users = None;
             return;
         };
         match next.proposed_at {

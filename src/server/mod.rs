@@ -103,6 +103,8 @@ pub struct Server<D: Disk> {
     has_own_write: bool,
     /// `None` once the cluster has them.
     declared_users: Option<DeclaredUsers>,
+    /// The node does not serve until the log has the users and the changed password of its settings.
+    awaits_own_users: bool,
     /// The settings of `tls-port`, and its files.
     tls_port: Option<(TlsPort, WatchedFiles)>,
     terminal: Terminal,
@@ -204,6 +206,7 @@ impl<D: Disk> Server<D> {
             service: Service::Starting,
             has_own_write: false,
             declared_users: None,
+            awaits_own_users: false,
             tls_port: None,
             terminal: Terminal::of_this_process(),
             stopping: None,
@@ -229,14 +232,15 @@ impl<D: Disk> Server<D> {
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
         }
-        self.presume_users(logged.as_ref().map(|it| it.users.clone()), &tuning.passwords);
+        let users = logged.as_ref().map(|it| it.users.clone());
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let history = self.config.data_dir.join(PASSWORDS_FILE);
         access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
+        self.presume_users(users);
         self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());
-        self.peers.follow(&mut self.net, node, now);
+        self.peers.follow(&mut self.net, self.replica.node(), now);
     }
 
     /// Runs until a signal asks it to stop.
@@ -406,6 +410,7 @@ impl<D: Disk> Server<D> {
         self.serve_operators(now);
         self.end_outdated_overrides();
         self.write_declared_users(now);
+        self.serve_once_users_are_written();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         self.tick_sentinel(now);
         self.reload_tls_port(now);

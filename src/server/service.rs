@@ -2,34 +2,52 @@
 
 use super::Server;
 use super::handlers::Handler;
-use crate::config::Password;
-use crate::kv::{DEFAULT_USER, Users, UsersChange, hex};
+use crate::kv::{DEFAULT_USER, PasswordHash, Users, UsersChange, hex};
 use crate::node::{PresumedUntil, Service};
 use crate::raft::INDEX_MAX;
 use crate::wal::Disk;
 use log::{info, warn};
 
+/// No entry has the index of this change, so every login is checked again when the applied users take
+/// over.
+pub(super) fn presume_passwords(users: &mut Users, hashes: &[PasswordHash]) {
+    let rules = hashes.iter().fold("resetpass".to_owned(), |rules, hash| rules + " #" + &hex(hash));
+    users.carry_out(UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() }, INDEX_MAX);
+}
+
 impl<D: Disk> Server<D> {
     /// `logged`: the users at the end of the log, if this node has its log.
-    pub(super) fn presume_users(&mut self, logged: Option<Users>, required: &[Password]) {
+    pub(super) fn presume_users(&mut self, logged: Option<Users>) {
         let node = self.replica.inputs();
         let mut users = logged.unwrap_or_else(|| node.users().clone());
         let mut until = PresumedUntil::LogApplied;
-        if !required.is_empty() && users.get(DEFAULT_USER).is_none_or(|it| it.needs_no_password()) {
-            let rules: Vec<String> =
-                required.iter().map(|it| format!("#{}", hex(&it.hash))).collect();
-            // No entry has this index, so every login is checked again when the applied users take over.
-            users.carry_out(
-                UsersChange::Set { name: DEFAULT_USER, rules: rules.join(" ").as_bytes() },
-                INDEX_MAX,
-            );
+        let access = &self.handlers.access;
+        if let Some(hashes) = users.get(DEFAULT_USER).and_then(|it| access.expected_passwords(it)) {
+            presume_passwords(&mut users, &hashes);
             until = PresumedUntil::PasswordSet;
         }
         if let Some(declared) = &self.declared_users {
             declared.presume(&mut users);
+        }
+        self.awaits_own_users = self.declared_users.is_some() || access.awaits_changed_password();
+        if self.awaits_own_users {
             until = PresumedUntil::UsersWritten;
         }
         node.presume_users(users, until);
+    }
+
+    /// Once a tick. A login outlasts its password, so a replaced password must not work even briefly.
+    pub(super) fn serve_once_users_are_written(&mut self) {
+        let (access, node) = (&self.handlers.access, self.replica.node());
+        if self.awaits_own_users
+            && self.declared_users.is_none()
+            && node.has_caught_up_once()
+            && !access.awaits_changed_password()
+            && !access.lacks_required_password(node)
+        {
+            self.awaits_own_users = false;
+            self.replica.inputs().stop_presuming_users();
+        }
     }
 
     /// Once a turn.

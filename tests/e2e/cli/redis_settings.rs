@@ -271,3 +271,17 @@ fn a_daemon_takes_its_settings_from_standard_input_and_has_a_log_file_and_a_pid_
     await_condition("the daemon to exit", || !pid_file.0.exists());
     assert!(fs::read_to_string(path(&cluster, "log")).unwrap().contains("raft-0 ends"));
 }
+
+#[test]
+fn a_replaced_password_is_refused_from_the_first_request() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    for (old, new, count) in [("c", "a", ":1"), ("a", "b", ":2"), ("b", "a", ":3")] {
+        start(&mut cluster, &["--requirepass", new]);
+        let (mut outdated, mut current) = (client(&cluster), client(&cluster));
+        outdated.send_at_once(&[&format!("AUTH {old}"), "INCR n"]);
+        assert_eq!(current.pipeline(&[&format!("AUTH {new}"), "INCR n"]), ["+OK", count]);
+        assert!(outdated.hear().starts_with("-WRONGPASS"));
+        assert!(outdated.hear().starts_with("-NOAUTH"));
+        cluster.kill(0);
+    }
+}

@@ -64,10 +64,14 @@ impl PasswordHistory {
     }
 
     pub(super) fn note_setting(&mut self, setting: &[PasswordHash]) {
-        if self.setting != setting {
+        if self.has_changed(setting) {
             self.setting = setting.to_vec();
             self.save();
         }
+    }
+
+    pub(super) fn has_changed(&self, setting: &[PasswordHash]) -> bool {
+        self.setting != setting
     }
 
     /// The passwords that `default` shall have in place of the `present` ones.

@@ -2,13 +2,13 @@
 //! user `default` these passwords, through the log. An unchanged setting replaces no password
 //! ([`super::password_history`]).
 //!
-//! Until that entry is applied, `default` may still be open to everybody. So the node presumes these
-//! passwords meanwhile, and does not serve (`node/service.rs`).
+//! Until that entry is applied, `default` may still be open to everybody, or have the replaced password.
+//! So a starting node presumes these passwords meanwhile, and does not serve (`node/service.rs`).
 
 use super::Login;
 use super::password_history::PasswordHistory;
 use crate::config::{Password, Tuning};
-use crate::kv::{Answer, DEFAULT_USER, PasswordHash};
+use crate::kv::{Answer, DEFAULT_USER, PasswordHash, User};
 use crate::net::ConnId;
 use crate::node::{Node, Routing, Service, Standing};
 use crate::protocol::acl::{require_passwords, short_password_warning};
@@ -24,6 +24,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// If the cluster refuses a changed password this often, the node serves with the cluster's password.
+const START_ATTEMPTS_MAX: u8 = 3;
 
 pub struct RequiredPassword {
     /// Empty without the flags.
@@ -35,6 +37,8 @@ pub struct RequiredPassword {
     stage: Stage,
     /// The settings have all rules of `default`, which include these passwords.
     is_declared: bool,
+    /// How many more attempts to write a changed setting the start waits for.
+    awaited_attempts: u8,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -118,8 +122,29 @@ impl Access {
             users_version: 0,
             stage: Stage::Settled,
             is_declared: tuning.users.iter().any(|user| user.name == DEFAULT_USER),
+            awaited_attempts: 0,
         });
         required.begin(tuning.passwords.clone(), now);
+        let setting = hashes(&tuning.passwords);
+        if !setting.is_empty() && required.history.has_changed(&setting) {
+            required.awaited_attempts = START_ATTEMPTS_MAX;
+        }
+    }
+
+    /// Whether the node has started with a changed setting, which the cluster may still lack.
+    pub(crate) fn awaits_changed_password(&self) -> bool {
+        self.required.as_ref().is_some_and(|it| it.awaited_attempts > 0)
+    }
+
+    /// The passwords that a starting node expects `default` to get. `None`: no change is expected.
+    pub(crate) fn expected_passwords(&self, default: &User) -> Option<Vec<PasswordHash>> {
+        let required = self.required.as_ref().filter(|it| !it.passwords.is_empty())?;
+        let setting = hashes(&required.passwords);
+        if default.needs_no_password() {
+            return Some(setting);
+        }
+        self.awaits_changed_password()
+            .then(|| required.history.wanted(&setting, default.password_hashes()))
     }
 
     pub(crate) fn required_passwords(&self) -> &[Password] {
@@ -161,6 +186,7 @@ impl Access {
         }
         required.history.note_setting(&hashes(&required.passwords));
         required.stage = Stage::Settled;
+        required.awaited_attempts = 0;
         self.penalties.release().into_iter().collect()
     }
 
@@ -175,6 +201,9 @@ impl Access {
             Answer::Written { index, .. } => required.stage = Stage::Written(*index),
             Answer::Failed(failure) => warn!("--requirepass is tried again: {}", failure.message),
             _ => {}
+        }
+        if !matches!(required.stage, Stage::Written(_)) {
+            required.awaited_attempts = required.awaited_attempts.saturating_sub(1);
         }
     }
 
