@@ -32,6 +32,7 @@ pub struct Tuning {
     /// The same for `--http`.
     pub(crate) has_http: bool,
     pub(crate) is_protected: bool,
+    pub(crate) has_redis_defaults: bool,
     pub(crate) users: Vec<DeclaredUser>,
     /// Those of Redis's settings that no flag holds, by name.
     pub(crate) redis_settings: Vec<(&'static str, String)>,
@@ -106,6 +107,7 @@ impl Tuning {
             has_address: raw.given.contains("advertise") || raw.given.contains("peers"),
             has_http: raw.given.contains("http"),
             is_protected: raw.is_protected,
+            has_redis_defaults: raw.redis.has_its_defaults,
             redis_settings: raw.redis.given.clone(),
             process: ProcessSettings::of(&raw.redis, env),
         })

@@ -50,6 +50,7 @@ use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Service, Ticket};
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::replica::{Replica, Speech};
+use crate::takeover::expected_dump;
 use crate::util::stamp::unix_ms;
 use crate::util::watched_files::WatchedFiles;
 use crate::wal::{Disk, Identity, PASSWORDS_FILE};
@@ -225,6 +226,7 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
+        self.handlers.redis.saves.watch_dump(expected_dump(&self.config, tuning));
         self.handlers.configure_at_start(&tuning.redis_settings);
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         self.declared_users = DeclaredUsers::open(&tuning.users, &self.config.data_dir);

@@ -16,7 +16,7 @@ use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use std::ffi::CStr;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The file in the data directory that lists what was taken over. It is written before the data.
 pub(crate) const RECEIPT_FILE: &str = "takeover";
@@ -52,6 +52,13 @@ pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     }
     log::warn!("{what}. The node starts with its own data");
     Ok(())
+}
+
+/// The file that a backup job expects `SAVE` to renew. `None`: the node has replaced no Redis.
+#[cold]
+pub(crate) fn expected_dump(config: &Config, tuning: &Tuning) -> Option<PathBuf> {
+    (tuning.has_redis_defaults || config.data_dir.join(RECEIPT_FILE).exists())
+        .then(|| RedisFiles::of(config, tuning).snapshot())
 }
 
 /// Returns the exit status, unless a signal has ended the program. The program gets no environment.

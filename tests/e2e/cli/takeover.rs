@@ -258,3 +258,17 @@ fn without_cltraft_only_a_node_that_has_data_starts() {
     dir.serve(&[]).expect(&[("GET a", "2")]);
     fs::remove_file(alone).unwrap();
 }
+
+#[test]
+fn save_fails_while_a_backup_job_would_copy_the_old_file() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
+    let mut client = dir.serve(&[]);
+    for command in ["SAVE", "BGSAVE", "BGSAVE SCHEDULE"] {
+        let reply = client.ask(command);
+        assert!(reply.starts_with("-ERR") && reply.contains("redis-cli --rdb"), "{reply}");
+    }
+    assert!(client.pipeline(&["MULTI", "BGSAVE", "EXEC"])[2].contains("cltraft backup"));
+    assert_eq!(dir.cluster.log(0).matches("SAVE and BGSAVE fail").count(), 1);
+    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
+    client.expect(&[("SAVE", "+OK"), ("BGSAVE", "+Background saving started")]);
+}

@@ -21,7 +21,8 @@ const ROWS: &[Row] = &[
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
-            `dump.rdb` to copy: take a [backup](docs/guides/backup.md), or run `redis-cli --rdb`."),
+            `dump.rdb` to copy: take a [backup](docs/guides/backup.md), or run `redis-cli --rdb`. \
+            While a replaced Redis's `dump.rdb` exists, the command fails."),
     command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a snapshot it is no error: another one follows if needed."),
@@ -122,6 +123,8 @@ pub(crate) enum Admin {
     Save,
     /// With the text of its reply.
     BeginSave(&'static str),
+    /// The same for `BGREWRITEAOF`, from which nobody expects an RDB file.
+    BeginRewrite(&'static str),
     LastSave,
     /// `WAITAOF`. `None`: it waits for ever.
     WaitForDisk {
@@ -205,7 +208,7 @@ fn bgsave(args: &mut Args<'_>) -> Parsed {
 }
 
 fn bgrewriteaof(args: &mut Args<'_>) -> Parsed {
-    admin(Admin::BeginSave(if args.scope.is_queued {
+    admin(Admin::BeginRewrite(if args.scope.is_queued {
         "Background append only file rewriting scheduled"
     } else {
         "Background append only file rewriting started"

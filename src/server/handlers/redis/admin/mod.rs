@@ -43,8 +43,11 @@ impl RedisHandler {
                 state.oversight.end_pause_at(context.now);
                 context.say_ok(self)
             }
+            Admin::Save | Admin::BeginSave(_) if state.saves.has_stale_dump() => {
+                context.say_error(self, saves::STALE_DUMP)
+            }
             Admin::Save => self.save(context),
-            Admin::BeginSave(reply) => {
+            Admin::BeginSave(reply) | Admin::BeginRewrite(reply) => {
                 state.saves.begin(context.node);
                 context.say(self, |out, _| put_simple(out, reply))
             }

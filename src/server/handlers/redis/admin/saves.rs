@@ -13,10 +13,15 @@ use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const NO_SPACE: &str =
     "ERR the disk has no space for a snapshot; it is not done yet, and follows when there is some";
+
+pub(super) const STALE_DUMP: &str = "ERR not done: this server never updates the RDB file in its \
+    directory, so a copy of that file would be stale. Back up with redis-cli --rdb or cltraft backup. \
+    SAVE and BGSAVE work once the file is moved away";
 
 /// The snapshots on this node's disk.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +41,8 @@ pub struct Saves {
     last_at_s: u64,
     count: u64,
     waiters: BTreeMap<ConnId, Waiter>,
+    /// Where Redis would save.
+    dump: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -54,11 +61,34 @@ enum Awaited {
 impl Default for Saves {
     fn default() -> Self {
         let last_at_s = unix_time().as_secs();
-        Saves { wanted: None, newest: None, last_at_s, count: 0, waiters: BTreeMap::new() }
+        Saves {
+            wanted: None,
+            newest: None,
+            last_at_s,
+            count: 0,
+            waiters: BTreeMap::new(),
+            dump: None,
+        }
     }
 }
 
 impl Saves {
+    pub(crate) fn watch_dump(&mut self, dump: Option<PathBuf>) {
+        if let Some(path) = dump.as_ref().filter(|path| path.exists()) {
+            log::warn!(
+                "{} gets no more writes, so SAVE and BGSAVE fail until it is moved away. Back up with \
+                 redis-cli --rdb or cltraft backup",
+                path.display()
+            );
+        }
+        self.dump = dump;
+    }
+
+    /// After a successful `SAVE`, a backup job would copy that file without noticing its age.
+    pub(super) fn has_stale_dump(&self) -> bool {
+        self.dump.as_ref().is_some_and(|path| path.exists())
+    }
+
     /// In seconds of Unix time. A request counts even if the newest snapshot lacked nothing, because
     /// scripts wait for this time to change.
     pub fn last_at_s(&self) -> u64 {
