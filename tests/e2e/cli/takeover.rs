@@ -213,6 +213,11 @@ fn after_redis_has_written_again_a_person_chooses() {
     dir.serve(&APPEND_ONLY).expect(&[("INCR a", ":3")]);
     dir.export();
     dir.serve(&[]).expect(&[("INCR a", ":4")]);
+    fs::rename(dir.path.join("dump.rdb"), dir.path.join("appendonly.aof")).unwrap();
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "4")]);
+    dir.write("appendonly.aof", rdb(&[("a", "9")]));
+    dir.refuses(&APPEND_ONLY, "appendonly.aof is new or has changed");
+    fs::remove_file(dir.path.join("appendonly.aof")).unwrap();
 
     dir.write("dump.rdb", rdb(&[("a", "9")]));
     dir.refuses(&[], "dump.rdb is new or has changed");

@@ -51,11 +51,12 @@ pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
 }
 
 /// Whether raftkv has written this file, as for a backup with `redis-cli --rdb`. Redis and Valkey begin
-/// each file with properties, and raftkv writes none.
+/// each file with properties, and raftkv writes none. An export under the name of the append-only file
+/// has no later commands: each Redis that can load it first moves it into `appenddirname`.
 pub(super) fn is_export(files: &RedisFiles, path: &Path) -> bool {
     const PROPERTY: u8 = 250;
     let mut head = [0; 10];
-    path == files.snapshot()
+    (path == files.snapshot() || path == files.append_only_file())
         && File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok()
         && (head.starts_with(b"REDIS001") || head.starts_with(b"VALKEY"))
         && head[9] != PROPERTY

@@ -86,9 +86,9 @@ def swap(project: Project) -> None:
 def go_back_and_forth(project: Project) -> None:
     """Follows the manual, with a service of each kind."""
     both = ["flags", "locked-down"]
-    export = "cltraft export --for redis-7.4 --rdb"
-    project.shell("flags", f"mv dump.rdb dump.rdb.old && {export} dump.rdb")
-    project.shell("locked-down", f"mv appendonlydir appendonlydir.old && {export} appendonly.aof")
+    export = "cltraft export --for redis-7.4 --rdb export.rdb && mv --backup export.rdb"
+    project.shell("flags", f"{export} dump.rdb")
+    project.shell("locked-down", f"{export} appendonly.aof && mv appendonlydir appendonlydir.old")
     project.up(ORIGINAL, *both)
     for service in both:
         replies = project.shell(service, "redis-cli", "INCR new\nSAVE\n")
