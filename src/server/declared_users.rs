@@ -5,7 +5,8 @@
 //! settings is deleted, and one that `ACL SETUSER` has made stays.
 
 use super::Server;
-use crate::config::DeclaredUser;
+use super::service::presume_passwords;
+use crate::config::{DeclaredUser, Tuning};
 use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
 use crate::net::ConnId;
 use crate::protocol::acl::is_administrator;
@@ -40,6 +41,27 @@ fn rules_from_scratch(user: &User) -> Vec<u8> {
     [b"reset ", &user.rules()[..]].concat()
 }
 
+/// The rules that `default` would have in a new cluster.
+fn rules_of_requirepass(tuning: &Tuning) -> Vec<u8> {
+    let mut users = Users::default();
+    presume_passwords(&mut users, &tuning.passwords.iter().map(|it| it.hash).collect::<Vec<_>>());
+    rules_from_scratch(users.get(DEFAULT_USER).expect("that user always exists"))
+}
+
+/// Redis would be open with such settings, so the operator does not expect `NOAUTH`.
+pub(super) fn warn_of_kept_login(tuning: &Tuning, logged: &Users) {
+    if tuning.has_redis_defaults
+        && tuning.passwords.is_empty()
+        && tuning.users.iter().all(|user| user.name != DEFAULT_USER)
+        && logged.get(DEFAULT_USER).is_some_and(|it| !it.is_on() || !it.needs_no_password())
+    {
+        warn!(
+            "the settings have no password, but clients must still log in, because users are stored \
+             with the data. To let everybody in, add the setting: user default on nopass ~* &* +@all"
+        );
+    }
+}
+
 impl WantedUser {
     fn change(&self) -> UsersChange<'_> {
         match &self.rules {
@@ -54,9 +76,11 @@ impl WantedUser {
 }
 
 impl DeclaredUsers {
-    /// `None`: neither this start nor the last has declared any.
+    /// `None`: neither this start nor the last has declared any. `is_alone`: the node is the only
+    /// member, so no other settings can be newer than its own.
     #[cold]
-    pub(super) fn open(users: &[DeclaredUser], data_dir: &Path) -> Option<Self> {
+    pub(super) fn open(tuning: &Tuning, data_dir: &Path, is_alone: bool) -> Option<Self> {
+        let users = &tuning.users;
         let record = data_dir.join(DECLARED_USERS_FILE);
         let (mut pending, mut names) = (Vec::new(), String::new());
         for DeclaredUser { name, user } in users {
@@ -66,9 +90,18 @@ impl DeclaredUsers {
         }
         let mut all_names = names.clone();
         for name in fs::read_to_string(&record).unwrap_or_default().lines() {
-            if name != DEFAULT_USER && users.iter().all(|user| user.name != name) {
-                pending.push(WantedUser { name: name.to_owned(), rules: None, proposed_at: None });
-                all_names += &format!("{name}\n");
+            let is_default = name == DEFAULT_USER;
+            if users.iter().any(|user| user.name == name) || (is_default && !is_alone) {
+                continue;
+            }
+            let line = format!("{name}\n");
+            all_names += &line;
+            if is_default && tuning.passwords.is_empty() {
+                // A lost line must not open the store, so the rules stay until there is a password.
+                names += &line;
+            } else {
+                let rules = is_default.then(|| rules_of_requirepass(tuning));
+                pending.push(WantedUser { name: name.to_owned(), rules, proposed_at: None });
             }
         }
         if pending.is_empty() {

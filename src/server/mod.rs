@@ -229,10 +229,12 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.saves.watch_dump(expected_dump(&self.config, tuning));
         self.handlers.configure_at_start(&tuning.redis_settings);
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
-        self.declared_users = DeclaredUsers::open(&tuning.users, &self.config.data_dir);
+        let is_alone = self.replica.node().raft().membership().members.len() == 1;
+        self.declared_users = DeclaredUsers::open(tuning, &self.config.data_dir, is_alone);
         let logged = self.replica.logged_users();
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
+            declared_users::warn_of_kept_login(tuning, &logged.users);
         }
         let users = logged.as_ref().map(|it| it.users.clone());
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());

@@ -64,6 +64,9 @@ impl<D: Disk> Server<D> {
             }
             (Service::Stalled, _) => info!("{name} serves clients again"),
             (Service::Starting | Service::Restoring, _) => {
+                if before == Service::Starting {
+                    self.warn_of_overrides();
+                }
                 // Scripts and test harnesses wait for these words in the log of a Redis.
                 if service == Service::Serving && self.net.is_main_standalone() {
                     info!("Ready to accept connections");

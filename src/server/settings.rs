@@ -3,11 +3,11 @@
 use super::Server;
 use super::handlers::redis::held_pops::SETTLE_TICKET;
 use super::handlers::redis::settings::flag_of;
-use crate::kv::{Grant, Override, Request, SettingChange};
+use crate::kv::{ClusterSetting, Grant, Override, Request, SettingChange};
 use crate::node::{Routing, Ticket};
 use crate::raft::number;
 use crate::wal::Disk;
-use log::info;
+use log::{info, warn};
 
 /// The ticket of the node's own changes of settings and users. No client's request has it.
 pub(super) const SETTINGS_TICKET: Ticket = SETTLE_TICKET - 1;
@@ -34,6 +34,28 @@ impl<D: Disk> Server<D> {
             node.eviction_policy().name(),
             redis.notifications()
         );
+    }
+
+    /// A restart of Redis ends every `CONFIG SET`, so the operator may expect that here too.
+    #[cold]
+    pub(super) fn warn_of_overrides(&self) {
+        let node = self.replica.node();
+        for it in node.machine().settings().overrides() {
+            let name = match it.setting {
+                ClusterSetting::MaxMemory => "maxmemory",
+                ClusterSetting::Policy => "maxmemory-policy",
+                ClusterSetting::ScriptTime => "busy-reply-threshold",
+                ClusterSetting::Notifications => "notify-keyspace-events",
+                ClusterSetting::Archive => continue,
+            };
+            // A changed flag is about to end the override.
+            if it.value != it.flag && it.flag == flag_of(it.setting, &self.config, node) {
+                warn!(
+                    "an earlier CONFIG SET {name} outlasts restarts, and overrides this node's \
+                     settings. If that is not meant, set the value back with CONFIG SET"
+                );
+            }
+        }
     }
 
     /// Once a tick. Nodes may have different flags, so only the node that took the command can tell a

@@ -285,3 +285,35 @@ fn a_replaced_password_is_refused_from_the_first_request() {
         cluster.kill(0);
     }
 }
+
+#[test]
+fn requirepass_replaces_the_declared_rules_of_default_at_a_single_node() {
+    for rules in ["--user default on >old >a ~* +@all", "--user default off"] {
+        let mut cluster = Cluster::stopped(1, &[]);
+        start(&mut cluster, &[rules, "--user admin on >p ~* +@all"]);
+        let mut admin = logged_in(&cluster, "admin p");
+        admin.expect(&[("SET a 1", "+OK")]);
+        for command in ["ACL SAVE", "ACL LOAD"] {
+            assert!(admin.ask(command).contains("edit the file and restart"));
+        }
+        cluster.kill(0);
+        start(&mut cluster, &["--requirepass", "a"]);
+        assert!(client(&cluster).ask("AUTH old").starts_with("-WRONGPASS"));
+        client(&cluster).expect(&[("AUTH a", "+OK"), ("GET a", "1"), ("ACL USERS", "[default]")]);
+    }
+}
+
+#[test]
+fn a_start_warns_of_what_outlasts_the_settings() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    start(&mut cluster, &["--requirepass", "a"]);
+    logged_in(&cluster, "a").expect(&[("CONFIG SET maxmemory-policy allkeys-lru", "+OK")]);
+    cluster.kill(0);
+    start(&mut cluster, &["--requirepass", ""]);
+    let remedy = "user default on nopass ~* &* +@all";
+    cluster.await_log(0, remedy);
+    cluster.await_log(0, "an earlier CONFIG SET maxmemory-policy");
+    cluster.kill(0);
+    start(&mut cluster, &[&format!("--{remedy}")]);
+    client(&cluster).expect(&[("SET a 1", "+OK")]);
+}

@@ -8,6 +8,7 @@ use crate::kv::{
 use crate::protocol::acl::{
     AclQuery, PASSWORD_CHARS_MIN, has_first_argument, hash_password, is_known, names_in,
 };
+use crate::protocol::redis::args::NO_ACL_FILE;
 use crate::protocol::redis::reply::user_error;
 use crate::protocol::redis::table::CATEGORIES;
 
@@ -73,9 +74,7 @@ fn acl(args: &mut Args<'_>) -> Parsed {
         return unknown_subcommand(args);
     };
     args.end().map_err(|_| wrong_number(&format!("acl|{name}")))?;
-    let error = "ERR This Redis instance is not configured to use an ACL file. Its users are in the log \
-                 of the cluster, so there is nothing to load or to save";
-    Err(error.to_owned())
+    Err(NO_ACL_FILE.to_owned())
 }
 
 fn cat(args: &mut Args<'_>) -> Parsed {

@@ -142,7 +142,8 @@ fn fixed(name: &str, meaning: Meaning, value: &[u8]) -> Setting {
 }
 
 fn rewrite(_: &mut Args<'_>) -> Parsed {
-    Err("ERR The server is running without a config file that it may change: edit its settings"
+    Err("ERR The server is running without a config file that it may change: to keep a value, write \
+         it into the file or the flags yourself"
         .to_owned())
 }
 

@@ -50,8 +50,9 @@ fn what_makes_no_sense_is_refused_with_the_words_of_redis() {
     let genpass = "ERR ACL GENPASS argument must be the number of bits for the output password, a \
                    positive number up to 4096";
     let no_name = "ERR Usernames can't contain spaces or null characters";
-    let no_file = "ERR This Redis instance is not configured to use an ACL file. Its users are in the \
-                   log of the cluster, so there is nothing to load or to save";
+    let no_file = "ERR This Redis instance is not configured to use an ACL file while it runs. \
+        ACL SETUSER is durable, but each start restores the users of aclfile and of the settings: to \
+        change those, edit the file and restart";
     for (line, expected) in [
         ("ACL GENPASS 0", genpass),
         ("ACL GENPASS 4097", genpass),
