@@ -25,14 +25,16 @@ setting() {
 
 # A bind mount may hold other files too, and those keep their owner.
 own_data() {
-    local dir snapshot log logs path
+    local dir snapshot log logs path own=raftkv
     dir=$(setting dir "$@") snapshot=$(setting dbfilename "$@")
     log=$(setting appendfilename "$@") logs=$(setting appenddirname "$@")
     dir=${dir:-$PWD}
+    [[ ${log:=appendonly.aof} == appendonly.aof ]] || own=raftkv-$log
+    [[ ${snapshot:=dump.rdb} == dump.rdb ]] || own=raftkv-$snapshot
     [[ -d $dir && ! $dir -ef / ]] || return 0
     find "$dir/" -maxdepth 0 ! -user redis -exec chown --quiet redis {} + ||
         "${AS_REDIS[@]}" test -w "$dir" || return
-    for path in "$dir"/{raftkv,"${snapshot:-dump.rdb}","${log:-appendonly.aof}","${logs:-appendonlydir}"}; do
+    for path in "$dir"/{"$own","$snapshot","$log","${logs:-appendonlydir}"}; do
         [[ ! -e $path ]] || find "$path" ! -user redis -exec chown --no-dereference redis {} + ||
             "${AS_REDIS[@]}" test -r "$path" || return
     done

@@ -156,6 +156,35 @@ pub fn parse_file_mode(text: &str) -> Result<u32, String> {
     Ok(mode.ok_or("not an octal mode, such as 770")?)
 }
 
+/// Several servers may share `dir`, and only the names of their files tell their data apart.
+fn data_subdirectory(redis: &RedisValues) -> String {
+    let unusual = |name, default| redis.get(name).filter(|file| *file != default);
+    match unusual("dbfilename", "dump.rdb").or(unusual("appendfilename", "appendonly.aof")) {
+        Some(file) => format!("{DATA_SUBDIRECTORY}-{file}"),
+        None => DATA_SUBDIRECTORY.to_owned(),
+    }
+}
+
+/// Warns if a new store begins beside another one, because a renamed file looks like a second server.
+#[cold]
+pub(crate) fn warn_of_other_store(dir: &Path, data_dir: &Path) {
+    if data_dir.exists() {
+        return;
+    }
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let rest = name.as_encoded_bytes().strip_prefix(DATA_SUBDIRECTORY.as_bytes());
+        if matches!(rest, Some([] | [b'-', ..])) && entry.path().is_dir() {
+            log::warn!(
+                "a new store begins in {}. If you have only changed dbfilename or appendfilename, \
+                 your data may be in {}: change the setting back",
+                data_dir.display(),
+                entry.path().display()
+            );
+        }
+    }
+}
+
 /// Sets Redis's defaults, apart from those of the ports.
 pub fn complete(raw: &mut Raw) -> Result<(), String> {
     if !raw.redis.has_its_defaults {
@@ -164,7 +193,7 @@ pub fn complete(raw: &mut Raw) -> Result<(), String> {
     // As in Redis, a mistyped directory or a missing volume must not give an empty store.
     let dir = raw.redis.directory();
     let dir = dir.canonicalize().map_err(|error| format!("dir '{}': {error}", dir.display()))?;
-    raw.data_dir.get_or_insert(dir.join(DATA_SUBDIRECTORY));
+    raw.data_dir.get_or_insert(dir.join(data_subdirectory(&raw.redis)));
     raw.redis.keep("dir", dir.to_string_lossy().into_owned());
     raw.is_protected |= !raw.given.contains("protected-mode");
     Ok(())

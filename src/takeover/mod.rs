@@ -10,7 +10,7 @@ mod redis_files;
 pub(crate) use plan::TakeoverPlan;
 pub(crate) use redis_files::RedisFiles;
 
-use crate::config::{Config, Tuning};
+use crate::config::{Config, Tuning, warn_of_other_store};
 use crate::wal::{Disk, FileDisk, holds_snapshot};
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
 use rustix::process::{Pid, WaitOptions, waitpid};
@@ -31,6 +31,7 @@ pub(crate) const EXIT_REFUSED: u8 = 3;
 #[cold]
 pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     let files = RedisFiles::of(config, tuning);
+    warn_of_other_store(&files.dir, &config.data_dir);
     let paths = [files.snapshot(), files.append_only_dir(), files.append_only_file()];
     let Some(found) = paths.iter().find(|path| path.symlink_metadata().is_ok()) else {
         return Ok(());

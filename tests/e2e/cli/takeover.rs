@@ -99,7 +99,11 @@ impl RedisDir {
         if !self.cluster.running().is_empty() {
             self.cluster.kill(0);
         }
-        fs::remove_dir_all(self.path.join("raftkv")).unwrap();
+        for entry in fs::read_dir(&self.path).unwrap().flatten() {
+            if entry.file_name().to_string_lossy().starts_with("raftkv") {
+                fs::remove_dir_all(entry.path()).unwrap();
+            }
+        }
     }
 }
 
@@ -276,4 +280,16 @@ fn save_fails_while_a_backup_job_would_copy_the_old_file() {
     assert_eq!(dir.cluster.log(0).matches("SAVE and BGSAVE fail").count(), 1);
     fs::remove_file(dir.path.join("dump.rdb")).unwrap();
     client.expect(&[("SAVE", "+OK"), ("BGSAVE", "+Background saving started")]);
+}
+
+#[test]
+fn servers_that_share_a_directory_have_a_store_each() {
+    let mut dir = RedisDir::with("a.rdb", rdb(&[("n", "10")]));
+    dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":11")]);
+    for flags in [&["--dbfilename b.rdb"][..], &["--appendfilename c.aof"], &[]] {
+        dir.serve(flags).expect(&[("INCR n", ":1")]);
+        dir.cluster.await_log(0, "raftkv-a.rdb: change the setting back");
+    }
+    dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":12")]);
+    dir.serve(&["--dbfilename", "dump.rdb"]).expect(&[("INCR n", ":2")]);
 }
