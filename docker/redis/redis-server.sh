@@ -40,6 +40,13 @@ own_data() {
     done
 }
 
+# explain_denial TEST PATH: Redis's image stays root under `sh -c`, so such a path may have worked there.
+explain_denial() {
+    [[ ! -e $2 ]] || "${AS_REDIS[@]}" test "$1" "$2" ||
+        printf '%s: the user redis may not use %s: give it to user %s with chown, or set SKIP_DROP_PRIVS=1\n' \
+            "${0##*/}" "$2" "$(id -u redis)" >&2
+}
+
 stay_root() { printf '%s: warning: the server runs as root, because %s\n' "${0##*/}" "$1" >&2; }
 
 read -ra extra_flags <<<"${VALKEY_EXTRA_FLAGS-}"
@@ -54,6 +61,9 @@ if ((EUID == 0)) && [[ -z ${SKIP_DROP_PRIVS-} ]]; then
     elif [[ -z ${SKIP_FIX_PERMS-} ]] && ! own_data "$@"; then
         stay_root "its data cannot be given to the user redis"
     else
+        explain_denial -r "${1-}"
+        socket=$(setting unixsocket "$@")
+        [[ $socket != /* ]] || explain_denial -w "${socket%/*}/"
         exec "${AS_REDIS[@]}" "$SERVER" "$@"
     fi
 fi

@@ -8,13 +8,15 @@ use super::parse::parse_known_listen;
 use super::redis::{RedisValues, parse_file_mode};
 use super::tuning::passwords_of_flags;
 use super::{Password, UsageError, tls};
-use crate::net::UnixSocket;
 use crate::net::tls::TlsPort;
+use crate::net::{ResolverConfig, UnixSocket, resolve_blocking};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 const REDIS_PORT: u16 = 6379;
 const REDIS_BIND: &str = "* -::*";
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BindAddress {
@@ -45,18 +47,38 @@ pub fn parse_optional_port(text: &str) -> Result<Option<u16>, String> {
     Ok((port != 0).then_some(port))
 }
 
+/// As in Redis, a name stands for one address, and IPv4 comes first.
+fn address_of(host: &str) -> Result<IpAddr, String> {
+    let all =
+        resolve_blocking(host, 0, &ResolverConfig::default(), Instant::now() + LOOKUP_TIMEOUT)?;
+    Ok(all.iter().find(|it| it.is_ipv4()).unwrap_or(&all[0]).ip())
+}
+
+fn is_host_name(word: &str) -> bool {
+    word.bytes().any(|byte| byte.is_ascii_alphabetic())
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
 impl BindAddress {
     pub(super) fn parse_all(text: &str) -> Result<Vec<BindAddress>, String> {
-        const ERROR: &str = "not IP addresses, such as 127.0.0.1 -::1; * means all";
+        const ERROR: &str = "not IP addresses or host names, such as 127.0.0.1 -::1; * means all";
         let mut all = Vec::new();
         for word in text.split_whitespace() {
+            let is_optional = word.starts_with('-');
             let ip = match word.strip_prefix('-').unwrap_or(word) {
                 "*" => Ipv4Addr::UNSPECIFIED.into(),
                 "::*" => Ipv6Addr::UNSPECIFIED.into(),
                 "localhost" => Ipv4Addr::LOCALHOST.into(),
+                host if is_host_name(host) => match address_of(host) {
+                    Err(_) if is_optional => continue,
+                    found => found?,
+                },
                 address => address.parse().map_err(|_| ERROR)?,
             };
-            all.push(BindAddress { ip, is_optional: word.starts_with('-') });
+            let address = BindAddress { ip, is_optional };
+            if !all.contains(&address) {
+                all.push(address);
+            }
         }
         if all.is_empty() { Err(ERROR.to_owned()) } else { Ok(all) }
     }
@@ -80,6 +102,7 @@ pub fn complete(raw: &mut Raw, is_single: bool) -> Result<(), String> {
     if !has_listen && redis.binds.is_empty() {
         if redis.has_its_defaults {
             redis.binds = BindAddress::parse_all(REDIS_BIND)?;
+            redis.keep("bind", REDIS_BIND.to_owned());
         } else if is_single {
             listen.set_ip(Ipv4Addr::LOCALHOST.into());
         }

@@ -7,7 +7,6 @@ use super::parse::{parse_count, parse_limit};
 use super::ports::{BindAddress, parse_optional_port};
 use super::typed::only_value;
 use super::users::DeclaredUser;
-use crate::kv::redis::DATABASES;
 use crate::protocol::redis::Setting;
 use crate::protocol::redis::known_settings::{Meaning, StartSetting, is_secret, memory_value};
 use std::path::{Path, PathBuf};
@@ -27,6 +26,8 @@ pub struct RedisValues {
     /// `port` or its default, if that needs more than the main listener as it is.
     pub plain_port: Option<u16>,
     pub users: Vec<DeclaredUser>,
+    /// The words of these users, whose meaning a later `acl-pubsub-default` changes.
+    pub user_lines: Vec<Vec<String>>,
     pub join_password: Option<Password>,
     /// The last value of each setting that was given, unless it is a secret.
     pub given: Vec<(&'static str, String)>,
@@ -61,7 +62,7 @@ impl RedisValues {
         self.given.retain(|(known, _)| *known != name);
     }
 
-    fn keep(&mut self, name: &'static str, value: String) {
+    pub fn keep(&mut self, name: &'static str, value: String) {
         self.forget(name);
         self.given.push((name, if is_secret(name) { String::new() } else { value }));
     }
@@ -121,15 +122,12 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
         StartSetting::Bind => redis.binds = BindAddress::parse_all(&values.join(" "))?,
         StartSetting::User => {
             let words: Vec<&[u8]> = values.iter().map(String::as_bytes).collect();
-            DeclaredUser::add(&mut redis.users, &words)?;
+            DeclaredUser::add(&mut redis.users, &words, false)?;
+            redis.user_lines.push(values.to_vec());
         }
         StartSetting::Dir if redis.has_its_defaults => redis.dir.push(value?),
         StartSetting::Dir => raw.data_dir = Some(value?.into()),
-        StartSetting::Databases => {
-            if parse_count(value?)? > DATABASES {
-                return Err(format!("there are always {DATABASES} databases"));
-            }
-        }
+        StartSetting::Databases => drop(parse_count(value?)?),
         // Redis's default is more than a small node can hold, so the setting only lowers the limit.
         StartSetting::BulkBytesMax => {
             let bytes = memory_value(value?)?;

@@ -167,7 +167,7 @@ fn take_more_values(
     // A rule such as `>secret-1` looks like a name.
     let has_rules = directive.name == "user";
     let is_value = |arg: &str| {
-        let is_flag = arg.starts_with("--") || matches!(arg, "-" | "-h" | "-V");
+        let is_flag = arg.starts_with("--") || matches!(arg, "-" | "-h" | "-v" | "-V");
         !is_flag && (has_rules || (split_name(arg).is_err() && !arg.ends_with(".conf")))
     };
     while let Some(value) = next_if(parser, &is_value)? {

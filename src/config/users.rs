@@ -15,7 +15,11 @@ pub(crate) struct DeclaredUser {
 impl DeclaredUser {
     /// `words` are a name and its rules. An error shows no rule, which may be a mistyped password.
     #[cold]
-    pub(super) fn add(all: &mut Vec<DeclaredUser>, words: &[&[u8]]) -> Result<(), String> {
+    pub(super) fn add(
+        all: &mut Vec<DeclaredUser>,
+        words: &[&[u8]],
+        has_all_channels: bool,
+    ) -> Result<(), String> {
         let name = words.first().and_then(|name| std::str::from_utf8(name).ok());
         let name = name.filter(|name| is_user_name(name)).ok_or("no valid name of a user")?;
         if all.iter().any(|known| known.name == name) {
@@ -25,6 +29,9 @@ impl DeclaredUser {
             return Err("too many users".to_owned());
         }
         let mut rules = b"reset".to_vec();
+        if has_all_channels {
+            rules.extend_from_slice(b" &*");
+        }
         for (at, rule) in joined_selectors(&words[1..])?.iter().enumerate() {
             // Valkey writes this rule for each user. Here every user may use all databases.
             if rule != b"alldbs" {
@@ -50,7 +57,12 @@ pub(super) fn check(
     redis: &RedisValues,
     required: &[Password],
 ) -> Result<Vec<DeclaredUser>, String> {
-    let mut users = redis.users.clone();
+    let has_all_channels = redis.is("acl-pubsub-default", "allchannels");
+    let mut users = Vec::new();
+    for line in &redis.user_lines {
+        let words: Vec<&[u8]> = line.iter().map(String::as_bytes).collect();
+        DeclaredUser::add(&mut users, &words, has_all_channels)?;
+    }
     if let Some(path) = redis.path("aclfile") {
         if !users.is_empty() {
             return Err("give either user or aclfile, not both".to_owned());
@@ -59,7 +71,7 @@ pub(super) fn check(
             // As in Redis, a quote is an ordinary character in this file.
             let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
             match &words.collect::<Vec<_>>()[..] {
-                [b"user", rest @ ..] => DeclaredUser::add(&mut users, rest),
+                [b"user", rest @ ..] => DeclaredUser::add(&mut users, rest, has_all_channels),
                 _ => Err("a line must begin with the word user".to_owned()),
             }
         })?;

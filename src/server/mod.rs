@@ -227,7 +227,7 @@ impl<D: Disk> Server<D> {
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
         self.handlers.redis.saves.watch_dump(expected_dump(&self.config, tuning));
-        self.handlers.configure_at_start(&tuning.redis_settings);
+        self.handlers.configure_at_start(tuning);
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         let is_alone = self.replica.node().raft().membership().members.len() == 1;
         self.declared_users = DeclaredUsers::open(tuning, &self.config.data_dir, is_alone);

@@ -64,7 +64,7 @@ fn errors_say_what_is_wrong_and_what_to_do() {
         ("--name raft-0", "srvraft raft-0"),
         ("--port 0", "needs unixsocket or tls-port"),
         ("--port 1.2.3.4:5", "not a number"),
-        ("--bind example.org", "not IP addresses"),
+        ("--bind 127.0.0.1:6379", "not IP addresses"),
         ("--learner perhaps", "neither on nor off"),
         ("raft-0 --http-hosts a.b:80", "has a port; write the name alone"),
         ("raft-0 --http-hosts a/b", "letters, digits"),

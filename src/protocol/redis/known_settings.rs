@@ -89,6 +89,7 @@ const TABLE: &[(&str, Meaning)] = &[
       tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-ciphers tls-ciphersuites \
       tls-protocols", Start(StartSetting::Text)),
     ("aof-load-truncated daemonize tls-cluster tls-prefer-server-ciphers tls-replication", SWITCH),
+    ("acl-pubsub-default", Start(StartSetting::OneOf("resetchannels allchannels"))),
     ("supervised", Start(StartSetting::OneOf("no auto systemd upstart"))),
     ("tls-auth-clients", Start(StartSetting::OneOf("yes no optional"))),
     ("tls-auth-clients-user", Start(StartSetting::OneOf("off cn"))),
@@ -102,8 +103,6 @@ const TABLE: &[(&str, Meaning)] = &[
     ("sentinel", Refused { unless: "", why: "nodes elect their leader themselves, and answer Sentinel \
         clients at --sentinel-port" }),
     ("loadmodule", Refused { unless: "", why: "there are no modules" }),
-    ("acl-pubsub-default", Refused { unless: "resetchannels", why: "a new user has no channels. Give \
-        each user the rule allchannels instead" }),
     ("tls-key-file-pass", Refused { unless: "", why: "an encrypted key cannot be read. Decrypt it with \
         openssl pkey" }),
     ("bind-source-addr", Refused { unless: "", why: "the routing table chooses the source address" }),

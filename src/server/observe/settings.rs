@@ -48,6 +48,7 @@ impl View<'_> {
             redis.node_settings.shown.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
         let text = match (name, meaning) {
             (_, Meaning::Constant(value)) => value,
+            ("acl-pubsub-default", _) => shown.unwrap_or("resetchannels"),
             ("cluster-enabled", _) => switch(redis.is_cluster_at(self.port)),
             ("daemonize", _) => shown.unwrap_or("no"),
             ("latency-tracking", _) => switch(stats.tracks_latency),

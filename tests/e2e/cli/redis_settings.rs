@@ -94,7 +94,6 @@ fn what_cannot_be_obeyed_ends_the_start_with_its_place_and_without_secrets() {
         ("include missing", "cannot read missing"),
         ("include a.conf", "include each other"),
         ("dir missing", "dir 'missing'"),
-        ("databases 17", "always 16"),
         ("appendonly yse", "'yes' or 'no'"),
         ("tls-port 1\ntls-cert-file a\ntls-key-file b", "or tls-auth-clients no"),
         ("tls-replication yes\nadvertise 127.0.0.1:1", "--tls-cert"),
@@ -316,4 +315,20 @@ fn a_start_warns_of_what_outlasts_the_settings() {
     cluster.kill(0);
     start(&mut cluster, &[&format!("--{remedy}")]);
     client(&cluster).expect(&[("SET a 1", "+OK")]);
+}
+
+#[test]
+fn ordinary_lines_start_a_node_that_shows_the_defaults_of_redis() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let (status, version, _) = run(&mut redis_server(&cluster, 0, &["--hz", "10", "-v"]));
+    assert!(status == Some(0) && version.contains(env!("CARGO_PKG_VERSION")));
+    let users = ["--user all on >p +@all", "--user few on >p resetchannels &a +@all"];
+    start(&mut cluster, &[users, ["--databases 32", "--acl-pubsub-default allchannels"]].concat());
+    logged_in(&cluster, "all p").expect(&[("PUBLISH b 1", ":0")]);
+    assert!(logged_in(&cluster, "few p").ask("PUBLISH b 1").starts_with("-NOPERM"));
+    client(&cluster).expect(&[
+        ("CONFIG GET databases dbfilename hz", "[databases 16 dbfilename dump.rdb hz 10]"),
+        ("CONFIG GET tcp-keepalive unixsocket", "[tcp-keepalive 300 unixsocket ]"),
+    ]);
+    cluster.await_log(0, "databases 32: there are only 16");
 }

@@ -4,7 +4,8 @@
 
 use super::pending::Pending;
 use super::{RedisHandler, RedisState};
-use crate::config::Config;
+use crate::config::{Config, Tuning};
+use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange, Settings};
 use crate::node::{CacheSettings, Configured, LfuSettings, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
@@ -23,6 +24,15 @@ use log::{info, warn};
 use std::time::Duration;
 
 const NAMES_PER_LINE: usize = 16;
+/// Tools expect `CONFIG GET` to have these settings even if nobody has given them.
+const REDIS_DEFAULTS: [(&str, &str); 6] = [
+    ("appenddirname", "appendonlydir"),
+    ("appendfilename", "appendonly.aof"),
+    ("dbfilename", "dump.rdb"),
+    ("hz", "10"),
+    ("tcp-keepalive", "300"),
+    ("unixsocket", ""),
+];
 
 /// The settings of this node that no other part of the handlers holds.
 #[derive(Default)]
@@ -47,12 +57,27 @@ impl NodeSettings {
     }
 }
 
+fn warn_if_partly_obeyed(name: &str, value: &str) {
+    if name == "databases" && value.parse().is_ok_and(|count: usize| count > DATABASES) {
+        warn!("databases {value}: there are only {DATABASES}, and SELECT of a higher one fails");
+    } else if name == "acl-pubsub-default" && value.eq_ignore_ascii_case("allchannels") {
+        warn!("{name} covers only declared users: add the rule allchannels to ACL SETUSER");
+    }
+}
+
 impl Handlers {
     /// Takes Redis's settings from the command line and the configuration file, which are valid.
     #[cold]
-    pub(crate) fn configure_at_start(&mut self, given: &[(&'static str, String)]) {
+    pub(crate) fn configure_at_start(&mut self, tuning: &Tuning) {
+        let given = &tuning.redis_settings;
+        for (name, value) in REDIS_DEFAULTS {
+            if tuning.has_redis_defaults && given.iter().all(|it| it.0 != name) {
+                self.redis.node_settings.shown.push((name, value.to_owned()));
+            }
+        }
         let mut settings = Vec::new();
         for (name, value) in given {
+            warn_if_partly_obeyed(name, value);
             let Some((name, meaning)) = known_settings::find(name.as_bytes()) else { continue };
             match meaning.parse(name, value) {
                 Ok(Some(setting)) => settings.push(setting),
