@@ -219,7 +219,8 @@ pub(super) fn in_words(error: rustls::Error) -> String {
                     .to_owned()
             }
             Some(webpki::Error::UnsupportedCertVersion) => {
-                "the certificate has no extensions (X.509 version 1): make it with some".to_owned()
+                "the certificate has no extensions (X.509 version 1): sign it again, and give openssl \
+                 x509 an -extfile with a line such as subjectAltName=DNS:HOST".to_owned()
             }
             _ => format!("the certificate is refused: {other}"),
         },
