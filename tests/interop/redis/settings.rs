@@ -103,3 +103,20 @@ fn redis_cli_finds_the_same_hot_keys_as_in_redis() {
     );
     assert_eq!(output, "35 keyname: \"up\" 14 keyname: \"list\" 5 keyname: \"cold\"\n".repeat(2));
 }
+
+#[test]
+#[ignore = "needs Redis, unshare with user namespaces, and ip"]
+fn bind_takes_a_host_name_and_config_get_has_its_default() {
+    let output = output_of(
+        r#"
+        printf '127.0.0.9 cache\n127.0.0.1 same\n' > hosts
+        start unshare --mount sh -ec 'mount --bind hosts /etc/hosts
+            exec ./redis-server --bind cache same 127.0.0.1'
+        redis-cli -h 127.0.0.9 PING
+        redis-cli -h 127.0.0.8 PING >&2 || echo closed
+        stop
+        start ./redis-server
+        redis-cli CONFIG GET bind"#,
+    );
+    assert_eq!(output, "PONG\nclosed\nbind\n* -::*\n");
+}
