@@ -43,7 +43,7 @@ own_data() {
 # explain_denial TEST PATH: Redis's image stays root under `sh -c`, so such a path may have worked there.
 explain_denial() {
     [[ ! -e $2 ]] || "${AS_REDIS[@]}" test "$1" "$2" ||
-        printf '%s: the user redis may not use %s: give it to user %s with chown, or set SKIP_DROP_PRIVS=1\n' \
+        printf '%s: the user redis may not use %s: run chown %s on it, or set SKIP_DROP_PRIVS=1\n' \
             "${0##*/}" "$2" "$(id -u redis)" >&2
 }
 

@@ -79,9 +79,9 @@ pub(crate) fn unknown_subcommand<T>(args: &mut Args<'_>) -> Result<T, String> {
 }
 
 /// Clients recognize this error by its first words.
-pub(super) const NO_ACL_FILE: &str = "ERR This Redis instance is not configured to use an ACL file while it runs. \
-    ACL SETUSER is durable, but each start restores the users of aclfile and of the settings: to \
-    change those, edit the file and restart";
+pub(super) const NO_ACL_FILE: &str = "ERR This Redis instance is not configured to use an ACL file \
+    while it runs. ACL SETUSER is durable, but each start restores the users of aclfile and of the \
+    settings: to change those, edit the file and restart";
 
 pub(super) fn no_such_subcommand(row: &table::Row, word: &[u8]) -> String {
     // A user with any restriction gets this error without reaching the command's handler.
