@@ -43,8 +43,8 @@ own_data() {
 # explain_denial TEST PATH: Redis's image stays root under `sh -c`, so such a path may have worked there.
 explain_denial() {
     [[ ! -e $2 ]] || "${AS_REDIS[@]}" test "$1" "$2" ||
-        printf '%s: the user redis may not use %s: run chown %s on it, or set SKIP_DROP_PRIVS=1\n' \
-            "${0##*/}" "$2" "$(id -u redis)" >&2
+        printf '%s: the user redis may not use %s: run chown 999 on it, or set SKIP_DROP_PRIVS=1\n' \
+            "${0##*/}" "$2" >&2
 }
 
 stay_root() { printf '%s: warning: the server runs as root, because %s\n' "${0##*/}" "$1" >&2; }

@@ -1,9 +1,11 @@
 """The Compose files of the manual: from Redis to one node, and then to three while a client writes."""
 
 import re
+import shlex
 
 from project import BASE, ORIGINAL, PASSWORD, RAFTKV, ROOT, Project, await_condition, check, run
 
+GUIDE = ROOT / "docs/guides/swap-the-image.md"
 NODES = ["raft-0", "raft-1", "raft-2"]
 CLIENT = f"redis-cli -a {PASSWORD} --no-auth-warning -h redis"
 WRITER = f"""
@@ -16,7 +18,7 @@ done
 
 
 def compose_files() -> list[str]:
-    page = (ROOT / "docs/guides/swap-the-image.md").read_text()
+    page = GUIDE.read_text()
     page = re.sub(r"image: haproxy\S*", f"image: {BASE}", page).replace("image: raftkv-redis", "image: ${IMAGE}")
     return re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
 
@@ -33,6 +35,18 @@ def await_writes(project: Project) -> None:
 def has_three_voters(project: Project) -> bool:
     members = project.shell("raft-0", f"RAFTKV_PASSWORD={PASSWORD} cltraft member list || true")
     return len(re.findall(r"\bvoter\b", members)) == len(NODES)
+
+
+def go_back(project: Project, single_service: str) -> None:
+    project.compose("start", "raft-0")
+    await_condition("three voters", lambda: has_three_voters(project))
+    section = GUIDE.read_text().split("## Go back to Redis")[1].replace("$REDIS_PASSWORD", PASSWORD)
+    export, _, move, remove, _ = re.findall(r"docker compose ([^`\n]*)", section)
+    for command in export, move, remove:
+        project.compose(*shlex.split(command.replace(" redis ", " raft-0 ")))
+    project.write("compose.yaml", single_service)
+    project.up(ORIGINAL)
+    await_condition("Redis", lambda: project.shell("app", f"{CLIENT} ping || true") == "PONG")
 
 
 def test() -> None:
@@ -62,3 +76,7 @@ def test() -> None:
         stored = set(project.shell("app", f"{CLIENT} smembers numbers").split())
         check("no acknowledged write is lost with the first node", numbers - stored, set())
         check("the other nodes have Redis's data", project.shell("app", f"{CLIENT} get from"), "redis")
+
+        go_back(project, one)
+        stored = set(project.shell("app", f"{CLIENT} smembers numbers").split())
+        check("Redis has the writes of the three nodes", numbers - stored, set())

@@ -104,7 +104,14 @@ def go_back_and_forth(project: Project) -> None:
         check(f"{service}: raftkv has the write of Redis", project.shell(service, "redis-cli incr new"), "3")
 
 
+def deny_paths_of_root() -> None:
+    for script, status in ("umask 077; : >/a.conf; redis-server /a.conf", 2), ("redis-server --unixsocket /etc/s", 1):
+        errors = run("docker", "run", "--rm", "--network", "none", RAFTKV, "sh", "-c", script, status=status)
+        check("the error for a path of root has its remedy", "chown 999" in errors, True)
+
+
 def test() -> None:
+    deny_paths_of_root()
     project = Project("services", depends_on=[])
     project.write("compose.yaml", (HERE / "compose.yaml").read_text())
     project.write("redis.conf", "dir /data\nappendonly yes\nmaxmemory 64mb\nmaxmemory-policy allkeys-lru\n")
