@@ -7,7 +7,7 @@ use crate::kv::{
 };
 use crate::protocol::acl::{ACL_HELP, AclQuery};
 use crate::protocol::redis::resp::{
-    Version, error_reply, put_array, put_bulk, put_integer, put_lines, put_simple,
+    Version, error_reply, put_array, put_bulk, put_integer, put_lines, put_null, put_simple,
 };
 use crate::protocol::redis::{
     self, Action, Admin, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
@@ -147,6 +147,9 @@ impl Commands<'_, '_> {
                 call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
                 return self.edit(&edit);
             }
+            Action::Local(Local::Frequency(db, key)) => {
+                return self.ask_frequency(db, &key, version);
+            }
             Action::Local(local) => return self.answer_locally(local, words, version),
             Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
         };
@@ -158,6 +161,17 @@ impl Commands<'_, '_> {
         let mut reply = Vec::with_capacity(REPLY_CAPACITY_BYTES);
         format.put_step(&outcome, version, &mut reply);
         Ok(reply)
+    }
+
+    /// Only the script knows whether the key exists by now, and only the node has its counter.
+    #[cold]
+    fn ask_frequency(&mut self, db: Db, key: &[u8], version: Version) -> Result<Vec<u8>, String> {
+        if self.scratch.keys.to_read(db, key)?.and_then(|store| store.record(key)).is_none() {
+            let mut reply = Vec::new();
+            put_null(&mut reply, version);
+            return Ok(reply);
+        }
+        self.answer_locally(Local::Frequency(db, key.to_vec()), &[b"freq", &[db], key], version)
     }
 
     /// Refuses a write that the script, or a full store, does not allow.

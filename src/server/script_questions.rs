@@ -3,6 +3,7 @@
 
 use super::Server;
 use super::handlers::context::{About, Moment, Question};
+use super::handlers::redis::frequencies::frequency_reply;
 use super::observe::Surroundings;
 use crate::host;
 use crate::net::ConnId;
@@ -31,6 +32,7 @@ impl<D: Disk> Server<D> {
                 put_integer(&mut reply, self.handlers.redis.saves.last_at_s() as i64);
                 return reply;
             }
+            Local::Frequency(db, key) => return frequency_reply(self.replica.node(), *db, key),
             Local::SlowLog(query) => return self.handlers.redis.slow_log.answer(*query),
             _ => return error_reply("ERR This Redis command is not allowed from script"),
         };

@@ -99,7 +99,7 @@ pub(crate) enum Local {
     Config(ConfigQuery),
     Configure(Vec<Setting>),
     /// `OBJECT FREQ` of this key.
-    Frequency(Vec<u8>),
+    Frequency(Db, Vec<u8>),
     ResetStats,
     SlowLog(SlowLogQuery),
     Commands(CommandQuery),

@@ -201,6 +201,9 @@ fn lfu_keeps_keys_that_were_often_used_long_ago_and_every_node_tells_their_frequ
         ("MSET read 1 written 1 cold 1", "+OK"),
         ("OBJECT FREQ cold", ":5"),
         ("OBJECT FREQ missing", "(nil2)"),
+        // A script uses each key that it looks at.
+        ("EVAL redis.call([[set]],1,1)return(redis.call([[object]],[[freq]],1)) 0", ":6"),
+        ("EVAL return(redis.call([[object]],[[freq]],[[missing]])) 0", "(nil2)"),
     ]);
     client.pipeline(&["GET read", "SET written 2"].repeat(20));
     for node in 0..3 {

@@ -46,8 +46,8 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
     logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
-    command("object|freq", exactly(1), NoScript, "readonly no_touch @keyspace @read @slow",
-        &[key(0, Metadata)], |args| local(Local::Frequency(args.value()?.to_vec())))
+    command("object|freq", exactly(1), Anywhere, "readonly no_touch @keyspace @read @slow",
+        &[key(0, Metadata)], |args| local(Local::Frequency(args.scope.db, args.value()?.to_vec())))
         .doc("OBJECT FREQ key", "the logarithmic counter of its uses, under an LFU policy"),
     command("object|help", exactly(0), Anywhere, "@keyspace @slow", &[],
         |_| local(Local::Subcommands("object")))

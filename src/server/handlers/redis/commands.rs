@@ -471,7 +471,7 @@ impl RedisHandler {
             Local::Why => context.say_about(self, &Question::Why),
             Local::Config(query) => context.say_about(self, &Question::Config(&query)),
             Local::Configure(settings) => self.configure(context, &settings),
-            Local::Frequency(key) => self.tell_frequency(context, &key),
+            Local::Frequency(db, key) => self.tell_frequency(context, db, &key),
             Local::ResetStats => {
                 context.shared.counts.reset_stats();
                 context.say_ok(self)

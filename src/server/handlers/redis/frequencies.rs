@@ -1,28 +1,36 @@
 //! `OBJECT FREQ`. The counters of the LFU policies are no part of the state, so the node answers itself.
 
 use super::RedisHandler;
-use crate::protocol::redis::resp::put_null;
+use crate::kv::redis::Db;
+use crate::node::Node;
+use crate::protocol::redis::resp::{put_error, put_integer, put_null};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 
 /// Redis's counter of a new key. Ours begins at 0, and then rises alike.
 const NEW_KEY_FREQUENCY: u8 = 5;
 
+/// The reply for a key that exists.
+pub(crate) fn frequency_reply(node: &Node, db: Db, key: &[u8]) -> Vec<u8> {
+    let mut reply = Vec::new();
+    match node.frequency(db, key) {
+        Some(counter) => put_integer(&mut reply, counter.saturating_add(NEW_KEY_FREQUENCY).into()),
+        None => put_error(
+            &mut reply,
+            "ERR An LFU maxmemory policy is not selected, so frequencies are not counted: \
+             set maxmemory-policy to allkeys-lfu or volatile-lfu",
+        ),
+    }
+    reply
+}
+
 impl RedisHandler {
     #[cold]
-    pub(super) fn tell_frequency(&mut self, context: &mut Context<'_>, key: &[u8]) -> Step {
-        if !context.node.has_key(self.info.db, key) {
+    pub(super) fn tell_frequency(&mut self, context: &mut Context<'_>, db: Db, key: &[u8]) -> Step {
+        if !context.node.has_key(db, key) {
             return context.say(self, put_null);
         }
-        match context.node.frequency(self.info.db, key) {
-            Some(counter) => {
-                context.say_number(self, counter.saturating_add(NEW_KEY_FREQUENCY).into())
-            }
-            None => context.say_error(
-                self,
-                "ERR An LFU maxmemory policy is not selected, so frequencies are not counted: \
-                 set maxmemory-policy to allkeys-lfu or volatile-lfu",
-            ),
-        }
+        let reply = frequency_reply(context.node, db, key);
+        context.said(self, reply)
     }
 }

@@ -10,7 +10,7 @@ pub mod blocking;
 pub mod clients;
 pub mod commands;
 pub mod edits;
-mod frequencies;
+pub(crate) mod frequencies;
 mod gate;
 mod get_runs;
 pub mod held_pops;
