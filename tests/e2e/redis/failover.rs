@@ -177,8 +177,8 @@ fn a_stopping_node_awaits_the_reply_to_a_long_command_and_lets_its_client_read()
     let follower = others(cluster.await_voters(&[0, 1, 2]))[0];
     let mut client = Resp::connect(&cluster, follower);
     client.expect(&[("SETRANGE long 20000000 x", ":20000001")]);
-    client.send(&["EVAL", "while true do end", "0"]);
-    client.send(&["GET", "long"]);
+    // TCP would hold a second write back until the first is acknowledged, which looks like a pause.
+    client.send_at_once(&["EVAL while(true)do\tend 0", "GET long"]);
     cluster.ask_to_stop(follower);
     let reply = client.hear();
     assert!(reply.contains("--script-timeout"), "{reply}");
