@@ -25,6 +25,7 @@ pub mod client;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod cltraft;
+mod compat;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod config;

@@ -211,6 +211,11 @@ impl Request {
         Request::Read(ReadOp::Versions(Vec::new()))
     }
 
+    #[inline]
+    pub(crate) fn is_barrier(&self) -> bool {
+        matches!(self, Request::Read(ReadOp::Versions(keys)) if keys.is_empty())
+    }
+
     /// Whether it uses Redis's collections or databases, which older nodes cannot decode.
     pub(crate) fn needs_collections(&self) -> bool {
         match self {

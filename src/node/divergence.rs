@@ -3,7 +3,7 @@
 
 use super::audit::Point;
 use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
-use super::{Node, Outgoing, Peer, PeerMessage, PresumedUntil};
+use super::{Node, NodeMessage, Peer, PresumedUntil, TurnOutput};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};
 use std::fmt;
@@ -40,7 +40,7 @@ impl Node {
         match self.raft.leader() {
             Some(leader) if leader == self.raft.id() => self.compare(leader, point),
             Some(leader) => {
-                self.messages.push((leader, PeerMessage::DigestReport { index, digest }));
+                self.messages.push((leader, NodeMessage::DigestReport { index, digest }));
             }
             None => {}
         }
@@ -62,7 +62,7 @@ impl Node {
                 self.learn_majority_state(agreed);
             } else {
                 let Point { index, digest } = agreed;
-                self.messages.push((node, PeerMessage::Diverged { index, digest }));
+                self.messages.push((node, NodeMessage::Diverged { index, digest }));
             }
         }
     }
@@ -92,7 +92,7 @@ impl Node {
         let mut found = Vec::new();
         for (id, Position { index, term }) in self.raft.take_forgetful() {
             if self.peers.get(id).is_some_and(Peer::tells_standing) {
-                let message = PeerMessage::Acknowledged { leader_term, index, term };
+                let message = NodeMessage::Acknowledged { leader_term, index, term };
                 self.messages.push((id, message));
             }
             let member = self.raft.membership().members.get(&id);
@@ -113,7 +113,7 @@ impl Node {
 
     /// This node has emptied its disk and keeps only its term and vote. Answers every waiting request:
     /// it was not done, or its outcome is unknown.
-    pub fn start_over(&mut self) -> Outgoing {
+    pub(crate) fn discard_state(&mut self) -> TurnOutput {
         let restored = Restored {
             hard_state: self.raft.hard_state(),
             lost_in_term: self.raft.term(),
@@ -138,7 +138,7 @@ impl Node {
         std::mem::replace(self, fresh).give_up()
     }
 
-    fn give_up(mut self) -> Outgoing {
+    fn give_up(mut self) -> TurnOutput {
         self.abandon_backups();
         self.give_up_waiters();
         let held = std::mem::take(&mut self.order).into_waiting().chain(self.held.take());
@@ -167,7 +167,7 @@ impl Node {
             self.answer(origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }
         // Other nodes wait for the answers to what they have forwarded.
-        self.messages.retain(|(_, message)| matches!(message, PeerMessage::ForwardReply { .. }));
-        Outgoing { messages: self.messages, answers: self.answers }
+        self.messages.retain(|(_, message)| matches!(message, NodeMessage::ForwardReply { .. }));
+        TurnOutput { messages: self.messages, answers: self.answers }
     }
 }

@@ -7,8 +7,8 @@
 //! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
 //! writes and the evictions that are proposed.
 
-use super::Node;
 use super::recency::{Recency, key_hash};
+use super::{Feature, Node};
 use crate::kv::redis::Db;
 use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
 use crate::raft::{Index, Payload, Term};
@@ -134,7 +134,7 @@ impl Node {
     fn try_to_evict(&mut self) -> bool {
         self.evictions.forget_ended(self.raft.term(), self.machine.applied());
         // A restore compares the keys with its backup at the end.
-        if self.raft.membership().level < LEVEL_8
+        if !self.has(Feature::Eviction)
             || self.machine.is_incomplete()
             || self.machine.is_following()
         {

@@ -11,12 +11,12 @@
 //! A page of `SCAN` names no keys. It waits for one entry that advances the log's time, and leaves out
 //! what is due by that time. A node's own clock would not do: a write in flight may still renew the key.
 
-use super::Node;
 use super::log_time::LeaderTime;
 use super::snapshot::entry_at;
+use super::{Feature, Node};
 use crate::kv::{
-    Command, EXPIRED_PER_ENTRY_MAX, Envelope, LEVEL_8, LEVEL_9, NEVER_MS, READ_KEYS_MAX, ReadOp,
-    RemoveDue, Request, TimeShift, TimedOp, Times, UsedKey, WriteOp,
+    Command, EXPIRED_PER_ENTRY_MAX, Envelope, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue, Request,
+    TimeShift, TimedOp, Times, UsedKey, WriteOp,
 };
 use crate::raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
@@ -189,13 +189,15 @@ impl Node {
         // The store cannot tell which keys the entries ahead of it leave due.
         let is_unknown = self.next_unapplied_expiry() <= now_ms || self.machine.is_applying();
         let key_bytes_max = self.config.limits.key_bytes_max as usize;
-        let has_level_9 = self.raft.membership().level >= LEVEL_9;
+        let pages_by_log_time = self.has(Feature::PagesByLogTime);
         for request in requests {
             let is_page = matches!(request, Request::Read(op) if op.is_page());
             request.visit_keys(&mut |key| match key {
-                UsedKey::Any if is_page && has_level_9 => due.add(UsedKey::Named(LOG_TIME_KEY)),
+                UsedKey::Any if is_page && pages_by_log_time => {
+                    due.add(UsedKey::Named(LOG_TIME_KEY))
+                }
                 UsedKey::Named(_) if due.needs_sweep => {}
-                UsedKey::Named(LOG_TIME_KEY) if has_level_9 => due.add(key),
+                UsedKey::Named(LOG_TIME_KEY) if pages_by_log_time => due.add(key),
                 UsedKey::Named(name) if name.len() > key_bytes_max => {}
                 UsedKey::Named(name) if !is_unknown && !store.is_due(name, now_ms) => {}
                 key => due.add(key),
@@ -215,7 +217,7 @@ impl Node {
         let per_entry = EXPIRED_PER_ENTRY_MAX as usize;
         let count_due = |count_max| self.machine.store().count_due(now_ms, count_max);
         if !is_sweeping && count_due(per_entry) == per_entry {
-            if !due.needs_sweep && self.raft.membership().level >= LEVEL_8 {
+            if !due.needs_sweep && self.has(Feature::NamedRemovals) {
                 for key in &due.names {
                     self.propose_removal(RemoveDue { stamp: now_ms, key }.to_bytes())?;
                 }

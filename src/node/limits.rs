@@ -3,11 +3,9 @@
 //! accepts, so the smallest limit counts.
 
 use super::peers::Peers;
-use super::{Node, Peer};
+use super::{Feature, Node, Peer};
 use crate::kv::op::Op;
-use crate::kv::{
-    Command, Counts, Failure, LEVEL_8, Limits, Request, TimedOp, Transaction, WriteOp,
-};
+use crate::kv::{Command, Counts, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::put_u32;
 use std::collections::BTreeMap;
@@ -211,7 +209,7 @@ impl Node {
     /// Whether a request may have any number of steps and keys, and any amount of work.
     #[inline]
     pub(crate) fn allows_large_requests(&self) -> bool {
-        self.raft.membership().level >= LEVEL_8
+        self.has(Feature::LargeRequests)
     }
 
     #[inline]

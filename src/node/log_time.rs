@@ -7,8 +7,8 @@
 //! state remembers the step, and a jump forward that takes it back shifts the keys again. Any other jump
 //! forward expires keys, as in Redis.
 
-use super::Node;
-use crate::kv::{LEVEL_10, TimeShift};
+use super::{Feature, Node};
+use crate::kv::TimeShift;
 use crate::raft::Index;
 
 /// After a shorter step back, the log's time stands still until the clocks have reached it.
@@ -56,7 +56,7 @@ impl Node {
             let passed_ms = before.map_or(0, |it| self.clocks.steady_ms / 2 - it.steady_ms / 2);
             self.expirations.stamp_ms = log_ms.saturating_add_signed(passed_ms);
         }
-        if let Some(shift) = shift.filter(|_| self.raft.membership().level >= LEVEL_10)
+        if let Some(shift) = shift.filter(|_| self.has(Feature::TimeShifts))
             && self.propose_shift(shift).is_err()
         {
             return;

@@ -11,15 +11,14 @@
 //! A follower cannot refuse entries, so it reports how far it is beyond the first mark, and the leader
 //! then acts as if it were that far itself.
 
-use super::Node;
 use super::defragmentation::{Defragmentation, HeapUsage};
 use super::requests::failure;
 use super::undo_copies::{UndoneRecords, copies_for_undo};
+use super::{Feature, Node};
 use crate::kv::op::Op;
 use crate::kv::redis::Bounds;
 use crate::kv::{
-    Command, Expiry, Failure, FailureCode, ITEM_BYTES, LEVEL_10, ReadOp, STORE_IS_FULL, Stamp,
-    Stay, Store,
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
 };
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
@@ -310,7 +309,7 @@ impl Node {
     /// Whether new entries edit in place where an undo would not fit (`kv/steps/undo_budget.rs`).
     #[inline]
     pub(crate) fn applies_in_place(&self) -> bool {
-        self.raft.membership().level >= LEVEL_10
+        self.has(Feature::InPlaceEdits)
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {

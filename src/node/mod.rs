@@ -31,6 +31,7 @@ mod defragmentation;
 mod divergence;
 mod eviction;
 mod expiry;
+mod features;
 mod growth;
 mod leases;
 mod level;
@@ -40,12 +41,14 @@ mod log_time;
 mod long_turns;
 mod members;
 mod memory;
+mod message;
 mod peers;
 mod read_lease;
 mod recency;
 mod requests;
 mod service;
 mod snapshot;
+mod submission;
 #[cfg(test)]
 pub(crate) mod testing;
 mod throttling;
@@ -62,10 +65,12 @@ pub(crate) use cache::{CacheReport, CacheSettings, Configured};
 pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
+pub(crate) use features::Feature;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
+pub(crate) use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use recency::LfuSettings;
 pub(crate) use requests::incomplete;
@@ -75,14 +80,13 @@ pub(crate) use requests::scripts::{
     NEWER_SCRIPT_CALL, RequestSource, SCRIPT_CALL, ScriptRequest, ScriptSite,
 };
 pub use requests::sequence::{RequestKind, Sequence};
-pub(crate) use requests::waiters::{ParkedCommand, REGISTRATION, WITHDRAWAL, WaitQueues, WaiterId};
+pub(crate) use requests::waiters::{ParkedCommand, WaitQueues, WaiterId};
 pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
+pub(crate) use submission::Submission;
 
 use crate::kv::{Answer, Limits, Machine, Request};
-use crate::raft::{
-    self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, Restored, Term,
-};
+use crate::raft::{self, Distrust, Entry, Index, NodeId, Position, Raft, Restored, Term};
 use crate::util::codec::Malformed;
 use aging::Aging;
 use audit::{Audit, Point};
@@ -102,7 +106,7 @@ use requests::forwards::Forwards;
 use requests::held::{Held, HeldRequest};
 use requests::mixed::MixedPipelines;
 use requests::order::RequestOrder;
-use requests::outcomes::{Outcomes, TermTag};
+use requests::outcomes::Outcomes;
 use requests::own_reads::OwnReads;
 pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
@@ -110,91 +114,17 @@ use requests::reads::Reads;
 use requests::scripts::ScriptRouting;
 use requests::waiters::Waiters;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::time::Duration;
 
 // Names and paths of earlier releases.
 pub use self::NodeConfig as Config;
+pub use crate::compat::{Outgoing, PeerMessage};
 
 /// How many requests may wait for an answer. At the limit, new ones are refused as not done.
 pub const REQUESTS_MAX: usize = 65_536;
 
 /// The usual [`NodeConfig::snapshot_piece_bytes`]: a piece of this size is written in a millisecond.
 pub const SNAPSHOT_PIECE_BYTES: usize = 256 * 1024;
-
-/// The messages between nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PeerMessage {
-    Raft(Message),
-    /// A client's request that reached a node which is not the leader.
-    Forward {
-        id: u64,
-        request: Request,
-        /// The version of the users that allowed the request ([`crate::kv::Users::version`]). From
-        /// version 10 of the protocol on, it may name the user instead.
-        users: Index,
-    },
-    ForwardReply {
-        id: u64,
-        answer: Answer,
-    },
-    /// From a follower to its leader: the digest of its state after an index at which all nodes compare.
-    DigestReport {
-        index: Index,
-        digest: u64,
-    },
-    /// From the leader to a node whose digest differs: the digest of a majority at that index.
-    Diverged {
-        index: Index,
-        digest: u64,
-    },
-    /// The first entry of the log, for a member that does not know it yet.
-    Found(Rc<Membership>),
-    /// To the leader: a node applies to join.
-    Applies(Applicant),
-    /// From a founder: are you empty now?
-    AskStanding {
-        question: u64,
-    },
-    /// The sender's standing. `question` is the number of the question that it answers, or 0 if the
-    /// standing has changed.
-    Standing {
-        question: u64,
-        standing: Standing,
-    },
-    /// From a leader: in its term, the receiver has acknowledged its log up to this entry, but its later
-    /// answers contradict that. `term` is 0 if the leader no longer knows it.
-    Acknowledged {
-        leader_term: Term,
-        index: Index,
-        term: Term,
-    },
-    /// A client has published a message at the sender. The receiver passes it on to its subscribers.
-    Published {
-        channel: Rc<[u8]>,
-        message: Rc<[u8]>,
-    },
-    /// The state of the sender. Each node sends this to every connected node at regular intervals. A
-    /// node that stays silent hangs.
-    NodeStatus {
-        disk: DiskSpace,
-        /// Its port for HTTP only; 0 if it has none.
-        http_port: u16,
-        /// Nobody shall make it a voter without being asked.
-        stays_learner: bool,
-    },
-    /// From a leader that wants a read lease: vote for nobody for a while. `asked_at` is by its clock.
-    RequestPromise {
-        term: Term,
-        asked_at: Duration,
-    },
-    /// The answer, which repeats the request. The sender votes for nobody for `length`, by its clock.
-    Promise {
-        term: Term,
-        asked_at: Duration,
-        length: Duration,
-    },
-}
 
 /// Identifies a request. The caller chooses it, and the answer carries it.
 pub type Ticket = u64;
@@ -290,7 +220,7 @@ pub struct Node {
     /// The term this node leads, as of the last input.
     led_term: Option<Term>,
     tally: Tally,
-    messages: Vec<(NodeId, PeerMessage)>,
+    messages: Vec<(NodeId, NodeMessage)>,
     answers: Vec<(Ticket, Answer)>,
 }
 
@@ -313,13 +243,6 @@ enum Origin {
     /// `bytes`: its share of [`Node::forwarded_bytes`] until it is answered.
     /// `term`: the request may enter the log only in this term, and in an envelope.
     Peer { node: NodeId, id: u64, bytes: u32, users: Index, term: Option<TermTag> },
-}
-
-/// What leaves a node at the end of a turn.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Outgoing {
-    pub messages: Vec<(NodeId, PeerMessage)>,
-    pub answers: Vec<(Ticket, Answer)>,
 }
 
 /// A committed entry that is not a command of this version. Nothing after it can be applied.
@@ -508,9 +431,9 @@ impl Node {
         Origin::Client { ticket, users: self.machine.users().version() }
     }
 
-    pub fn peer_message(&mut self, from: NodeId, message: PeerMessage) -> Result<(), Distrust> {
+    pub(crate) fn receive(&mut self, from: NodeId, message: NodeMessage) -> Result<(), Distrust> {
         match message {
-            PeerMessage::Raft(message) => {
+            NodeMessage::Raft(message) => {
                 self.check_sender(from)?;
                 self.check_entries(&message)?;
                 self.note_entries(&message);
@@ -518,40 +441,38 @@ impl Node {
                 self.notice_lost_leadership();
                 self.release_held();
             }
-            PeerMessage::Forward { id, request, users } => {
-                self.take_forward(from, id, request, users);
-            }
-            PeerMessage::ForwardReply { id, answer } => {
+            NodeMessage::Forward(forward) => self.take_forward(from, forward),
+            NodeMessage::ForwardReply { id, answer } => {
                 self.forward_answered(from, id, answer);
             }
-            PeerMessage::DigestReport { index, digest } => {
+            NodeMessage::DigestReport { index, digest } => {
                 self.compare(from, Point { index, digest });
             }
-            PeerMessage::Diverged { index, digest } => {
+            NodeMessage::Diverged { index, digest } => {
                 if self.raft.leader() == Some(from) {
                     self.learn_majority_state(Point { index, digest });
                 }
             }
-            PeerMessage::Found(first) => self.accept_first_entry(first),
-            PeerMessage::Applies(applicant) => self.add_applicant(applicant),
-            PeerMessage::AskStanding { question } => self.send_standing(from, question),
-            PeerMessage::Standing { question, standing } => {
+            NodeMessage::Found(first) => self.accept_first_entry(first),
+            NodeMessage::Applies(applicant) => self.add_applicant(applicant),
+            NodeMessage::AskStanding { question } => self.send_standing(from, question),
+            NodeMessage::Standing { question, standing } => {
                 self.learn_standing(from, question, standing)?;
             }
-            PeerMessage::Acknowledged { leader_term, index, term } => {
+            NodeMessage::Acknowledged { leader_term, index, term } => {
                 if self.raft.leader() == Some(from) && self.raft.term() == leader_term {
                     self.compare_log(Position { index, term });
                 }
             }
             // The node keeps nothing of it. The caller delivers it to the subscribers.
-            PeerMessage::Published { .. } => {}
-            PeerMessage::NodeStatus { disk, http_port, stays_learner } => {
+            NodeMessage::Published { .. } => {}
+            NodeMessage::NodeStatus { disk, http_port, stays_learner } => {
                 self.peers.set_status(from, PeerStatus { disk, http_port, stays_learner });
             }
-            PeerMessage::RequestPromise { term, asked_at } => {
+            NodeMessage::RequestPromise { term, asked_at } => {
                 self.answer_promise_request(from, term, asked_at);
             }
-            PeerMessage::Promise { term, asked_at, length } => {
+            NodeMessage::Promise { term, asked_at, length } => {
                 self.raft.handle_promise(from, term, asked_at, length)?;
             }
         }

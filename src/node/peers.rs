@@ -46,7 +46,7 @@ struct Connection {
     status: Option<PeerStatus>,
 }
 
-/// See [`super::PeerMessage::NodeStatus`].
+/// See [`super::NodeMessage::NodeStatus`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PeerStatus {
     pub disk: DiskSpace,

@@ -1,13 +1,9 @@
 //! The messages of lease reads. `raft/read_lease.rs` has the rules. They are no messages of Raft itself,
 //! because only peers that know them may get them.
 
-use super::{Node, PeerMessage};
-use crate::kv::FeatureLevel;
+use super::{Feature, Node, NodeMessage};
 use crate::raft::{NodeId, Term};
 use std::time::Duration;
-
-/// The first version of the peer protocol that has promises.
-const PROMISE_VERSION: FeatureLevel = 7;
 
 impl Node {
     /// See [`crate::raft::Raft::enable_lease_reads`].
@@ -24,15 +20,15 @@ impl Node {
         let Some((asked_at, voters)) = self.raft.take_promise_requests() else { return };
         let term = self.raft.term();
         for id in voters {
-            if self.peers.get(id).is_some_and(|peer| peer.version >= PROMISE_VERSION) {
-                self.messages.push((id, PeerMessage::RequestPromise { term, asked_at }));
+            if self.peer_has(id, Feature::ReadLeases) {
+                self.messages.push((id, NodeMessage::RequestPromise { term, asked_at }));
             }
         }
     }
 
     pub(super) fn answer_promise_request(&mut self, from: NodeId, term: Term, asked_at: Duration) {
         if let Some(length) = self.raft.promise(from, term) {
-            self.messages.push((from, PeerMessage::Promise { term, asked_at, length }));
+            self.messages.push((from, NodeMessage::Promise { term, asked_at, length }));
         }
     }
 }

@@ -4,7 +4,7 @@
 use super::backups::PINNED_LOG_TIMES;
 use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::turn::APPLY_ENTRIES_PER_TURN;
-use super::{Node, NodeConfig, PeerMessage};
+use super::{Node, NodeConfig, NodeMessage};
 use crate::kv::{Answer, FailureCode, FreeBudget, Machine};
 use crate::raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk, SnapshotRead};
 use std::ops::RangeInclusive;
@@ -134,14 +134,14 @@ impl Node {
 
     /// Entries that were read from the disk for a follower; none if they cannot be read. Then the
     /// follower gets a snapshot. If the log does not connect to the newest one, a new one is taken.
-    pub fn log_read(
+    pub(crate) fn send_read_entries(
         &mut self,
         read: LogRead,
         entries: Vec<Entry>,
-    ) -> Option<(NodeId, PeerMessage)> {
+    ) -> Option<(NodeId, NodeMessage)> {
         let message = self.raft.log_read(read, entries);
         self.snapshot_is_due |= !self.raft.log_connects_to_snapshot();
-        message.map(|(to, message)| (to, PeerMessage::Raft(message)))
+        message.map(|(to, message)| (to, NodeMessage::Raft(message)))
     }
 
     pub fn abandon_snapshot(&mut self) {

@@ -5,7 +5,7 @@
 
 use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
-use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
+use super::{Node, NodeMessage, Origin, TurnOutput, Unreadable};
 use crate::kv::{
     Command, Envelope, Eviction, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
     LOOK_AHEAD_KEYS, Load, LoggedMessage, Outcome, Progress, SettingChange, check_members,
@@ -65,7 +65,7 @@ impl Node {
 
     /// What the caller has to write, and the messages that it may send before that: a leader's entries
     /// and forwarded requests.
-    pub fn take_ready(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, PeerMessage)>) {
+    pub(crate) fn begin_flush(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, NodeMessage)>) {
         self.evict_log();
         self.ask_for_own_reads();
         self.release_held();
@@ -79,22 +79,22 @@ impl Node {
         let mut ready = self.raft.take_ready(waits);
         let mut early = std::mem::take(&mut self.messages);
         let appends = std::mem::take(&mut ready.early);
-        early.extend(appends.into_iter().map(|(to, message)| (to, PeerMessage::Raft(message))));
+        early.extend(appends.into_iter().map(|(to, message)| (to, NodeMessage::Raft(message))));
         (ready, early)
     }
 
     /// All of the `Ready` is on disk. Returns the messages that may be sent now, so that they need not
     /// wait for this node's state machine.
-    pub fn persisted(&mut self, ready: Ready) -> Vec<(NodeId, PeerMessage)> {
+    pub(crate) fn note_persisted(&mut self, ready: Ready) -> Vec<(NodeId, NodeMessage)> {
         self.raft.persisted();
         self.service.awaits_disk = false;
         self.notice_lost_leadership();
         let messages = ready.messages.into_iter();
-        messages.map(|(to, message)| (to, PeerMessage::Raft(message))).collect()
+        messages.map(|(to, message)| (to, NodeMessage::Raft(message))).collect()
     }
 
     /// Applies committed entries, and answers every request that can be answered.
-    pub fn carry_out(&mut self) -> Result<Outgoing, Unreadable> {
+    pub(crate) fn end_flush(&mut self) -> Result<TurnOutput, Unreadable> {
         self.abort_reads();
         for read in self.raft.take_reads() {
             // A read that waits for the log may depend on an entry that is lost.
@@ -115,12 +115,12 @@ impl Node {
     }
 
     /// Messages and answers that have come up since the last call. None of them depends on the disk.
-    pub(crate) fn take_outgoing(&mut self) -> Outgoing {
+    pub(crate) fn take_outgoing(&mut self) -> TurnOutput {
         if !self.mixed.is_empty() {
             self.mixed.note_answers(&self.answers);
         }
         let messages = std::mem::take(&mut self.messages);
-        Outgoing { messages, answers: std::mem::take(&mut self.answers) }
+        TurnOutput { messages, answers: std::mem::take(&mut self.answers) }
     }
 
     /// Sets how much work ([`crate::kv::Needs`]) a turn spends on one large entry. It changes no result.
@@ -159,7 +159,7 @@ impl Node {
     /// The turn waits for room on the disk, and this node promises nothing. Everything that promises
     /// nothing goes on: the leader serves a follower's clients, and clients learn which requests cannot
     /// be done.
-    pub fn held(&mut self) -> Outgoing {
+    pub(crate) fn postpone_flush(&mut self) -> TurnOutput {
         self.service.awaits_disk = true;
         self.raft.drop_messages();
         self.abort_reads();

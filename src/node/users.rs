@@ -10,8 +10,8 @@
 
 use super::requests::{failure, users_have_changed};
 use super::snapshot::entry_at;
-use super::{Node, Origin, Routing, Ticket};
-use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, LEVEL_10, Request, User};
+use super::{Feature, Node, Origin, Routing, Ticket};
+use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, Request, User};
 use crate::raft::{Index, NodeId};
 
 /// Whether a user may send a request. Only the protocols know what rules mean.
@@ -88,7 +88,7 @@ impl Node {
     #[inline]
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {
         let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
-        self.allows(users, request) || *request == Request::barrier()
+        self.allows(users, request) || request.is_barrier()
     }
 
     #[inline]
@@ -115,9 +115,7 @@ impl Node {
     /// What a request carries to this leader. An older one would take any grant for a new version.
     #[inline]
     pub(super) fn users_for(&self, leader: NodeId, users: Index, request: &Request) -> Index {
-        if self.peers.get(leader).is_some_and(|it| it.version >= LEVEL_10)
-            || Grant::decode(users).is_none()
-        {
+        if self.peer_has(leader, Feature::Grants) || Grant::decode(users).is_none() {
             users
         } else if self.allows(users, request) {
             self.machine.users().version()

@@ -1,7 +1,7 @@
 //! One replica: a node and its disk. This is the one place that enforces "persist, then speak".
 //!
 //! The real server and a simulator drive the same `Replica`: inputs through [`Replica::inputs`],
-//! then one [`Replica::flush`] per turn. The disk is behind [`Disk`]; time comes as ticks.
+//! then one `Replica::flush_turn` per turn. The disk is behind [`Disk`]; time comes as ticks.
 //!
 //! Snapshots share the turn. A turn writes one piece of the snapshot that this node takes, and the
 //! pieces that a leader has sent. Each is synced before much is unsynced, so that no single sync is
@@ -22,21 +22,24 @@ mod taking;
 pub use new_cluster::{INDEX_JUMP, write_first_snapshot};
 pub(crate) use reading::load;
 
+// Names and paths of earlier releases.
+pub use crate::compat::Speech;
+
 use crate::kv::{HistoryLimits, Loader, Machine};
-use crate::node::{self, DiskSpace, Divergence, Node, Outgoing, PeerMessage, Unreadable};
+use crate::node::{self, DiskSpace, Divergence, Node, NodeMessage, TurnOutput, Unreadable};
 use crate::raft::{Distrust, Entry, NodeId, Position, Ready, Restored, Waits};
 use crate::wal::{Disk, Recovered, SnapshotFile, Wal, WalConfig, WalError};
 use receiving::Receiving;
 use std::fmt;
 use std::rc::Rc;
 
-/// Messages that leave during a flush.
-#[derive(Debug)]
-pub enum Speech {
+/// When messages leave during a flush.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SendPoint {
     /// Nothing in them has to be on disk first.
-    Early(Vec<(NodeId, PeerMessage)>),
+    BeforeSync,
     /// What they promise is on disk.
-    Durable(Vec<(NodeId, PeerMessage)>),
+    AfterSync,
 }
 
 pub struct Replica<D: Disk> {
@@ -293,11 +296,11 @@ impl<D: Disk> Replica<D> {
     /// 2. Everything that the turn brought is written and synced once.
     /// 3. This node's own disk counts now, and messages that had to wait for that go to `speak`.
     /// 4. The node applies committed entries. The caller may send what this returns.
-    pub fn flush(
+    pub(crate) fn flush_turn(
         &mut self,
         wanted: Waits,
-        mut speak: impl FnMut(Speech),
-    ) -> Result<Outgoing, ReplicaError> {
+        mut speak: impl FnMut(SendPoint, Vec<(NodeId, NodeMessage)>),
+    ) -> Result<TurnOutput, ReplicaError> {
         self.written_entries = 0;
         let ready = match self.held.take() {
             Some(ready) => ready,
@@ -311,19 +314,19 @@ impl<D: Disk> Replica<D> {
                 self.look_for_space()?;
                 let ticks = self.ticks_passed();
                 self.take_snapshot(ticks)?;
-                return Ok(self.node.held());
+                return Ok(self.node.postpone_flush());
             }
             Err(error) => return Err(error.into()),
         }
         self.written_entries = ready.entries.len();
-        let durable = self.node.persisted(ready);
+        let durable = self.node.note_persisted(ready);
         // This node is about to discard its log, so it does not acknowledge it. The leader will ask
         // again.
         if self.node.divergence().is_none() {
-            speak(Speech::Durable(durable));
+            speak(SendPoint::AfterSync, durable);
         }
         self.read_to_apply()?;
-        let mut outgoing = self.node.carry_out().map_err(ReplicaError::Unreadable)?;
+        let mut outgoing = self.node.end_flush().map_err(ReplicaError::Unreadable)?;
         if self.waits.own_disk && self.node.divergence().is_none() {
             // Only turns that sync work on snapshots, so no snapshot is ahead of the log on disk.
             return Ok(outgoing);
@@ -339,7 +342,7 @@ impl<D: Disk> Replica<D> {
         self.wal.prepare_spare(self.has_room_for_spare())?;
         if let Some(divergence) = self.node.divergence() {
             outgoing.doubt();
-            let Outgoing { messages, answers } = self.start_over(divergence)?;
+            let TurnOutput { messages, answers } = self.start_over(divergence)?;
             outgoing.messages.extend(messages);
             outgoing.answers.extend(answers);
         }
@@ -350,7 +353,7 @@ impl<D: Disk> Replica<D> {
     fn begin_turn(
         &mut self,
         wanted: Waits,
-        speak: &mut impl FnMut(Speech),
+        speak: &mut impl FnMut(SendPoint, Vec<(NodeId, NodeMessage)>),
     ) -> Result<Ready, WalError> {
         for (name, index) in self.node.take_forgetful() {
             log::error!(
@@ -359,7 +362,7 @@ impl<D: Disk> Replica<D> {
             );
         }
         self.waits = self.node.may_wait(wanted);
-        let (mut ready, mut messages) = self.node.take_ready(self.waits);
+        let (mut ready, mut messages) = self.node.begin_flush(self.waits);
         self.waits.own_disk &= self.node.raft().log().has_unwritten();
         for read in &ready.snapshot_reads {
             messages.extend(self.read_chunk(read)?);
@@ -368,7 +371,7 @@ impl<D: Disk> Replica<D> {
             messages.extend(self.read_log(read)?);
         }
         self.read_for_backups()?;
-        speak(Speech::Early(messages));
+        speak(SendPoint::BeforeSync, messages);
         if let Some(hard_state) = ready.hard_state {
             self.wal.append_hard_state(hard_state);
         }
@@ -386,7 +389,7 @@ impl<D: Disk> Replica<D> {
 
     /// Discards log and state. The node fetches them again, as after damage to the disk, and does not
     /// vote until then.
-    fn start_over(&mut self, why: Divergence) -> Result<Outgoing, WalError> {
+    fn start_over(&mut self, why: Divergence) -> Result<TurnOutput, WalError> {
         let what = why.to_string();
         log::error!("{what}: it is dropped and fetched again");
         self.wal.void(&what)?;
@@ -399,7 +402,7 @@ impl<D: Disk> Replica<D> {
         self.looked_at_ticks = None;
         self.seen_ticks = 0;
         self.written_at_ticks = 0;
-        Ok(self.node.start_over())
+        Ok(self.node.discard_state())
     }
 }
 

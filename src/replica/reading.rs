@@ -3,7 +3,7 @@
 
 use super::Replica;
 use crate::kv::{Loader, Machine};
-use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, LOG_TERM, PeerMessage, REREAD_BYTES};
+use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, LOG_TERM, NodeMessage, REREAD_BYTES};
 use crate::raft::{LogRead, Message, NodeId, SnapshotRead};
 use crate::wal::{Disk, SnapshotFile, Wal, WalError};
 
@@ -24,7 +24,7 @@ impl<D: Disk> Replica<D> {
     pub(super) fn read_log(
         &mut self,
         read: &LogRead,
-    ) -> Result<Option<(NodeId, PeerMessage)>, WalError> {
+    ) -> Result<Option<(NodeId, NodeMessage)>, WalError> {
         let entries = match self.wal.read_entries(read.first..=read.last, read.bytes_max) {
             Ok(entries) => entries,
             // If this node still has to apply these entries, they are lost to it too. The error then
@@ -38,14 +38,14 @@ impl<D: Disk> Replica<D> {
             }
             Err(error) => return Err(error),
         };
-        Ok(self.node.log_read(*read, entries))
+        Ok(self.node.send_read_entries(*read, entries))
     }
 
     /// Reads the next piece of a snapshot for a follower.
     pub(super) fn read_chunk(
         &mut self,
         read: &SnapshotRead,
-    ) -> Result<Option<(NodeId, PeerMessage)>, WalError> {
+    ) -> Result<Option<(NodeId, NodeMessage)>, WalError> {
         let SnapshotRead { to, term, position, offset } = *read;
         let file = self.wal.snapshots().iter().find(|file| file.position == position).copied();
         let Some(file) = file else {
@@ -76,7 +76,7 @@ impl<D: Disk> Replica<D> {
             done,
             data: data.into(),
         };
-        Ok(Some((to, PeerMessage::Raft(message))))
+        Ok(Some((to, NodeMessage::Raft(message))))
     }
 
     /// Reads the pieces of snapshots and of the log that clients have asked for.

@@ -5,7 +5,7 @@
 //! node that has missed a flush cannot bring old scripts back.
 
 use super::{Script, Scripts};
-use crate::protocol::binary::loaded_script::LoadedScript;
+use crate::protocol::binary::message::LoadedScript;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

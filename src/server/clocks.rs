@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::host;
-use crate::protocol::binary::clock::ClockMessage;
+use crate::protocol::binary::message::{ClockMessage, Message};
 use crate::raft::NodeId;
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
@@ -24,14 +24,14 @@ impl<D: Disk> Server<D> {
 
     pub(super) fn ask_for_clock(&mut self, peer: NodeId, now: Instant) {
         let question = ClockMessage::Ask { asked_at_ms: self.replica.node().steady_ms() };
-        self.peers.send_clock(&mut self.net, peer, question, now);
+        self.peers.send_ahead(&mut self.net, peer, &Message::Clock(question), now);
     }
 
     pub(super) fn receive_clock(&mut self, from: NodeId, message: ClockMessage, now: Instant) {
         match message {
             ClockMessage::Ask { asked_at_ms } => {
                 let answer = ClockMessage::Answer(self.replica.node().clock_reading(asked_at_ms));
-                self.peers.send_clock(&mut self.net, from, answer, now);
+                self.peers.send_ahead(&mut self.net, from, &Message::Clock(answer), now);
             }
             ClockMessage::Answer(reading) => self.replica.inputs().note_clock(from, reading),
         }

@@ -9,39 +9,17 @@ use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
 use super::handlers::protected_mode::DENIED;
-use super::handlers::redis::RedisState;
 use super::handlers::redis::blocking::Waking;
-use super::handlers::redis::settings::adopt_cache_settings;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::Evidence;
-use super::peers::Peers;
-use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
-use super::peers::handshake::{Met, take_frame, take_magic};
-use crate::config::Config;
-use crate::kv::{Answer, Failure, FailureCode};
+use super::peers::handshake::{Met, take_magic};
 use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
-use crate::node::{self, Node, PeerMessage};
-use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
-use crate::protocol::binary::clock::ClockMessage;
-use crate::protocol::binary::credentials::read_known_members;
-use crate::protocol::binary::durability::Durability;
+use crate::node::{self, Node};
 use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::protocol::binary::listeners::HasListeners;
-use crate::protocol::binary::loaded_script::LoadedScript;
-use crate::protocol::binary::long_turn::LongTurn;
-use crate::protocol::binary::memory_limit::MemoryReport;
-use crate::protocol::binary::peer;
-use crate::protocol::binary::ping::Ping;
-use crate::protocol::binary::publication::Publication;
-use crate::protocol::binary::sentinel_port::SentinelPort;
-use crate::protocol::binary::setting::SharedSetting;
-use crate::protocol::binary::subscribers::SubscriberCounts;
-use crate::protocol::binary::sync_time::SyncTime;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
-use crate::util::codec::Malformed;
 use crate::wal::Disk;
 use log::debug;
 use std::time::Instant;
@@ -116,7 +94,7 @@ impl<D: Disk> Server<D> {
     }
 
     #[inline]
-    fn unread(&self, conn: ConnId) -> usize {
+    pub(super) fn unread(&self, conn: ConnId) -> usize {
         self.net.inbox(conn).map_or(0, <[u8]>::len)
     }
 
@@ -218,7 +196,7 @@ impl<D: Disk> Server<D> {
                 let Some(met) = met else { return Ok(()) };
                 met
             }
-            Handler::Peer { peer } => return self.hear_peer(conn, *peer, now),
+            Handler::Peer { peer } => return self.receive_from_peer(conn, *peer, now),
             _ => unreachable!("clients are heard elsewhere"),
         };
         match met {
@@ -247,97 +225,6 @@ impl<D: Disk> Server<D> {
         }
         self.ask_for_clock(peer.id, now);
         self.replica.inputs().peer_connected(peer);
-    }
-
-    fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
-        let (unread, mut ping, mut setting, mut publication) =
-            (self.unread(conn), None, None, None);
-        let (mut long_turn, mut sync_time, mut clock) = (None, None, None);
-        let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
-            let node = self.replica.inputs();
-            if take_report(
-                payload,
-                from,
-                (&mut self.peers, &mut self.handlers.redis),
-                node,
-                &self.config,
-            )? {
-                return Ok(None);
-            }
-            long_turn = LongTurn::decode(payload)?;
-            sync_time = SyncTime::decode(payload)?;
-            clock = ClockMessage::decode(payload)?;
-            if clock.is_some() || long_turn.is_some() || sync_time.is_some() {
-                return Ok(None);
-            }
-            ping = Ping::decode(payload)?;
-            setting = SharedSetting::decode(payload)?;
-            publication = Publication::decode(payload)?;
-            let is_decoded = ping.is_some() || setting.is_some() || publication.is_some();
-            (!is_decoded).then(|| peer::decode(payload)).transpose()
-        });
-        let message = message.inspect_err(|pause| {
-            self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
-        })?;
-        let bytes = unread - self.unread(conn);
-        if let Some(turn) = long_turn {
-            self.receive_long_turn(from, turn, now);
-        }
-        if let Some(time) = sync_time {
-            self.receive_sync_time(from, time, now);
-        }
-        if let Some(message) = clock {
-            // Every connection begins with these, so they do not show that the peer has accepted it.
-            self.receive_clock(from, message, now);
-            return Ok(());
-        }
-        if let Some(ping) = ping {
-            self.peers.receive_ping(&mut self.net, from, ping, now);
-        }
-        if let Some(setting) = setting {
-            self.handlers.redis.adopt_setting(setting);
-        }
-        if let Some(publication) = publication {
-            self.receive_publication(from, publication);
-        }
-        if let Some(message) = message {
-            self.step_peer_message(from, message, now)?;
-        }
-        // A rejected message does not count, so a peer that repeats it does not fill the log.
-        self.peers.heard(from, bytes, now);
-        Ok(())
-    }
-
-    fn step_peer_message(&mut self, from: NodeId, message: PeerMessage, now: Instant) -> Step {
-        match message {
-            PeerMessage::Forward { id, .. } if self.has_enough_for(from) => {
-                let message = "more answers wait for the node that forwarded this than it takes; \
-                    nothing was done, try again later";
-                let (code, message) = (FailureCode::Overloaded, message.to_string());
-                let answer = Answer::Failed(Failure { code, message, leader: None });
-                let reply = PeerMessage::ForwardReply { id, answer };
-                self.peers.send(&mut self.net, from, &reply, now);
-            }
-            PeerMessage::Published { channel, message } => {
-                let publication = Publication { after: 0, is_relayed: false, channel, message };
-                self.receive_publication(from, publication);
-            }
-            message => {
-                if let Err(distrust) = self.replica.inputs().peer_message(from, message) {
-                    self.peers.note_distrust(from, &distrust, now);
-                    return Err(Pause::Close(distrust.to_string()));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether to carry out nothing more for a peer's clients until it has taken some of their answers.
-    fn has_enough_for(&self, peer: NodeId) -> bool {
-        let node = self.replica.node();
-        let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);
-        let of_all = node.forwarded_bytes_of_all() + self.peers.forwarding_bytes_of_all();
-        bytes >= PEER_ANSWERS_BYTES_MAX || (bytes > 0 && self.admission.is_enough_for_peers(of_all))
     }
 
     /// Returns the refusal for a client of the binary protocol. A node only gets as far as its hello if
@@ -521,42 +408,6 @@ impl<D: Disk> Server<D> {
             self.replica.inputs().forward_not_sent(id);
         }
     }
-}
-
-/// Takes a message in which a peer only reports on itself. Returns false for any other.
-fn take_report(
-    payload: &[u8],
-    from: NodeId,
-    (peers, redis): (&mut Peers, &mut RedisState),
-    node: &mut Node,
-    config: &Config,
-) -> Result<bool, Malformed> {
-    if let Some(script) = LoadedScript::decode(payload)? {
-        redis.scripts.adopt(script);
-    } else if let Some(report) = MemoryReport::decode(payload)? {
-        peers.note_memory(from, report);
-    } else if let Some(port) = SentinelPort::decode(payload)? {
-        peers.note_sentinel_port(from, port);
-    } else if let Some(listeners) = HasListeners::decode(payload)? {
-        peers.note_listeners(from, listeners);
-    } else if let Some(counts) = SubscriberCounts::decode(payload)? {
-        redis.pubsub_mut().note_elsewhere(from, counts);
-    } else if let Some(message) = Durability::decode(payload)? {
-        peers.note_durability(from, message);
-        if matches!(message, Durability::Ask(_)) {
-            node.spread_commit();
-        }
-    } else if let Some(members) = read_known_members(payload)? {
-        peers.note_known_members(from, members);
-    } else if let Some(report) = node::CacheReport::decode(payload)? {
-        if peers.is_member(from) {
-            adopt_cache_settings(node, report.settings, config);
-            node.note_reported_reads(&report.reads);
-        }
-    } else {
-        return Ok(false);
-    }
-    Ok(true)
 }
 
 /// Who a client is before it says anything. Its certificate may name a user.

@@ -6,7 +6,7 @@ use super::admission::history::{LONG_HISTORY_TIME, history_limits};
 use super::admission::memory::{Buffers, KERNEL_SOCKET_BYTES};
 use super::admission::resident::available_memory_bytes;
 use crate::node::{MemoryUsage, store_share};
-use crate::protocol::binary::memory_limit::MemoryReport;
+use crate::protocol::binary::message::MemoryReport;
 use crate::wal::Disk;
 use log::info;
 

@@ -27,6 +27,7 @@ mod leaving;
 mod memory_usage;
 mod observe;
 mod pacing;
+mod peer_messages;
 mod peers;
 mod prefetch;
 mod publishing;
@@ -47,9 +48,9 @@ use crate::kv::Answer;
 use crate::net::notify::notify;
 use crate::net::tls::TlsPort;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
-use crate::node::{Outgoing, Service, Ticket};
-use crate::protocol::binary::long_turn::LongTurn;
-use crate::replica::{Replica, Speech};
+use crate::node::{Service, Ticket, TurnOutput};
+use crate::protocol::binary::message::LongTurn;
+use crate::replica::{Replica, SendPoint};
 use crate::takeover::expected_dump;
 use crate::util::stamp::unix_ms;
 use crate::util::watched_files::WatchedFiles;
@@ -455,12 +456,11 @@ impl<D: Disk> Server<D> {
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica
-            .flush(wanted, |speech| {
-                let is_early = matches!(speech, Speech::Early(_));
+            .flush_turn(wanted, |point, messages| {
+                let is_early = point == SendPoint::BeforeSync;
                 if !is_early {
                     synced = host::now();
                 }
-                let (Speech::Early(messages) | Speech::Durable(messages)) = speech;
                 for (to, message) in messages {
                     peers.send(net, to, &message, begun);
                 }
@@ -510,7 +510,7 @@ impl<D: Disk> Server<D> {
             self.send_published();
             // A script may have run meanwhile, and messages of that age would be given up at once.
             let now = host::now();
-            let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
+            let TurnOutput { messages, answers } = self.replica.inputs().take_outgoing();
             for (to, message) in messages {
                 self.peers.send(&mut self.net, to, &message, now);
             }
@@ -564,7 +564,7 @@ impl<D: Disk> Server<D> {
     /// Sends what the sockets take.
     fn push(&mut self) {
         if let Some(report) = self.replica.inputs().take_cache_report() {
-            self.peers.send_cache_report(&mut self.net, &report, host::now());
+            self.peers.send_cache_report(&mut self.net, report, host::now());
         }
         self.share_subscribers();
         self.peers.share_setting(&mut self.net, self.handlers.redis.setting());

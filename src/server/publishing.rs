@@ -4,8 +4,7 @@
 use super::Server;
 use super::handlers::redis::Outbound;
 use crate::host;
-use crate::protocol::binary::listeners::HasListeners;
-use crate::protocol::binary::publication::Publication;
+use crate::protocol::binary::message::Publication;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use std::time::{Duration, Instant};
@@ -79,7 +78,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn share_listeners(&mut self) {
         let Server { handlers, peers, net, replica, .. } = self;
         let watches = handlers.etcd.watches().len() + handlers.streams.len();
-        let own = HasListeners(watches > 0 || handlers.redis.has_key_listeners());
+        let own = watches > 0 || handlers.redis.has_key_listeners();
         peers.share_listeners(net, own, |peer| replica.inputs().send_commit_to(peer));
     }
 

@@ -7,7 +7,6 @@ use super::Server;
 use super::handlers::sentinel::SentinelPassword;
 use crate::config::{BindAddress, RedisPorts};
 use crate::net::{Entrance, Port};
-use crate::protocol::binary::sentinel_port::SentinelPort;
 use crate::util::watched_files::WatchedFiles;
 use crate::wal::Disk;
 use log::{info, warn};
@@ -88,7 +87,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn tick_sentinel(&mut self, now: Instant) {
         if let Some(port) = self.net.sentinel_port() {
             self.handlers.sentinel.password.reload_if_changed(now);
-            self.peers.share_sentinel_port(&mut self.net, SentinelPort(port));
+            self.peers.share_sentinel_port(&mut self.net, port);
         }
     }
 }

@@ -4,7 +4,7 @@ use super::Server;
 use super::handlers::Handler;
 use super::peers::long_turns::long_turn_for;
 use crate::host;
-use crate::protocol::binary::long_turn::LongTurn;
+use crate::protocol::binary::message::LongTurn;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@
 //! compares it with its own.
 
 use super::Server;
-use crate::protocol::binary::sync_time::SyncTime;
+use crate::protocol::binary::message::Message;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use log::warn;
@@ -49,8 +49,8 @@ impl DiskSpeeds {
     }
 
     /// A disk that has just become slow must not attract the leadership, so its newest sync counts too.
-    fn report(&self) -> Option<SyncTime> {
-        self.syncs.front().map(|newest| SyncTime(self.median().max(*newest)))
+    fn report(&self) -> Option<Duration> {
+        self.syncs.front().map(|newest| self.median().max(*newest))
     }
 
     /// Returns whether the voter should lead instead of this node.
@@ -75,14 +75,14 @@ impl<D: Disk> Server<D> {
         speeds.reported_at = Some(now);
         speeds.faster.clear();
         if let (Some(leader), Some(time), None) = (raft.leader(), speeds.report(), &self.stopping) {
-            self.peers.send_sync_time(&mut self.net, leader, time, now);
+            self.peers.send_ahead(&mut self.net, leader, &Message::SyncTime(time), now);
         }
     }
 
-    pub(super) fn receive_sync_time(&mut self, from: NodeId, time: SyncTime, now: Instant) {
+    pub(super) fn receive_sync_time(&mut self, from: NodeId, time: Duration, now: Instant) {
         let (speeds, node) = (&mut self.disk_speeds, self.replica.inputs());
         if node.raft().membership().is_voter(from)
-            && speeds.note_report(from, time.0)
+            && speeds.note_report(from, time)
             && speeds.transferred_at.is_none_or(|at| now >= at + RETRY_DELAY)
             && node.transfer_if_fit(from)
         {
@@ -91,7 +91,7 @@ impl<D: Disk> Server<D> {
             warn!(
                 "a sync takes {own:.1?} here and {:.1?} at {name}, so this node transfers leadership. \
                  Check this disk",
-                time.0
+                time
             );
         }
     }

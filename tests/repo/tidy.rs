@@ -196,6 +196,8 @@ fn references(source: &Source) -> Vec<Vec<String>> {
         .text
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"))
+        // A module exports its released paths, and never calls the adapters behind them.
+        .filter(|line| !line.starts_with("pub use crate::compat::"))
         .flat_map(|line| [line, "\n"])
         .collect();
     for (root, mut base) in [

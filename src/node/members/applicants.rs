@@ -8,7 +8,7 @@
 //! makes one change at a time.
 
 use super::Cluster;
-use crate::node::{Peer, PeerMessage, Standing};
+use crate::node::{NodeMessage, Peer, Standing};
 use crate::raft::{Membership, MembershipChange, NodeId, Raft, number};
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ impl Applicants {
         for applicant in applicants {
             match raft.leader() {
                 Some(leader) if leader == raft.id() => self.add(applicant, raft, cluster.now_ticks),
-                Some(leader) => cluster.messages.push((leader, PeerMessage::Applies(applicant))),
+                Some(leader) => cluster.messages.push((leader, NodeMessage::Applies(applicant))),
                 None => {}
             }
         }

@@ -35,7 +35,7 @@ use super::Cluster;
 use crate::kv::{NEWEST_LEVEL, check_members};
 use crate::node::level::{agreed, level_of_version};
 use crate::node::peers::Peers;
-use crate::node::{NodeConfig, Peer, PeerMessage};
+use crate::node::{NodeConfig, NodeMessage, Peer};
 use crate::raft::{Distrust, FOUNDING_TERM, Member, Membership, NodeId, Payload, Raft, number};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -118,7 +118,7 @@ impl Bootstrap {
         }
         let standing = Standing::to_tell(cluster.raft, cluster.peers);
         for id in cluster.peers.take_unaware_of(standing) {
-            cluster.messages.push((id, PeerMessage::Standing { question: 0, standing }));
+            cluster.messages.push((id, NodeMessage::Standing { question: 0, standing }));
         }
         spread_first_entry(cluster);
     }
@@ -161,7 +161,7 @@ impl Bootstrap {
         let question = self.question.as_ref().expect("it was just asked");
         let missing = question.asked.iter().filter(|id| !question.empty.contains(id));
         if is_new || cluster.is_heartbeat_due() {
-            let ask = PeerMessage::AskStanding { question: question.number };
+            let ask = NodeMessage::AskStanding { question: question.number };
             cluster.messages.extend(missing.clone().map(|id| (*id, ask.clone())));
         }
         missing.count() == 0
@@ -221,7 +221,7 @@ pub(super) fn meets_a_cluster(peers: &Peers) -> bool {
 pub(super) fn answer_question(from: NodeId, question: u64, cluster: &mut Cluster<'_>) {
     let standing = Standing::to_tell(cluster.raft, cluster.peers);
     if cluster.peers.note_standing_sent(from, standing) {
-        cluster.messages.push((from, PeerMessage::Standing { question, standing }));
+        cluster.messages.push((from, NodeMessage::Standing { question, standing }));
     }
 }
 
@@ -246,6 +246,6 @@ fn spread_first_entry(cluster: &mut Cluster<'_>) {
     let again = cluster.is_heartbeat_due() && cluster.raft.leader().is_none();
     let needs = |peer: &Peer| peer.standing.has_no_data() && first.is_voter(peer.id);
     for id in cluster.peers.take_lacking_first_entry(again, needs) {
-        cluster.messages.push((id, PeerMessage::Found(Rc::clone(first))));
+        cluster.messages.push((id, NodeMessage::Found(Rc::clone(first))));
     }
 }

@@ -11,7 +11,7 @@
 
 use super::Cluster;
 use crate::kv::{Answer, MemberRequest, Request};
-use crate::node::PeerMessage;
+use crate::node::{Forward, NodeMessage};
 use crate::raft::{Index, MembershipChange, NodeId, Raft, Term};
 
 #[derive(Debug, Default)]
@@ -93,7 +93,8 @@ impl Departure {
         let until_ticks = now + 2 * cluster.election_ticks_max();
         self.asked = Some(RemovalRequest { id, leader, until_ticks });
         let request = Request::Member(MemberRequest::Remove { name: cluster.config.name.clone() });
-        cluster.messages.push((leader, PeerMessage::Forward { id, request, users }));
+        let forward = Forward { id, client: 0, users, term: None, body: request.into() };
+        cluster.messages.push((leader, NodeMessage::Forward(forward)));
     }
 
     /// Returns whether it was the answer to this node's own request for removal.

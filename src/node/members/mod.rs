@@ -15,7 +15,7 @@ pub use bootstrap::Standing;
 use super::peers::Peers;
 use super::requests::held::Held;
 use super::requests::{RequestIds, failure};
-use super::{DiskSpace, Node, NodeConfig, Origin, Peer, PeerMessage, PendingWrite};
+use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
 use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
 use crate::raft::{
     ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
@@ -74,7 +74,7 @@ struct Cluster<'a> {
     missed_ticks: u64,
     ids: &'a mut RequestIds,
     held: &'a mut Held,
-    messages: &'a mut Vec<(NodeId, PeerMessage)>,
+    messages: &'a mut Vec<(NodeId, NodeMessage)>,
 }
 
 impl Cluster<'_> {

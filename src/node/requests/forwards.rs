@@ -1,14 +1,14 @@
 //! Client requests that this node has forwarded to the leader, until they are answered.
 
 use super::long_outcomes::{LEFT_OUT, LongOutcomes};
-use super::outcomes::{TermTag, Trace};
+use super::outcomes::Trace;
 use super::scripts::is_newer_call;
 use crate::kv::{
     Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, QueuesChange,
     Request, SettingChange,
 };
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
+use crate::node::{Forward, HeldRequest, Node, NodeMessage, Origin, Routing, TermTag, Ticket};
 use crate::raft::{Index, NodeId, Term, number};
 use std::collections::BTreeMap;
 
@@ -140,8 +140,9 @@ impl Node {
         self.own_reads.placed.note_write(client, id);
         self.tally.forwards += 1;
         let users = self.users_for(leader, users, &request);
-        let users = if is_traced { TermTag::of(self.raft.term()).pack(users) } else { users };
-        self.messages.push((leader, PeerMessage::Forward { id, request, users }));
+        let term = is_traced.then(|| TermTag::of(self.raft.term()));
+        let forward = Forward { id, client: 0, users, term, body: request.into() };
+        self.messages.push((leader, NodeMessage::Forward(forward)));
     }
 
     /// The leader has answered. If it has handed over meanwhile, it has done nothing, and the request
@@ -158,7 +159,7 @@ impl Node {
         let to = forwarded.to;
         // A client may ask the same question, and its answer needs the same proof (`own_reads.rs`).
         if to.1 != self.raft.term()
-            && forwarded.request == Request::barrier()
+            && forwarded.request.is_barrier()
             && matches!(answer, Answer::Found { .. })
         {
             return match self.traces_requests() {

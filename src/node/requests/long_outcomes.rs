@@ -3,9 +3,9 @@
 //! and so it makes the same outcome itself. The long reply of a script is in that entry.
 
 use crate::kv::{
-    Answer, COLLECTIONS_LEVEL, Command, Envelope, Executed, FeatureLevel, LEVEL_10, Outcome,
-    Refusal, Request,
+    Answer, COLLECTIONS_LEVEL, Command, Envelope, Executed, FeatureLevel, Outcome, Refusal, Request,
 };
+use crate::node::Feature;
 use crate::raft::{Index, Payload};
 
 /// The longest such outcome that a leader sends, in bytes.
@@ -29,7 +29,7 @@ pub(in crate::node) fn is_left_out(
     let is_traced = || matches!(payload, Payload::Command(bytes) if Envelope::is_one(bytes));
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
         && (is_long(Envelope::command_in(payload), outcome)
-            || (level >= LEVEL_10 && outcome.as_reply().is_none() && is_traced()))
+            || (Feature::LoggedReplies.is_in(level) && outcome.as_reply().is_none() && is_traced()))
 }
 
 /// How much of an answer with this length the leader sends.

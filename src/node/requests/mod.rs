@@ -29,12 +29,13 @@ use crate::kv::{
 };
 use crate::node::growth::counted_bytes;
 use crate::node::{
-    HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
+    Forward, ForwardBody, HeldRequest, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX,
+    Routing, Submission, TermTag,
 };
 use crate::raft::{
     self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
 };
-use outcomes::{Retry, TermTag};
+use outcomes::Retry;
 use own_reads::may_be_read_here;
 use pending_writes::PENDING_WORK_MAX;
 use scripts::ScriptRequest;
@@ -313,21 +314,21 @@ impl Node {
 
     /// A peer forwards a client's request. If this node does not lead either, it says so and does not
     /// forward again. So no request goes in circles.
-    pub(in crate::node) fn take_forward(
-        &mut self,
-        from: NodeId,
-        id: u64,
-        mut request: Request,
-        users: Index,
-    ) {
-        let (term, users) = TermTag::unpack(users);
-        if let Some(term) = term.filter(|_| !request.is_write()) {
-            return self.append_fence(from, id, term);
-        }
-        if self.take_registration(Origin::Peer { node: from, id, bytes: 0, users, term }, &request)
-        {
-            return;
-        }
+    pub(in crate::node) fn take_forward(&mut self, from: NodeId, forward: Forward) {
+        let Forward { id, users, term, body, .. } = forward;
+        let origin = Origin::Peer { node: from, id, bytes: 0, users, term };
+        let mut request = match body {
+            ForwardBody::Submission(Submission::Store(request)) => request,
+            ForwardBody::Submission(Submission::Script(command)) => Request::Write { command },
+            ForwardBody::ReadIndex => Request::barrier(),
+            ForwardBody::Fence => return term.map_or((), |term| self.append_fence(from, id, term)),
+            ForwardBody::RegisterPop { waited_ms, pop } => {
+                return self.serve_remote(origin, Request::Write { command: pop }, waited_ms);
+            }
+            ForwardBody::WithdrawPop { registration } => {
+                return self.withdraw_remote(from, registration);
+            }
+        };
         let mut checked = self.check(&request);
         if checked.is_err() && term.is_some() && self.lower_limits(&mut request) {
             checked = self.check(&request);
@@ -844,34 +845,8 @@ impl Node {
                 if matches!(answer, Answer::Written { .. }) {
                     self.raft.tell_commit(node);
                 }
-                self.messages.push((node, PeerMessage::ForwardReply { id, answer }));
+                self.messages.push((node, NodeMessage::ForwardReply { id, answer }));
             }
-        }
-    }
-}
-
-impl Outgoing {
-    /// The state behind these answers has turned out to be wrong. Replaces them with failures before
-    /// they leave.
-    pub fn doubt(&mut self) {
-        let answers = self.answers.iter_mut().map(|(_, answer)| answer);
-        let passed_on = self.messages.iter_mut().filter_map(|(_, message)| match message {
-            PeerMessage::ForwardReply { answer, .. } => Some(answer),
-            _ => None,
-        });
-        for answer in answers.chain(passed_on) {
-            let (code, advice) = match answer {
-                Answer::Value { .. }
-                | Answer::Found { .. }
-                | Answer::Digest { .. }
-                | Answer::Backup { .. } => {
-                    (FailureCode::ShuttingDown, "nothing was read, ask another")
-                }
-                Answer::Written { .. } => (FailureCode::OutcomeUnknown, OUTCOME_UNKNOWN_ADVICE),
-                Answer::Member { .. } | Answer::Failed(_) => continue,
-            };
-            let what = format!("the state of this node is not that of the others; {advice}");
-            *answer = Answer::Failed(failure(code, what));
         }
     }
 }

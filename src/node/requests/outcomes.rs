@@ -15,38 +15,16 @@
 use super::forwards::Forwarded;
 use super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::kv::{Answer, Envelope, Executed, FailureCode, LEVEL_8, Outcome, Request};
-use crate::node::{Node, Origin, PeerMessage, Ticket};
+use crate::node::{Feature, ForwardBody, Node, NodeMessage, Origin, TermTag, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Payload, Term, number};
 use std::collections::BTreeSet;
 
-/// The version of the users takes these bits of its field in a forwarded request, and a [`TermTag`] the
-/// rest.
-const USERS_BITS: u32 = 52;
 /// Ids further below a fence are those of another process, which begins at a random id.
 const FENCED_IDS: u64 = 1 << 32;
 
 /// Whether a fence concerns this request. One of an earlier process may be applied after a restart.
 pub(super) fn is_behind_fence(id: u64, fence: u64) -> bool {
     id < fence && fence - id < FENCED_IDS
-}
-
-/// A term in 12 bits, which is enough because no request outlives thousands of elections. 0 is none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) struct TermTag(u16);
-
-impl TermTag {
-    pub fn of(term: Term) -> Self {
-        TermTag((term % 4095) as u16 + 1)
-    }
-
-    pub fn pack(self, users: Index) -> Index {
-        Index::from(self.0) << USERS_BITS | users
-    }
-
-    pub fn unpack(field: Index) -> (Option<TermTag>, Index) {
-        let tag = (field >> USERS_BITS) as u16;
-        ((tag != 0).then_some(TermTag(tag)), field & ((1 << USERS_BITS) - 1))
-    }
 }
 
 /// How a node learns the outcome of a request without the leader's answer.
@@ -103,7 +81,7 @@ impl Outcomes {
 impl Node {
     #[inline]
     pub(crate) fn traces_requests(&self) -> bool {
-        self.raft.membership().level >= LEVEL_8
+        self.has(Feature::Envelopes)
     }
 
     /// Whether the peer can still take this leader's entry for the outcome of its request.
@@ -321,8 +299,8 @@ impl Node {
         self.order.unsettle();
         self.outcomes.next_fence_ticks =
             self.now_ticks + u64::from(self.config.raft.election_ticks_max);
-        let (id, users) = (self.next_id(), TermTag::of(to.1).pack(0));
-        self.messages.push((to.0, PeerMessage::Forward { id, request: Request::barrier(), users }));
+        let fence = NodeMessage::in_term(to.1, self.next_id(), 0, ForwardBody::Fence);
+        self.messages.push((to.0, fence));
     }
 
     /// A snapshot has replaced entries that this node has not applied.

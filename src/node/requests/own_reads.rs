@@ -16,10 +16,10 @@
 //! If a read meets a key that is due by this node's clock, the node asks once more, with a read of that
 //! key. The leader removes the key first if its own clock agrees (`node/expiry.rs`).
 
-use crate::kv::{Answer, Failure, FailureCode, Found, Grant, Request};
+use crate::kv::{Answer, Failure, FailureCode, Found, Request};
 use crate::node::requests::placed_reads::PlacedReads;
 use crate::node::requests::{failure, overloaded};
-use crate::node::{DueKeys, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
+use crate::node::{DueKeys, HeldRequest, Node, NodeMessage, Origin, Routing, Ticket};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -188,8 +188,7 @@ impl Node {
         let unremoved = self.own_reads.checked().map(|read| &read.request);
         let request =
             self.find_due_keys(unremoved).map_or_else(Request::barrier, DueKeys::into_read);
-        let users = Grant::UNCONDITIONAL.encode();
-        self.messages.push((leader, PeerMessage::Forward { id, request, users }));
+        self.messages.push((leader, NodeMessage::own_read(id, request.into())));
     }
 
     /// At the leader: the answer to such a question, if this node need not ask others.
@@ -199,7 +198,7 @@ impl Node {
         request: &Request,
     ) -> Option<Answer> {
         let Origin::Peer { node, .. } = origin else { return None };
-        if *request != Request::barrier() {
+        if !request.is_barrier() {
             return None;
         }
         let index = self.raft.read_index_for(node)?;

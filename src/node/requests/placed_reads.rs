@@ -17,12 +17,10 @@
 
 use super::failure;
 use super::own_reads::OwnRead;
-use crate::kv::{
-    Answer, Failure, FailureCode, LEVEL_8, LEVEL_9, READ_KEYS_MAX, ReadOp, Request, UsedKey,
-};
+use crate::kv::{Answer, Failure, FailureCode, LEVEL_8, READ_KEYS_MAX, ReadOp, Request, UsedKey};
 use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
 use crate::node::snapshot::entry_at;
-use crate::node::{Node, PeerMessage};
+use crate::node::{Feature, Forward, ForwardBody, Node, NodeMessage, Submission};
 use crate::raft::{Index, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -256,8 +254,8 @@ impl Node {
     fn announce_keys(&mut self, read: &Request) {
         let leader = self.present_leader().filter(|(id, _)| *id != self.raft.id());
         let Some((leader, _)) = leader else { return };
-        let is_page = matches!(read, Request::Read(op) if op.is_page())
-            && self.raft.membership().level >= LEVEL_9;
+        let is_page =
+            matches!(read, Request::Read(op) if op.is_page()) && self.has(Feature::PagesByLogTime);
         let name_bytes_max = self.config.limits.key_bytes_max as usize;
         read.visit_keys(&mut |key| match key {
             UsedKey::Named(name) if name.len() > name_bytes_max => {}
@@ -272,9 +270,10 @@ impl Node {
     fn announce_key(&mut self, leader: NodeId, name: &[u8]) {
         let open = &mut self.own_reads.placed.announcement;
         open.names_bytes += name.len();
-        if let Some((to, PeerMessage::Forward { id, request, .. })) =
+        if let Some((to, NodeMessage::Forward(Forward { id, body, .. }))) =
             self.messages.get_mut(open.position)
             && (*to, *id) == (leader, open.id)
+            && let ForwardBody::Submission(Submission::Store(request)) = body
             && let Request::Read(ReadOp::Versions(names)) = request
             && names.len() < READ_KEYS_MAX
             && open.names_bytes <= ASKED_NAMES_BYTES_MAX
@@ -294,8 +293,8 @@ impl Node {
     }
 
     fn send_read(&mut self, leader: NodeId, request: Request) -> u64 {
-        let (id, users) = (self.next_id(), crate::kv::Grant::UNCONDITIONAL.encode());
-        self.messages.push((leader, PeerMessage::Forward { id, request, users }));
+        let id = self.next_id();
+        self.messages.push((leader, NodeMessage::own_read(id, request.into())));
         id
     }
 

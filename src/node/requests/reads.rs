@@ -235,7 +235,7 @@ impl Node {
         self.machine.is_loading_exclusively()
             && matches!(request, Request::Get { .. } | Request::Read(_))
             && !matches!(request, Request::Read(ReadOp::Etcd(_)))
-            && *request != Request::barrier()
+            && !request.is_barrier()
     }
 
     /// The entry at this index has just been applied.

@@ -169,8 +169,8 @@ impl ScriptRouting {
     }
 
     fn follows_lane(&self, source: RequestSource, request: &Request) -> bool {
-        let sees_keys = !matches!(request, Request::Lease(_) | Request::Member(_))
-            && *request != Request::barrier();
+        let sees_keys =
+            !matches!(request, Request::Lease(_) | Request::Member(_)) && !request.is_barrier();
         // The caller runs the scripts of a source in their order, and a peer orders its own reads.
         let follows_scripts =
             if request.is_write() { !self.is_call(request) } else { source.0.is_none() };

@@ -9,11 +9,10 @@
 //! backups have it, is no proof.
 
 use super::hello::{HelloReply, Refused};
+use super::message::NewerKind;
 use super::proof::{Greetings, NONCE_BYTES};
 use crate::kv::{FeatureLevel, LEVEL_9, PasswordHash};
-use crate::payload::{put_membership, read_membership};
 use crate::protocol::acl::hash_password;
-use crate::raft::Membership;
 use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_u8, read_list};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{Digest, SHA256, digest};
@@ -31,9 +30,8 @@ const SEALED_PASSWORDS_MAX: usize = 4;
 /// Passwords are padded to a multiple of this, which hides their length.
 const PADDED_BYTES: usize = 128;
 
-const CREDENTIALS: u8 = 0x72;
-const ACCEPTED: u8 = 0x73;
-const KNOWN_MEMBERS: u8 = 0x74;
+const CREDENTIALS: u8 = NewerKind::Credentials as u8;
+const ACCEPTED: u8 = NewerKind::Accepted as u8;
 
 pub(crate) type PublicKey = [u8; 32];
 
@@ -196,20 +194,6 @@ fn cipher(hash: &PasswordHash, transcript: &Digest) -> (LessSafeKey, Nonce) {
     let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hash), transcript.as_ref());
     let key = UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("both have 32 bytes");
     (LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12]))
-}
-
-/// Tells a node whose log is behind at which addresses it finds the newer members.
-pub(crate) fn put_known_members(out: &mut Vec<u8>, membership: &Membership) {
-    put_u8(out, KNOWN_MEMBERS);
-    put_membership(out, membership);
-}
-
-/// `None`: the payload is another kind of message.
-pub(crate) fn read_known_members(payload: &[u8]) -> Result<Option<Membership>, Malformed> {
-    let Some((&KNOWN_MEMBERS, rest)) = payload.split_first() else { return Ok(None) };
-    let mut reader = Reader::new(rest);
-    let membership = read_membership(&mut reader)?;
-    reader.finish("known members: bytes after their end").map(|()| Some(membership))
 }
 
 #[cfg(test)]

@@ -2,32 +2,20 @@
 //!
 //! The first frame of each side is a hello ([`hello`]). Nodes may then have to prove that they know a
 //! secret ([`proof`]). After that, the connection carries requests of a client and their replies
-//! ([`client`], [`changes`], [`backup`]), or messages between nodes ([`peer`]).
+//! ([`client`], [`changes`], [`backup`]), or messages between nodes (`message/`).
 
 pub mod backup;
-pub(crate) mod cache_report;
 pub mod changes;
 pub mod client;
-pub(crate) mod clock;
 pub(crate) mod credentials;
-pub(crate) mod durability;
+pub(crate) mod forward;
 pub mod frame;
 pub mod hello;
 mod limits;
-#[cfg(feature = "server")]
-pub(crate) mod listeners;
-pub(crate) mod loaded_script;
-pub(crate) mod long_turn;
-pub(crate) mod memory_limit;
+pub(crate) mod message;
 pub mod peer;
-pub(crate) mod ping;
 pub mod proof;
-pub(crate) mod publication;
 pub(crate) mod scripts;
-pub(crate) mod sentinel_port;
-pub(crate) mod setting;
-pub(crate) mod subscribers;
-pub(crate) mod sync_time;
 
 pub use limits::{
     PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, peer_frame_bytes_max,

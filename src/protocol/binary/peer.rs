@@ -4,15 +4,10 @@
 //! and stay so far below their end that adding to them is safe. The terms of a log never fall. So if the
 //! core still finds a contradiction, that is a bug of its own.
 
-use super::MessageKind;
-use super::client::{
-    answer_kind, put_answer_body, put_request_body, read_answer, read_request, request_kind,
-};
+use super::client::{answer_kind, put_answer_body, read_answer};
 use super::hello::{put_standing, read_standing};
-use crate::kv::Request;
-use crate::node::{
-    Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, REGISTRATION, SCRIPT_CALL, WITHDRAWAL,
-};
+use super::{MessageKind, forward};
+use crate::node::{Applicant, DiskSpace, NodeMessage};
 use crate::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
@@ -25,6 +20,9 @@ use crate::util::codec::{
 use std::rc::Rc;
 use std::time::Duration;
 
+// Names and paths of earlier releases.
+pub use crate::compat::{decode, encode};
+
 /// The end of terms, log indexes and read rounds. No cluster ever gets there.
 pub const NUMBER_MAX: u64 = INDEX_MAX;
 
@@ -35,71 +33,59 @@ const REJECTED: u8 = 0;
 const ACCEPTED: u8 = 1;
 
 /// Appends a message as the payload of a frame.
-pub fn encode(message: &PeerMessage, out: &mut Vec<u8>) {
+pub(crate) fn put_message(message: &NodeMessage, out: &mut Vec<u8>) {
     match message {
-        PeerMessage::Raft(message) => put_raft(out, message),
-        PeerMessage::Forward { id, request, users } => {
-            // As long as nobody has changed the users, an older leader must understand it.
-            match users {
-                0 => put_u8(out, MessageKind::Forward as u8),
-                users => {
-                    put_u8(out, MessageKind::ForwardAllowed as u8);
-                    put_u64(out, *users);
-                }
-            }
-            put_u64(out, *id);
-            put_u8(out, request_kind(request) as u8);
-            put_request_body(out, request);
-        }
-        PeerMessage::ForwardReply { id, answer } => {
+        NodeMessage::Raft(message) => put_raft(out, message),
+        NodeMessage::Forward(request) => forward::put(request, out),
+        NodeMessage::ForwardReply { id, answer } => {
             put_u8(out, MessageKind::ForwardReply as u8);
             put_u64(out, *id);
             put_u8(out, answer_kind(answer) as u8);
             put_answer_body(out, answer);
         }
-        PeerMessage::DigestReport { index, digest } => {
+        NodeMessage::DigestReport { index, digest } => {
             put_point(out, MessageKind::DigestReport, *index, *digest);
         }
-        PeerMessage::Diverged { index, digest } => {
+        NodeMessage::Diverged { index, digest } => {
             put_point(out, MessageKind::Diverged, *index, *digest);
         }
-        PeerMessage::Found(membership) => {
+        NodeMessage::Found(membership) => {
             put_u8(out, MessageKind::Found as u8);
             put_membership(out, membership);
         }
-        PeerMessage::Applies(applicant) => {
+        NodeMessage::Applies(applicant) => {
             put_u8(out, MessageKind::Applies as u8);
             put_u64(out, applicant.id);
             put_blob(out, applicant.name.as_bytes());
             put_blob(out, applicant.address.as_bytes());
         }
-        PeerMessage::AskStanding { question } => {
+        NodeMessage::AskStanding { question } => {
             put_u8(out, MessageKind::AskStanding as u8);
             put_u64(out, *question);
         }
-        PeerMessage::Standing { question, standing } => {
+        NodeMessage::Standing { question, standing } => {
             put_u8(out, MessageKind::Standing as u8);
             put_u64(out, *question);
             put_standing(out, *standing);
         }
-        PeerMessage::Acknowledged { leader_term, index, term } => {
+        NodeMessage::Acknowledged { leader_term, index, term } => {
             put_numbers(out, MessageKind::Acknowledged, &[*leader_term, *index, *term]);
         }
-        PeerMessage::Published { channel, message } => {
+        NodeMessage::Published { channel, message } => {
             put_u8(out, MessageKind::Published as u8);
             put_blob(out, channel);
             put_blob(out, message);
         }
-        PeerMessage::NodeStatus { disk, http_port, stays_learner } => {
+        NodeMessage::NodeStatus { disk, http_port, stays_learner } => {
             put_u8(out, MessageKind::NodeStatus as u8);
             put_u8(out, disk_code(*disk));
             put_u16(out, *http_port);
             put_bool(out, *stays_learner);
         }
-        PeerMessage::RequestPromise { term, asked_at } => {
+        NodeMessage::RequestPromise { term, asked_at } => {
             put_numbers(out, MessageKind::RequestPromise, &[*term, micros(asked_at)]);
         }
-        PeerMessage::Promise { term, asked_at, length } => {
+        NodeMessage::Promise { term, asked_at, length } => {
             put_numbers(out, MessageKind::Promise, &[*term, micros(asked_at), micros(length)]);
         }
     }
@@ -131,37 +117,31 @@ fn put_point(out: &mut Vec<u8>, kind: MessageKind, index: Index, digest: u64) {
 
 /// Reads the payload of a frame. All commands in it are copied together into one block, which the log
 /// keeps.
-pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
+pub(crate) fn read_message(payload: &[u8]) -> Result<NodeMessage, Malformed> {
     let mut reader = Reader::new(payload);
     let message = match MessageKind::read(&mut reader)? {
-        kind @ (MessageKind::Forward | MessageKind::ForwardAllowed) => PeerMessage::Forward {
-            users: match kind {
-                MessageKind::ForwardAllowed => number(&mut reader, "version of the users")?,
-                _ => 0,
-            },
-            id: reader.u64("forward id")?,
-            request: read_forwarded(&mut reader)?,
-        },
-        MessageKind::ForwardReply => PeerMessage::ForwardReply {
+        MessageKind::Forward => NodeMessage::Forward(forward::read(0, &mut reader)?),
+        MessageKind::ForwardAllowed => NodeMessage::Forward(forward::read_allowed(&mut reader)?),
+        MessageKind::ForwardReply => NodeMessage::ForwardReply {
             id: reader.u64("forward id")?,
             answer: read_answer(MessageKind::read(&mut reader)?, &mut reader)?,
         },
-        MessageKind::DigestReport => PeerMessage::DigestReport {
+        MessageKind::DigestReport => NodeMessage::DigestReport {
             index: number(&mut reader, "log index")?,
             digest: reader.u64("digest")?,
         },
-        MessageKind::Diverged => PeerMessage::Diverged {
+        MessageKind::Diverged => NodeMessage::Diverged {
             index: number(&mut reader, "log index")?,
             digest: reader.u64("digest")?,
         },
-        MessageKind::Found => PeerMessage::Found(Rc::new(read_membership(&mut reader)?)),
-        MessageKind::Applies => PeerMessage::Applies(Applicant {
+        MessageKind::Found => NodeMessage::Found(Rc::new(read_membership(&mut reader)?)),
+        MessageKind::Applies => NodeMessage::Applies(Applicant {
             id: reader.u64("applicant's id")?,
             name: read_text(&mut reader, "applicant's name", NAME_BYTES_MAX)?,
             address: read_text(&mut reader, "applicant's address", ADDRESS_BYTES_MAX)?,
         }),
-        MessageKind::AskStanding => PeerMessage::AskStanding { question: reader.u64("question")? },
-        MessageKind::Standing => PeerMessage::Standing {
+        MessageKind::AskStanding => NodeMessage::AskStanding { question: reader.u64("question")? },
+        MessageKind::Standing => NodeMessage::Standing {
             question: reader.u64("question")?,
             standing: read_standing(&mut reader)?,
         },
@@ -169,7 +149,7 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
             let leader_term = term_of_message(&mut reader)?;
             let index = number(&mut reader, "log index")?;
             let term = number(&mut reader, "term of an entry")?;
-            PeerMessage::Acknowledged { leader_term, index, term }
+            NodeMessage::Acknowledged { leader_term, index, term }
         }
         MessageKind::Published => {
             let channel = reader.blob("channel")?;
@@ -177,13 +157,13 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
                 return Err(Malformed("channel: too long"));
             }
             let message = reader.blob("published message")?;
-            PeerMessage::Published { channel: channel.into(), message: message.into() }
+            NodeMessage::Published { channel: channel.into(), message: message.into() }
         }
         MessageKind::NodeStatus => {
             let code = reader.u8("room on the disk")?;
             let disk = DiskSpace::ALL.into_iter().find(|disk| disk_code(*disk) == code);
             let disk = disk.ok_or(Malformed("room on the disk"))?;
-            PeerMessage::NodeStatus {
+            NodeMessage::NodeStatus {
                 disk,
                 http_port: reader.u16("port for HTTP")?,
                 stays_learner: reader.bool("whether it stays a learner")?,
@@ -192,35 +172,20 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
         kind @ (MessageKind::RequestPromise | MessageKind::Promise) => {
             read_promise(kind, &mut reader)?
         }
-        kind => PeerMessage::Raft(read_raft(kind, &mut reader)?),
+        kind => NodeMessage::Raft(read_raft(kind, &mut reader)?),
     };
     reader.finish("message: bytes after its end")?;
     Ok(message)
 }
 
-fn read_promise(kind: MessageKind, reader: &mut Reader<'_>) -> Result<PeerMessage, Malformed> {
+fn read_promise(kind: MessageKind, reader: &mut Reader<'_>) -> Result<NodeMessage, Malformed> {
     let term = term_of_message(reader)?;
     let asked_at = Duration::from_micros(reader.u64("time of the request")?);
     if kind == MessageKind::RequestPromise {
-        return Ok(PeerMessage::RequestPromise { term, asked_at });
+        return Ok(NodeMessage::RequestPromise { term, asked_at });
     }
     let length = Duration::from_micros(reader.u64("length of the promise")?);
-    Ok(PeerMessage::Promise { term, asked_at, length })
-}
-
-/// A node may forward all that a client may send, the call of a script, and what concerns waiting pops.
-fn read_forwarded(reader: &mut Reader<'_>) -> Result<Request, Malformed> {
-    match MessageKind::read(reader)? {
-        MessageKind::Write
-            if matches!(
-                reader.rest(),
-                [SCRIPT_CALL | NEWER_SCRIPT_CALL | REGISTRATION | WITHDRAWAL, ..]
-            ) =>
-        {
-            Ok(Request::Write { command: reader.take(reader.rest().len(), "call")?.into() })
-        }
-        kind => read_request(kind, reader),
-    }
+    Ok(NodeMessage::Promise { term, asked_at, length })
 }
 
 fn put_raft(out: &mut Vec<u8>, message: &Message) {
@@ -305,7 +270,6 @@ fn put_vote(out: &mut Vec<u8>, kind: MessageKind, term: Term, granted: bool) {
     put_bool(out, granted);
 }
 
-/// Indexes are not sent, because they follow from the order.
 /// For entries that end with a command of at least `bytes_min`: the encoding up to that command, and the
 /// command, which is all the rest.
 #[inline]
@@ -328,6 +292,7 @@ pub(crate) fn split_long_command(message: &Message, bytes_min: usize) -> Option<
     Some((head, command.clone()))
 }
 
+/// Indexes are not sent, because they follow from the order.
 fn put_entries(out: &mut Vec<u8>, prev_log_index: Index, entries: &[Entry]) {
     put_u32(out, u32::try_from(entries.len()).expect("a batch has fewer than 2^32 entries"));
     for (entry, index) in entries.iter().zip(prev_log_index + 1..) {

@@ -6,7 +6,7 @@
 
 use crate::kv::redis::{Db, read_db};
 use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
-use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
+pub(super) use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::Version;
 use crate::raft::Index;

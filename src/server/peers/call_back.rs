@@ -10,9 +10,9 @@ use super::twins::STRANGERS_MAX;
 use crate::config::{Config, PORT, parse_host_port, split_name};
 use crate::net::{Net, PeerAddress};
 use crate::node;
-use crate::protocol::binary::credentials::{PublicKey, put_known_members};
-use crate::protocol::binary::frame;
+use crate::protocol::binary::credentials::PublicKey;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::binary::message::Message;
 use crate::raft::{Membership, NodeId, number};
 use crate::util::sorting;
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Peers {
     fn addresses(&self, at: u64, name: &str) -> Vec<String> {
         let proved = self.peers.values().filter(|it| it.conn.is_some() && it.evidence.is_proved);
         // A leader knows all members, and others may still name removed ones.
-        let of_others = proved.filter(|_| !self.leads).filter_map(|it| it.known_members.as_ref());
+        let of_others = proved.filter(|_| !self.leads).filter_map(|it| it.known_members.as_deref());
         let recorded = [&*self.membership].into_iter().chain(of_others).filter_map(|membership| {
             let id = membership.numbered(at).filter(|id| !self.committed.was_removed(*id))?;
             membership.members.get(&id).filter(|it| it.name == name).map(|it| it.address.clone())
@@ -221,15 +221,12 @@ impl Peers {
             if has_them || !takes_them || self.membership.members.is_empty() {
                 continue;
             }
-            let Some(outbox) = link.conn.and_then(|conn| net.outbox(conn)) else { continue };
-            let before = outbox.len();
-            frame::put_frame(outbox, |out| put_known_members(out, &self.membership));
-            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+            link.send(net, &Message::KnownMembers(Rc::clone(&self.membership)));
             link.sent_members = Some(Rc::clone(&self.membership));
         }
     }
 
-    pub(crate) fn note_known_members(&mut self, from: NodeId, members: Membership) {
+    pub(crate) fn note_known_members(&mut self, from: NodeId, members: Rc<Membership>) {
         if let Some(link) = self.peers.get_mut(&number(from)) {
             link.known_members = Some(members);
         }

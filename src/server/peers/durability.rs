@@ -1,14 +1,12 @@
 //! Which members have an entry on their disks. Nodes ask each other only while a client is in `WAIT`.
 
 use super::Peers;
-use super::forward_queue::IN_OUTBOX_BYTES;
 use crate::net::Net;
-use crate::protocol::binary::durability::{DURABILITY_VERSION, Durability};
-use crate::protocol::binary::frame;
+use crate::protocol::binary::message::{Durability, Message, NewerKind};
 use crate::raft::{Index, NodeId, number};
 
 /// The newest index in each of the four directions, on the present connection.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, Copy)]
 pub(super) struct DurableIndexes {
     asked_of_peer: Index,
     held_by_peer: Index,
@@ -35,27 +33,17 @@ impl Peers {
     /// Asks the others for the entry `awaited`, and tells those who have asked what this node holds.
     pub(crate) fn share_durability(&mut self, net: &mut Net, awaited: Index, held: Index) {
         self.owes_durability = false;
-        for link in self.peers.values_mut() {
-            let traffic = &mut link.traffic;
-            let Some(conn) = link.conn.filter(|_| traffic.protocol >= Some(DURABILITY_VERSION))
-            else {
-                continue;
-            };
-            let known = &mut traffic.durable;
-            if net.outbox_len(conn) < IN_OUTBOX_BYTES
-                && let Some(outbox) = net.outbox(conn)
-            {
-                let before = outbox.len();
-                if awaited > known.asked_of_peer {
-                    known.asked_of_peer = awaited;
-                    frame::put_frame(outbox, |out| Durability::Ask(awaited).encode(out));
-                }
-                if known.told_to_peer < known.asked_by_peer.min(held) {
-                    known.told_to_peer = held;
-                    frame::put_frame(outbox, |out| Durability::Has(held).encode(out));
-                }
-                traffic.sent_bytes += (outbox.len() - before) as u64;
+        for link in self.peers.values_mut().filter(|link| link.takes(NewerKind::Durable)) {
+            let mut known = link.traffic.durable;
+            if awaited > known.asked_of_peer && link.keeps_up(net) {
+                known.asked_of_peer = awaited;
+                link.send(net, &Message::Durability(Durability::Ask(awaited)));
             }
+            if known.told_to_peer < known.asked_by_peer.min(held) && link.keeps_up(net) {
+                known.told_to_peer = held;
+                link.send(net, &Message::Durability(Durability::Has(held)));
+            }
+            link.traffic.durable = known;
             self.owes_durability |= known.told_to_peer < known.asked_by_peer;
         }
     }

@@ -119,27 +119,24 @@ impl ForwardQueue {
 mod tests {
     use super::*;
     use crate::kv::{Answer, Request};
-    use crate::node::PeerMessage;
+    use crate::node::{Forward, NodeMessage};
     use crate::protocol::binary::peer;
     use crate::server::peers::sending::request_id;
     use std::time::Duration;
 
-    fn push(queue: &mut ForwardQueue, message: &PeerMessage, now: Instant) -> Option<u64> {
-        queue.push(request_id(message), |out| peer::encode(message, out), now)
+    fn push(queue: &mut ForwardQueue, message: &NodeMessage, now: Instant) -> Option<u64> {
+        queue.push(request_id(message), |out| peer::put_message(message, out), now)
     }
 
-    fn request(id: u64, bytes: usize) -> PeerMessage {
-        PeerMessage::Forward {
-            id,
-            request: Request::Get { key: vec![b'k'; bytes].into() },
-            users: 0,
-        }
+    fn request(id: u64, bytes: usize) -> NodeMessage {
+        let body = Request::Get { key: vec![b'k'; bytes].into() }.into();
+        NodeMessage::Forward(Forward { id, client: 0, users: 0, term: None, body })
     }
 
-    fn encoded(messages: &[PeerMessage]) -> Vec<u8> {
+    fn encoded(messages: &[NodeMessage]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for message in messages {
-            frame::put_frame(&mut bytes, |out| peer::encode(message, out));
+            frame::put_frame(&mut bytes, |out| peer::put_message(message, out));
         }
         bytes
     }
@@ -170,7 +167,7 @@ mod tests {
         let value: std::rc::Rc<[u8]> = vec![0; 1024 * 1024].into();
         let answer = Answer::Value { value: Some(value.into()), index: 1, leader: 0 };
         for id in 0..100 {
-            push(&mut queue, &PeerMessage::ForwardReply { id, answer: answer.clone() }, now);
+            push(&mut queue, &NodeMessage::ForwardReply { id, answer: answer.clone() }, now);
         }
         assert!(queue.bytes() < PEER_ANSWERS_BYTES_MAX + REFUSALS_BYTES_MAX + 2 * 1024 * 1024);
         assert_eq!(push(&mut queue, &request(7, 1), now), Some(7), "it was not taken");
@@ -181,7 +178,7 @@ mod tests {
         let (mut queue, now) = (ForwardQueue::default(), Instant::now());
         let answer = Answer::Digest { digest: 0, keys: 0, index: 1, leader: 0 };
         push(&mut queue, &request(1, 10), now);
-        push(&mut queue, &PeerMessage::ForwardReply { id: 2, answer }, now);
+        push(&mut queue, &NodeMessage::ForwardReply { id: 2, answer }, now);
         push(&mut queue, &request(3, 10), now + Duration::from_secs(1));
         let mut not_sent = Vec::new();
         queue.give_up(now + Duration::from_millis(1), &mut not_sent);

@@ -1,10 +1,12 @@
 //! What this node knows about another one, and about the connection to it.
 
-use super::forward_queue::ForwardQueue;
+use super::forward_queue::{ForwardQueue, IN_OUTBOX_BYTES};
 use super::traffic::Traffic;
-use crate::net::ConnId;
+use crate::net::{ConnId, Net};
 use crate::node::Standing;
 use crate::protocol::binary::credentials::PublicKey;
+use crate::protocol::binary::frame;
+use crate::protocol::binary::message::{Message, NewerKind};
 use crate::raft::{Membership, NodeId};
 use log::{debug, info};
 use std::rc::Rc;
@@ -38,7 +40,7 @@ pub struct Link {
     /// Since when the connection is not read, because it waits for its proof.
     pub checked_since: Option<Instant>,
     /// The members that it has named on this connection, and those that this node has named.
-    pub known_members: Option<Membership>,
+    pub known_members: Option<Rc<Membership>>,
     pub sent_members: Option<Rc<Membership>>,
     /// Its version knows published messages.
     pub takes_published: bool,
@@ -103,6 +105,31 @@ impl Link {
         }
     }
 
+    pub fn is_member(&self, members: &Membership) -> bool {
+        self.id.is_some_and(|id| members.contains(id))
+    }
+
+    /// Whether the peer is connected, and knows messages of this kind.
+    pub fn takes(&self, kind: NewerKind) -> bool {
+        self.conn.is_some() && self.traffic.protocol >= Some(kind.version())
+    }
+
+    /// Whether the peer is connected, and little waits in its outbox.
+    pub fn keeps_up(&self, net: &Net) -> bool {
+        self.conn.is_some_and(|conn| net.outbox_len(conn) < IN_OUTBOX_BYTES)
+    }
+
+    /// Puts a message into the outbox, ahead of the forward queue. Returns false if the peer is not
+    /// connected, or too old for the message.
+    pub fn send(&mut self, net: &mut Net, message: &Message) -> bool {
+        let conn = self.conn.filter(|_| self.traffic.protocol >= Some(message.version()));
+        let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { return false };
+        let before = outbox.len();
+        frame::put_frame(outbox, |out| message.encode(out));
+        self.traffic.sent_bytes += (outbox.len() - before) as u64;
+        true
+    }
+
     /// Whether this process is connected.
     pub fn leads_to(&self, id: NodeId, key: PublicKey) -> bool {
         self.conn.is_some() && self.id == Some(id) && self.evidence.key == Some(key)
@@ -110,7 +137,7 @@ impl Link {
 
     /// Whether the node is a member, or expected as one.
     pub fn belongs_to(&self, members: &Membership) -> bool {
-        self.is_initial || self.id.is_some_and(|id| members.contains(id))
+        self.is_initial || self.is_member(members)
     }
 
     /// Logs that it is connected, and returns the line.

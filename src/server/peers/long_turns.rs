@@ -10,10 +10,9 @@ use super::link::Link;
 use crate::host;
 use crate::kv::Request;
 use crate::net::Net;
-use crate::node::PeerMessage;
-use crate::protocol::binary::frame;
-use crate::protocol::binary::long_turn::{LONG_TURN_MAX, LONG_TURN_VERSION, LongTurn};
-use crate::raft::{Membership, Message, NodeId, number};
+use crate::node::{Forward, ForwardBody, NodeMessage, Submission};
+use crate::protocol::binary::message::{LONG_TURN_MAX, LongTurn, Message};
+use crate::raft::{self, Membership, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// A message or an entry of fewer bytes needs no announcement.
@@ -33,14 +32,9 @@ pub fn long_turn_for(bytes: usize) -> Option<Duration> {
 }
 
 fn send(turn: LongTurn, link: &mut Link, members: &Membership, net: &mut Net) {
-    let is_member = link.id.is_some_and(|id| members.contains(id));
-    let takes_it = is_member && link.traffic.protocol >= Some(LONG_TURN_VERSION);
-    let Some(outbox) = link.conn.filter(|_| takes_it).and_then(|conn| net.outbox(conn)) else {
-        return;
-    };
-    let before = outbox.len();
-    frame::put_frame(outbox, |out| turn.encode(out));
-    link.traffic.sent_bytes += (outbox.len() - before) as u64;
+    if link.is_member(members) {
+        link.send(net, &Message::LongTurn(turn));
+    }
 }
 
 impl Peers {
@@ -75,13 +69,17 @@ impl Peers {
 
     /// A large write may be sent long after it came: again to a new leader, or to a follower that lags.
     #[inline]
-    pub(super) fn announce_if_large(&mut self, net: &mut Net, message: &PeerMessage) {
+    pub(super) fn announce_if_large(&mut self, net: &mut Net, message: &NodeMessage) {
         let (bytes, leads) = match message {
-            PeerMessage::Forward { request: Request::Write { command }, .. } => {
-                (command.len(), false)
-            }
+            NodeMessage::Forward(Forward {
+                body:
+                    ForwardBody::Submission(
+                        Submission::Store(Request::Write { command }) | Submission::Script(command),
+                    ),
+                ..
+            }) => (command.len(), false),
             // A large entry goes alone.
-            PeerMessage::Raft(Message::AppendEntries { entries, .. }) => {
+            NodeMessage::Raft(raft::Message::AppendEntries { entries, .. }) => {
                 (entries.first().map_or(0, |entry| entry.payload.len()), true)
             }
             _ => return,

@@ -5,14 +5,10 @@ use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
-use crate::node::{CacheReport, DiskSpace, PeerMessage};
-use crate::protocol::binary::cache_report::CACHE_REPORT_VERSION;
-use crate::protocol::binary::clock::{CLOCK_VERSION, ClockMessage};
-use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
-use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
-use crate::protocol::binary::sync_time::{SYNC_TIME_VERSION, SyncTime};
+use crate::node::{CacheReport, DiskSpace, NodeMessage};
+use crate::protocol::binary::message::{LoadedScript, Message, NewerKind, Publication};
 use crate::protocol::binary::{frame, peer};
-use crate::raft::{Bytes, Message, NodeId, number};
+use crate::raft::{self, Bytes, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// The most of Raft's messages that wait for a node that is no member, in bytes: short answers, and
@@ -39,21 +35,21 @@ impl Peers {
     /// Encodes a message into the outbox of the peer. If the peer is not connected, or does not
     /// read, the message is lost, as on any network, and Raft sends again. A message for clients
     /// waits behind earlier ones.
-    pub fn send(&mut self, net: &mut Net, to: NodeId, message: &PeerMessage, now: Instant) {
+    pub fn send(&mut self, net: &mut Net, to: NodeId, message: &NodeMessage, now: Instant) {
         let lane = match message {
-            PeerMessage::Forward { .. } | PeerMessage::ForwardReply { .. } => {
+            NodeMessage::Forward(_) | NodeMessage::ForwardReply { .. } => {
                 Lane::Clients(request_id(message))
             }
-            PeerMessage::Raft(Message::InstallSnapshot { .. }) => Lane::Snapshot,
+            NodeMessage::Raft(raft::Message::InstallSnapshot { .. }) => Lane::Snapshot,
             _ => Lane::Raft,
         };
         self.announce_if_large(net, message);
-        if let PeerMessage::Raft(message) = message
+        if let NodeMessage::Raft(message) = message
             && let Some((head, command)) = peer::split_long_command(message, SHARED_BYTES_MIN)
         {
             return self.send_shared(net, to, &head, command);
         }
-        self.send_frame(net, to, lane, &|out| peer::encode(message, out), now);
+        self.send_frame(net, to, lane, &|out| peer::put_message(message, out), now);
     }
 
     /// Sends a frame of Raft's that ends with this command of the log.
@@ -131,25 +127,20 @@ impl Peers {
     pub(crate) fn publish(&mut self, net: &mut Net, publication: &Publication, now: Instant) {
         let receivers: Vec<_> =
             self.peers.values().filter_map(|link| self.receiver(link)).collect();
-        let understands = |(_, version): &(_, _)| publication.is_understood_at(*version);
-        for (id, version) in receivers.into_iter().filter(understands) {
-            self.send_frame(
-                net,
-                id,
-                Lane::Clients(None),
-                &|it| publication.encode(version, it),
-                now,
-            );
+        for (id, version) in receivers {
+            if let Some(message) = publication.for_version(version) {
+                self.send_for_clients(net, id, &message, now);
+            }
         }
     }
 
     /// A member for which much waits misses the report, so that reports never crowd out requests.
-    pub(crate) fn send_cache_report(&mut self, net: &mut Net, report: &CacheReport, now: Instant) {
+    pub(crate) fn send_cache_report(&mut self, net: &mut Net, report: CacheReport, now: Instant) {
         let links = self.peers.values().filter(|link| link.forward_queue.bytes() < IN_OUTBOX_BYTES);
         let receivers: Vec<_> = links.filter_map(|link| self.receiver(link)).collect();
-        for (id, _) in receivers.into_iter().filter(|(_, version)| *version >= CACHE_REPORT_VERSION)
-        {
-            self.send_frame(net, id, Lane::Clients(None), &|out| report.encode(out), now);
+        let message = Message::Cache(report);
+        for (id, _) in receivers {
+            self.send_for_clients(net, id, &message, now);
         }
     }
 
@@ -172,12 +163,8 @@ impl Peers {
         now: Instant,
     ) -> bool {
         let receiver = self.peers.get(&number(to)).and_then(|link| self.receiver(link));
-        let Some((_, version)) = receiver.filter(|it| it.0 == to && it.1 >= PUBLICATION_VERSION)
-        else {
-            return false;
-        };
-        self.send_frame(net, to, Lane::Clients(None), &|out| publication.encode(version, out), now);
-        true
+        receiver.is_some()
+            && self.send_for_clients(net, to, &Message::Publication(publication.clone()), now)
     }
 
     /// Sends the members the loaded scripts that they lack, ahead of later requests and answers. One
@@ -190,14 +177,15 @@ impl Peers {
     ) {
         let next = |link: &Link| {
             let news = news_after(link.traffic.scripts)?;
-            Some((news, link.id.filter(|_| link.traffic.protocol >= Some(LOADED_SCRIPT_VERSION))?))
+            Some((news, link.id.filter(|_| link.takes(NewerKind::LoadedScript))?))
         };
         while let Some((news, id)) = self
             .peers
             .values()
             .find_map(|link| next(link).filter(|_| self.receiver(link).is_some()))
         {
-            self.send_frame(net, id, Lane::Clients(None), &|out| news.encode(out), now);
+            let (flushed_at_ms, text) = (news.flushed_at_ms, news.text.map(Box::from));
+            self.send_for_clients(net, id, &Message::LoadedScript { flushed_at_ms, text }, now);
             let Some(link) = self.peers.get_mut(&number(id)) else { return };
             let count = news.text.map_or(0, |_| link.traffic.scripts.1 + 1);
             link.traffic.scripts = (news.flushed_at_ms, count);
@@ -245,38 +233,50 @@ impl Peers {
         let told = self.peers.values().filter(|link| link.conn.is_some() && link.tells_status);
         let told: Vec<NodeId> = told.filter_map(|link| link.id).collect();
         let (http_port, stays_learner) = (self.http_port, self.stays_learner);
-        let status = PeerMessage::NodeStatus { disk, http_port, stays_learner };
+        let status = NodeMessage::NodeStatus { disk, http_port, stays_learner };
         for id in told {
             self.send(net, id, &status, now);
         }
         self.ping_members(net, now);
     }
 
-    pub(crate) fn send_clock(
+    /// Sends a message ahead of those for clients, unless the peer is too old for it.
+    pub(crate) fn send_ahead(
         &mut self,
         net: &mut Net,
         to: NodeId,
-        message: ClockMessage,
+        message: &Message,
         now: Instant,
     ) {
-        let link = self.peers.get(&number(to)).filter(|link| link.conn.is_some());
-        if link.is_some_and(|link| link.traffic.protocol >= Some(CLOCK_VERSION)) {
-            self.send_frame(net, to, Lane::Raft, &|out| message.encode(out), now);
-        }
+        self.send_in(Lane::Raft, net, to, message, now);
     }
 
-    /// An older leader is not told.
-    pub(crate) fn send_sync_time(
+    /// Sends a message behind the earlier ones for clients. Returns false if the peer is not connected,
+    /// or too old for the message.
+    pub(crate) fn send_for_clients(
         &mut self,
         net: &mut Net,
-        leader: NodeId,
-        time: SyncTime,
+        to: NodeId,
+        message: &Message,
         now: Instant,
-    ) {
-        let link = self.peers.get(&number(leader)).filter(|link| link.conn.is_some());
-        if link.is_some_and(|link| link.traffic.protocol >= Some(SYNC_TIME_VERSION)) {
-            self.send_frame(net, leader, Lane::Raft, &|out| time.encode(out), now);
+    ) -> bool {
+        self.send_in(Lane::Clients(None), net, to, message, now)
+    }
+
+    fn send_in(
+        &mut self,
+        lane: Lane,
+        net: &mut Net,
+        to: NodeId,
+        message: &Message,
+        now: Instant,
+    ) -> bool {
+        let link = self.peers.get(&number(to)).filter(|it| it.conn.is_some() && it.id == Some(to));
+        let takes_it = link.is_some_and(|link| link.traffic.protocol >= Some(message.version()));
+        if takes_it {
+            self.send_frame(net, to, lane, &|out| message.encode(out), now);
         }
+        takes_it
     }
 
     /// Bytes that wait to be sent to this peer for clients.
@@ -302,9 +302,9 @@ impl Peers {
 }
 
 /// The id of a request that is forwarded.
-pub(super) fn request_id(message: &PeerMessage) -> Option<u64> {
+pub(super) fn request_id(message: &NodeMessage) -> Option<u64> {
     match message {
-        PeerMessage::Forward { id, .. } => Some(*id),
+        NodeMessage::Forward(forward) => Some(forward.id),
         _ => None,
     }
 }

@@ -4,10 +4,8 @@
 //! numbers, and costs no more memory than the subscriptions do.
 
 use super::Peers;
-use super::forward_queue::IN_OUTBOX_BYTES;
 use crate::net::Net;
-use crate::protocol::binary::frame;
-use crate::protocol::binary::subscribers::{SUBSCRIBERS_VERSION, SubscriberCounts, Topic};
+use crate::protocol::binary::message::{Message, NewerKind, SubscriberCounts, Topic};
 use std::collections::BTreeSet;
 
 /// A message ends after the topic that brings it to this length.
@@ -30,18 +28,13 @@ impl Peers {
     ) {
         self.owes_subscribers = false;
         for link in self.peers.values_mut() {
-            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let takes_it = is_member && link.traffic.protocol >= Some(SUBSCRIBERS_VERSION);
-            let Some(conn) = link.conn.filter(|_| takes_it) else {
-                link.traffic.unsent_topics = None;
+            let unsent = link.traffic.unsent_topics.take();
+            if !link.is_member(&self.membership) || !link.takes(NewerKind::Subscribers) {
                 continue;
-            };
-            let unsent = link.traffic.unsent_topics.get_or_insert_with(&all);
+            }
+            let mut unsent = unsent.unwrap_or_else(&all);
             unsent.extend(changed.iter().cloned());
-            while !unsent.is_empty()
-                && net.outbox_len(conn) < IN_OUTBOX_BYTES
-                && let Some(outbox) = net.outbox(conn)
-            {
+            while !unsent.is_empty() && link.keeps_up(net) {
                 let (mut counts, mut bytes) = (SubscriberCounts::default(), 0);
                 while bytes < MESSAGE_BYTES
                     && let Some(topic) = unsent.pop_first()
@@ -50,11 +43,10 @@ impl Peers {
                     let count = count_of(&topic);
                     counts.0.push((topic, count));
                 }
-                let before = outbox.len();
-                frame::put_frame(outbox, |out| counts.encode(out));
-                link.traffic.sent_bytes += (outbox.len() - before) as u64;
+                link.send(net, &Message::Subscribers(counts));
             }
             self.owes_subscribers |= !unsent.is_empty();
+            link.traffic.unsent_topics = Some(unsent);
         }
     }
 }

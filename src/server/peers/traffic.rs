@@ -2,17 +2,12 @@
 
 use super::Peers;
 use super::durability::DurableIndexes;
-use super::forward_queue::IN_OUTBOX_BYTES;
 use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
-use crate::protocol::binary::frame;
-use crate::protocol::binary::listeners::{HasListeners, LISTENERS_VERSION};
-use crate::protocol::binary::memory_limit::MemoryReport;
-use crate::protocol::binary::ping::{PING_VERSION, Ping};
-use crate::protocol::binary::sentinel_port::{SENTINEL_PORT_VERSION, SentinelPort};
-use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
-use crate::protocol::binary::subscribers::Topic;
+use crate::protocol::binary::message::{
+    MemoryReport, Message, NewerKind, Ping, SharedSetting, Topic,
+};
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
 use crate::raft::{NodeId, number};
@@ -56,8 +51,8 @@ pub struct Traffic {
     /// Whether that of this node was sent on the present connection.
     has_sent_sentinel_port: bool,
     /// What this node, and what the peer, has said last on the present connection.
-    sent_listeners: HasListeners,
-    listeners: HasListeners,
+    sent_listeners: bool,
+    listeners: bool,
 }
 
 impl Traffic {
@@ -80,8 +75,8 @@ impl Traffic {
             memory_pressure: 0,
             sentinel_port: None,
             has_sent_sentinel_port: false,
-            sent_listeners: HasListeners(false),
-            listeners: HasListeners(false),
+            sent_listeners: false,
+            listeners: false,
         }
     }
 
@@ -99,17 +94,16 @@ impl Traffic {
 
     fn is_ping_due(&self, now: Instant) -> bool {
         let is_awaited = self.pinged_at.is_some_and(|at| now < at + PING_TIMEOUT);
-        self.protocol >= Some(PING_VERSION) && !is_awaited && now >= self.next_ping
+        !is_awaited && now >= self.next_ping
     }
 }
 
 impl Link {
     fn send_ping(&mut self, net: &mut Net, is_pong: bool) {
-        let Some(outbox) = self.conn.and_then(|conn| net.outbox(conn)) else { return };
-        let ping = Ping { is_pong, release: env!("CARGO_PKG_VERSION").to_owned() };
-        let before = outbox.len();
-        frame::put_frame(outbox, |out| ping.encode(out));
-        self.traffic.sent_bytes += (outbox.len() - before) as u64;
+        self.send(
+            net,
+            &Message::Ping(Ping { is_pong, release: env!("CARGO_PKG_VERSION").to_owned() }),
+        );
     }
 }
 
@@ -122,7 +116,7 @@ impl Peers {
     pub(super) fn ping_members(&mut self, net: &mut Net, now: Instant) {
         for link in self.peers.values_mut() {
             let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            if is_member && link.conn.is_some() && link.traffic.is_ping_due(now) {
+            if is_member && link.takes(NewerKind::Ping) && link.traffic.is_ping_due(now) {
                 link.send_ping(net, false);
                 (link.traffic.pinged_at, link.traffic.next_ping) = (Some(now), now + PING_EVERY);
             }
@@ -133,19 +127,12 @@ impl Peers {
     pub(crate) fn share_memory(&mut self, net: &mut Net, reports: [MemoryReport; 2]) {
         let has_news = |link: &&mut Link| link.traffic.sent_memory != reports.map(Some);
         for link in self.peers.values_mut().filter(has_news) {
-            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let conn =
-                link.conn.filter(|conn| is_member && net.outbox_len(*conn) < IN_OUTBOX_BYTES);
-            let Some(conn) = conn else { continue };
-            let traffic = &mut link.traffic;
-            for (sent, report) in traffic.sent_memory.iter_mut().zip(reports) {
-                if sent.replace(report) != Some(report)
-                    && traffic.protocol >= Some(report.version())
-                    && let Some(outbox) = net.outbox(conn)
-                {
-                    let before = outbox.len();
-                    frame::put_frame(outbox, |out| report.encode(out));
-                    traffic.sent_bytes += (outbox.len() - before) as u64;
+            if !link.is_member(&self.membership) || !link.keeps_up(net) {
+                continue;
+            }
+            for (at, report) in reports.into_iter().enumerate() {
+                if link.traffic.sent_memory[at].replace(report) != Some(report) {
+                    link.send(net, &Message::Memory(report));
                 }
             }
         }
@@ -160,20 +147,14 @@ impl Peers {
     }
 
     /// Sends this node's port to the members that lack it.
-    pub(crate) fn share_sentinel_port(&mut self, net: &mut Net, port: SentinelPort) {
+    pub(crate) fn share_sentinel_port(&mut self, net: &mut Net, port: u16) {
         for link in self.peers.values_mut().filter(|link| !link.traffic.has_sent_sentinel_port) {
-            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let takes_it = is_member && link.traffic.protocol >= Some(SENTINEL_PORT_VERSION);
-            let conn = link.conn.filter(|_| takes_it);
-            let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
-            let before = outbox.len();
-            frame::put_frame(outbox, |out| port.encode(out));
-            link.traffic.sent_bytes += (outbox.len() - before) as u64;
-            link.traffic.has_sent_sentinel_port = true;
+            link.traffic.has_sent_sentinel_port =
+                link.is_member(&self.membership) && link.send(net, &Message::SentinelPort(port));
         }
     }
 
-    pub(crate) fn note_sentinel_port(&mut self, peer: NodeId, SentinelPort(port): SentinelPort) {
+    pub(crate) fn note_sentinel_port(&mut self, peer: NodeId, port: u16) {
         if let Some(link) = self.peers.get_mut(&number(peer)) {
             link.traffic.sentinel_port = Some(port);
         }
@@ -184,30 +165,21 @@ impl Peers {
     pub(crate) fn share_listeners(
         &mut self,
         net: &mut Net,
-        own: HasListeners,
+        own: bool,
         mut visit: impl FnMut(NodeId),
     ) {
         for link in self.peers.values_mut() {
-            let (Some(id), Some(conn), traffic) = (link.id, link.conn, &mut link.traffic) else {
-                continue;
-            };
-            if traffic.listeners.0 {
+            if let Some(id) = link.id.filter(|_| link.traffic.listeners && link.conn.is_some()) {
                 visit(id);
             }
-            if traffic.sent_listeners != own
-                && traffic.protocol >= Some(LISTENERS_VERSION)
-                && net.outbox_len(conn) < IN_OUTBOX_BYTES
-                && let Some(outbox) = net.outbox(conn)
-            {
-                let before = outbox.len();
-                frame::put_frame(outbox, |out| own.encode(out));
-                traffic.sent_bytes += (outbox.len() - before) as u64;
-                traffic.sent_listeners = own;
+            if link.traffic.sent_listeners != own && link.keeps_up(net) {
+                link.send(net, &Message::HasListeners(own));
+                link.traffic.sent_listeners = own;
             }
         }
     }
 
-    pub(crate) fn note_listeners(&mut self, peer: NodeId, listeners: HasListeners) {
+    pub(crate) fn note_listeners(&mut self, peer: NodeId, listeners: bool) {
         if let Some(link) = self.peers.get_mut(&number(peer)) {
             link.traffic.listeners = listeners;
         }
@@ -231,14 +203,10 @@ impl Peers {
             return;
         }
         for link in self.peers.values_mut().filter(|link| link.traffic.setting != setting) {
-            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let takes_it = is_member && link.traffic.protocol >= Some(SETTING_VERSION);
-            let conn = link.conn.filter(|conn| takes_it && net.outbox_len(*conn) < IN_OUTBOX_BYTES);
-            let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
-            let before = outbox.len();
-            frame::put_frame(outbox, |out| setting.encode(out));
-            link.traffic.sent_bytes += (outbox.len() - before) as u64;
-            link.traffic.setting = setting;
+            if link.is_member(&self.membership) && link.keeps_up(net) {
+                link.send(net, &Message::Setting(setting));
+                link.traffic.setting = setting;
+            }
         }
     }
 

@@ -5,13 +5,13 @@
 
 use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, HeldPop, Holder, LEVEL_9, LEVEL_10, QueuesChange, Request};
-use crate::node::Node;
+use crate::node::{Feature, Node};
 use crate::raft::{Index, NodeId};
 
 impl Node {
     /// The pop of a client of `node`, marked so that apply holds its elements. `None`: no change.
     pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
-        let has_level = self.raft.membership().level >= LEVEL_10;
+        let has_level = self.has(Feature::Deliveries);
         let (db, pop, None) = pop.invocation().filter(|_| has_level)? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
         let (holder, level) = (pop.holder.or(Some(&of_node)), pop.level.max(LEVEL_10));

@@ -16,12 +16,11 @@ mod registered;
 mod serving;
 mod wait_queues;
 
-pub(crate) use registered::{REGISTRATION, WITHDRAWAL};
 pub(crate) use wait_queues::WaitQueues;
 
 use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
-use crate::kv::{Answer, Envelope, Executed, LEVEL_9, Outcome, QueuesChange, Request};
-use crate::node::{Node, Origin, Routing, Ticket};
+use crate::kv::{Answer, Envelope, Executed, Outcome, QueuesChange, Request};
+use crate::node::{Feature, Node, Origin, Routing, Ticket};
 use crate::raft::{Index, Payload, Term};
 use registered::Registrations;
 use serving::ServedPops;
@@ -124,9 +123,8 @@ impl Node {
 
     /// Whether the leader serves the pops that are parked now.
     pub(crate) fn registers_pops(&self) -> bool {
-        let knows_them =
-            |id| id == self.raft.id() || self.peers.get(id).is_some_and(|it| it.version >= LEVEL_9);
-        self.raft.membership().level >= LEVEL_9
+        let knows_them = |id| id == self.raft.id() || self.peer_has(id, Feature::RegisteredPops);
+        self.has(Feature::RegisteredPops)
             && self.present_leader().is_some_and(|(id, _)| knows_them(id))
     }
 

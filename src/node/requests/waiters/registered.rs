@@ -9,21 +9,14 @@
 //!   acknowledged that entry (`serving.rs`). It takes the leader's answer, a fence, or a later term.
 //!   A later leader may return a delivery too, so that takes a fence in its term.
 
-use super::super::outcomes::{TermTag, is_behind_fence};
+use super::super::outcomes::is_behind_fence;
 use super::super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{ParkedCommand, WaiterId};
 use crate::kv::{Answer, Executed, FailureCode, QueuesChange, Request};
 use crate::node::requests::long_outcomes::LEFT_OUT;
-use crate::node::{Node, Origin, PeerMessage};
+use crate::node::{ForwardBody, Node, NodeMessage, Origin};
 use crate::raft::{Index, NodeId, Payload, Term, number};
-use crate::util::codec::put_u64;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The first byte of a forwarded [`Request::Write`] that registers a pop. The milliseconds that its
-/// client has waited follow, and then the command. No command of the log begins with this byte.
-pub(crate) const REGISTRATION: u8 = 0x3d;
-/// Like `REGISTRATION`, but for a request that withdraws one. Its id follows.
-pub(crate) const WITHDRAWAL: u8 = 0x3c;
 
 #[derive(Debug)]
 pub(super) struct Registration {
@@ -101,13 +94,9 @@ impl Node {
     ) -> u64 {
         let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
         let Request::Write { command: pop } = &command.request else { unreachable!("it is a pop") };
-        let mut bytes = vec![REGISTRATION];
-        put_u64(&mut bytes, command.waited_ms);
-        bytes.extend_from_slice(pop);
-        let users = self.users_for(to.0, users, &command.request);
-        let (id, users) = (self.next_id(), TermTag::of(to.1).pack(users));
-        let request = Request::Write { command: bytes.into() };
-        self.messages.push((to.0, PeerMessage::Forward { id, request, users }));
+        let body = ForwardBody::RegisterPop { waited_ms: command.waited_ms, pop: pop.clone() };
+        let (id, users) = (self.next_id(), self.users_for(to.0, users, &command.request));
+        self.messages.push((to.0, NodeMessage::in_term(to.1, id, users, body)));
         let log = Logged::Nothing;
         let registration =
             Registration { waiter, to, log, is_confirmed: false, overdue_ticks: None };
@@ -121,11 +110,9 @@ impl Node {
         if it.overdue_ticks.is_some() {
             return;
         }
-        let (leader, users) = (it.to.0, TermTag::of(it.to.1).pack(0));
-        let mut bytes = vec![WITHDRAWAL];
-        put_u64(&mut bytes, registration);
-        let (id, request) = (self.next_id(), Request::Write { command: bytes.into() });
-        self.messages.push((leader, PeerMessage::Forward { id, request, users }));
+        let (leader, term) = it.to;
+        let (id, body) = (self.next_id(), ForwardBody::WithdrawPop { registration });
+        self.messages.push((leader, NodeMessage::in_term(term, id, 0, body)));
         self.expect_answer_soon(registration);
     }
 

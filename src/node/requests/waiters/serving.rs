@@ -9,14 +9,13 @@
 //! acknowledged the entry. If it falls silent first, the leader returns the elements, and appends a
 //! fence that ends the other registrations of that node.
 
-use super::super::outcomes::TermTag;
 use super::super::{failure, overloaded};
 use super::wait_queues::{Claim, WaitQueue, WaitQueues};
-use super::{ParkedCommand, REGISTRATION, WAITER_STEPS, WITHDRAWAL, WaiterId};
+use super::{ParkedCommand, WAITER_STEPS, WaiterId};
 use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
 use crate::kv::{Answer, Command, Envelope, Executed, FailureCode, QueuesChange, Request};
 use crate::node::requests::long_outcomes::{self, LEFT_OUT};
-use crate::node::{Node, Origin, Routing};
+use crate::node::{Node, Origin, Routing, TermTag};
 use crate::raft::{Index, NodeId, Payload};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -99,27 +98,10 @@ fn peer_key(origin: Origin) -> Option<PeerKey> {
 
 /// Registrations.
 impl Node {
-    /// Returns whether the forwarded request was a registration or a withdrawal.
-    #[inline]
-    pub(in crate::node) fn take_registration(&mut self, origin: Origin, request: &Request) -> bool {
-        let Request::Write { command } = request else { return false };
-        let Some((&kind @ (REGISTRATION | WITHDRAWAL), rest)) = command.split_first() else {
-            return false;
-        };
-        match (kind, rest.split_first_chunk(), origin) {
-            (WITHDRAWAL, Some((id, [])), Origin::Peer { node, .. }) => {
-                let served = self.waiters.served.by_peer.get(&(node, u64::from_be_bytes(*id)));
-                if let Some(&served) = served {
-                    self.release_served(served);
-                }
-            }
-            (REGISTRATION, Some((waited_ms, pop)), _) => {
-                let request = Request::Write { command: pop.into() };
-                self.serve_remote(origin, request, u64::from_be_bytes(*waited_ms));
-            }
-            _ => self.refuse_registration(origin),
+    pub(in crate::node) fn withdraw_remote(&mut self, node: NodeId, registration: u64) {
+        if let Some(&served) = self.waiters.served.by_peer.get(&(node, registration)) {
+            self.release_served(served);
         }
-        true
     }
 
     fn refuse_registration(&mut self, origin: Origin) {
@@ -127,7 +109,12 @@ impl Node {
         self.answer(origin, Answer::Failed(failure(FailureCode::Malformed, what)));
     }
 
-    fn serve_remote(&mut self, origin: Origin, request: Request, waited_ms: u64) {
+    pub(in crate::node) fn serve_remote(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        waited_ms: u64,
+    ) {
         let Origin::Peer { node, id, term: Some(term), .. } = origin else {
             return self.refuse_registration(origin);
         };

@@ -5,8 +5,8 @@
 //! The length of the result follows from the head, so *find* is answered with "not yet" until that was
 //! read. An archiver asks for pieces of the log in between, and gets those unchanged.
 
-use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode, LEVEL_9};
-use crate::node::{LOG_TERM, OLDER_ARCHIVER};
+use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode};
+use crate::node::{Feature, LOG_TERM, OLDER_ARCHIVER};
 use crate::raft::{Index, NodeId, Term};
 use crate::server::admission::memory::{Charge, Total};
 
@@ -42,7 +42,7 @@ impl OlderBackup {
 
     /// Whether the client knows only the digest that ignores the order of lists.
     pub fn needs_old_digest(&self) -> bool {
-        self.protocol < LEVEL_9
+        !Feature::NewerBackups.is_in(self.protocol)
     }
 
     /// The memory that it holds, in bytes.

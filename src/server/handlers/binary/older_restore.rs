@@ -5,9 +5,10 @@
 //! users are still the cluster's succeeds as before.
 
 use crate::kv::{
-    AuthAction, AuthChange, Command, DEFAULT_USER, Failure, FailureCode, LEVEL_9, Load, Request,
-    Users, UsersChange,
+    AuthAction, AuthChange, Command, DEFAULT_USER, Failure, FailureCode, Load, Request, Users,
+    UsersChange,
 };
+use crate::node::Feature;
 
 const LOGINS_STAY: &str = "the keys are restored, but the cluster keeps its own users and passwords: no \
     user was changed. To replace them, upgrade cltraft, and restore with --with-users";
@@ -20,7 +21,7 @@ pub(super) struct OlderRestore {
 impl OlderRestore {
     /// `None` if the client itself leaves the cluster's logins alone.
     pub fn for_client(protocol: u16) -> Option<Self> {
-        (protocol < LEVEL_9).then_some(OlderRestore { keeps_logins: false })
+        (!Feature::NewerBackups.is_in(protocol)).then_some(OlderRestore { keeps_logins: false })
     }
 
     pub fn check(&mut self, request: &Request, users: &Users) -> Result<(), Failure> {

@@ -6,10 +6,10 @@ use super::long_answers::Wanted;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, responder};
 use crate::kv::etcd::Profile;
 use crate::kv::{
-    Command, EndedLeases, EtcdTxn, Found, LARGE_LEVEL, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest,
-    ReadOp, Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
+    Command, EndedLeases, EtcdTxn, Found, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp,
+    Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
 };
-use crate::node::{Node, Routing};
+use crate::node::{Feature, Node, Routing};
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
@@ -151,7 +151,7 @@ impl EtcdClient {
         if !profile.writes {
             return self.read_here(context, id, request_of_txn(context, txn)?, profile);
         }
-        if context.node.raft().membership().level < LARGE_LEVEL {
+        if !context.node.has(Feature::LongEtcdAnswers) {
             return self.ask_when_read(context, id, request_of_txn(context, txn)?);
         }
         check_txn(context, txn)?;

@@ -3,7 +3,8 @@
 use super::watch_queue::DEFERRED_ANSWER_BYTES;
 use super::watches::{Wanted, Watch, WatchedKeys};
 use super::{CallId, DispatchResult, Dispatched, EtcdClient};
-use crate::kv::{EtcdError, USERS_LEVEL};
+use crate::kv::EtcdError;
+use crate::node::Feature;
 use crate::protocol::acl;
 use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
 use crate::protocol::etcd::requests::{WatchCreate, WatchRequest};
@@ -67,7 +68,7 @@ impl EtcdClient {
         if !context.node.has_state() || (wanted.start_revision == 0 && !knows_present) {
             return Err(RpcStatus::CATCHING_UP);
         }
-        if context.node.raft().membership().level < USERS_LEVEL {
+        if !context.node.has(Feature::Revisions) {
             // The store has no revisions, so the watch would stay silent.
             return Err(status_of(EtcdError::NoVersions));
         }

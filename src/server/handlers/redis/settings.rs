@@ -6,10 +6,12 @@ use super::pending::Pending;
 use super::{RedisHandler, RedisState};
 use crate::config::{Config, Tuning};
 use crate::kv::redis::DATABASES;
-use crate::kv::{ClusterSetting, LEVEL_10, Override, Request, SettingChange, Settings};
-use crate::node::{CacheSettings, Configured, LfuSettings, Node, RequestKind, store_share};
+use crate::kv::{ClusterSetting, Override, Request, SettingChange, Settings};
+use crate::node::{
+    CacheSettings, Configured, Feature, LfuSettings, Node, RequestKind, store_share,
+};
 use crate::protocol::acl::short_password_warning;
-use crate::protocol::binary::setting::SharedSetting;
+use crate::protocol::binary::message::SharedSetting;
 use crate::protocol::redis::known_settings::{self, is_secret};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk};
 use crate::protocol::redis::{ConfigQuery, Notifications, PasswordChange, Setting, Shape};
@@ -112,7 +114,7 @@ impl RedisHandler {
                 return context.say_error(self, error);
             }
         }
-        if context.node.raft().membership().level < LEVEL_10 {
+        if !context.node.has(Feature::LoggedSettings) {
             report_settings(context, settings);
         } else if let Some(request) = entry_of(settings, context) {
             if self.aside.is_none() {

@@ -14,7 +14,7 @@ use super::tracking::Tracking;
 use crate::config::Config;
 use crate::net::{ConnId, Net, Port};
 use crate::node::Node;
-use crate::protocol::binary::setting::SharedSetting;
+use crate::protocol::binary::message::SharedSetting;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
 use crate::server::handlers::table::RedisClients;

@@ -3,9 +3,9 @@
 use super::settling::{self, Dispatch};
 use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::is_null;
-use crate::kv::{Answer, Failure, FailureCode, LEVEL_10};
+use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::Net;
-use crate::node::Node;
+use crate::node::{Feature, Node};
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::redis::slots::SlotId;
@@ -120,7 +120,7 @@ impl Blocking {
     pub fn note_settlement(&mut self, answer: &Answer, node: &Node) {
         let Answer::Failed(failure) = answer else { return };
         self.settlements.has_failed = true;
-        if node.raft().membership().level < LEVEL_10 {
+        if !node.has(Feature::Deliveries) {
             let what = "could not put back what it has popped for a client that has left";
             log::warn!("{} {what}: {}", node.config().name, failure.message);
         }

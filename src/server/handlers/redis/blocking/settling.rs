@@ -4,9 +4,9 @@
 //! delivery that this process knows nothing of returns, which covers a restart and a lost answer. The
 //! leader returns those of silent nodes (`../held_pops/settling.rs`).
 
-use crate::kv::{Grant, LEVEL_10, QueuesChange, Request};
+use crate::kv::{Grant, QueuesChange, Request};
 use crate::net::ConnId;
-use crate::node::{Node, Routing, WaiterId};
+use crate::node::{Feature, Node, Routing, WaiterId};
 use crate::raft::Index;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use std::collections::BTreeMap;
@@ -106,7 +106,7 @@ impl Settlements {
         if std::mem::take(&mut self.has_ticked) {
             self.compare_with_state(node);
         }
-        if !node.reaches_leader() || node.raft().membership().level < LEVEL_10 {
+        if !node.reaches_leader() || !node.has(Feature::Deliveries) {
             return;
         }
         let deliveries = node.machine().queues().deliveries();

@@ -1,9 +1,9 @@
 //! Compares the holds in the state with what this node knows, and proposes the difference.
 
 use super::HeldPops;
-use crate::kv::{Confirmation, Grant, HeldPop, Holder, LEVEL_9, QueuesChange, Recorder, Request};
+use crate::kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Recorder, Request};
 use crate::net::Net;
-use crate::node::{Node, Routing, Ticket};
+use crate::node::{Feature, Node, Routing, Ticket};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::table::RedisClients;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,7 +130,7 @@ impl HeldPops {
             |it: &Holder| self.receipts.get(&it.connection).is_some_and(|it| it.is_refused);
         let blameless: Vec<_> =
             returned.iter().copied().filter(|it| is_full || is_refused(it)).collect();
-        if !blameless.is_empty() && node.raft().membership().level >= LEVEL_9 {
+        if !blameless.is_empty() && node.has(Feature::BlamelessReturns) {
             return Some(QueuesChange::Release(blameless));
         }
         let is_needed = !confirmed.is_empty() || !returned.is_empty();

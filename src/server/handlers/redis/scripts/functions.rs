@@ -5,10 +5,9 @@ use super::WORK_PER_NANOSECOND;
 use crate::host;
 use crate::kv::following::FollowStep;
 use crate::kv::{
-    AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, LEVEL_8, Library, Request,
-    too_many_functions,
+    AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, Library, Request, too_many_functions,
 };
-use crate::node::RequestKind;
+use crate::node::{Feature, RequestKind};
 use crate::protocol::redis::{FunctionCommand, Shape};
 use crate::script::NO_FUNCTION;
 use crate::server::admission::Step;
@@ -35,8 +34,7 @@ impl RedisHandler {
             }
             // Libraries of clients send it to clean up, also where no entry could say it.
             FunctionCommand::Flush
-                if functions.is_empty()
-                    && (is_queued || context.node.raft().membership().level < LEVEL_8) =>
+                if functions.is_empty() && (is_queued || !context.node.has(Feature::Functions)) =>
             {
                 return context.say_ok(self);
             }

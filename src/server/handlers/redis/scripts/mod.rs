@@ -17,8 +17,8 @@ use super::pending::Pending;
 use super::transactions::pending::PendingExec;
 use crate::host;
 use crate::kv::redis::Db;
-use crate::kv::{Answer, LEVEL_8, LEVEL_9, Request, RequestId};
-use crate::node::{Node, RequestKind, Ticket};
+use crate::kv::{Answer, Request, RequestId};
+use crate::node::{Feature, Node, RequestKind, Ticket};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
@@ -64,7 +64,11 @@ pub fn resolve_script(context: &mut Context<'_>, name: ScriptName) -> Result<Rc<
 fn resolve_function(context: &Context<'_>, hash: &str) -> Result<Rc<Script>, String> {
     let function = Script::of_function(hash).ok_or(NO_SCRIPT)?;
     // An older leader would take it for a script.
-    if context.node.has_member_before(LEVEL_8) { Err(NO_FUNCTION.to_owned()) } else { Ok(function) }
+    if context.node.has_member_before(Feature::Functions.level()) {
+        Err(NO_FUNCTION.to_owned())
+    } else {
+        Ok(function)
+    }
 }
 
 /// Without the text.
@@ -244,7 +248,7 @@ impl RedisHandler {
 
 /// Whether a call may ask for [`WantedNotes`].
 pub(super) fn leader_takes_notes(node: &Node) -> bool {
-    node.raft().membership().level >= LEVEL_9
+    node.has(Feature::ScriptNotes)
 }
 
 fn follows_leader(node: &Node) -> bool {

@@ -6,8 +6,8 @@
 //! change the order of the connection's commands. A transaction always has its texts.
 
 use super::NO_SCRIPT;
-use crate::kv::{Answer, Failure, FailureCode, LEVEL_9, Outcome, Request, RequestId};
-use crate::node::{Node, RequestKind};
+use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, RequestId};
+use crate::node::{Feature, Node, RequestKind};
 use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Reply, answer_to_resp};
@@ -60,7 +60,7 @@ impl ScriptPipeline {
     /// The kind of the next script. One in a session may have to run again, so nothing follows it.
     pub fn kind_of_next(&self, session: Option<RequestId>, node: &Node) -> RequestKind {
         let unanswered_max = (PIPELINED_REPLY_BYTES / self.reply_bytes).max(PIPELINED_SCRIPTS_MIN);
-        let is_ordered = session.is_none() && node.raft().membership().level >= LEVEL_9;
+        let is_ordered = session.is_none() && node.has(Feature::PipelinedScripts);
         if is_ordered && self.unanswered < unanswered_max {
             RequestKind::Write
         } else {

@@ -2,7 +2,7 @@
 //! server does. No message depends on them: every node applies every entry.
 
 use super::{NAME_BYTES, PubSub};
-use crate::protocol::binary::subscribers::{SubscriberCounts, Topic};
+use crate::protocol::binary::message::{SubscriberCounts, Topic};
 use crate::raft::NodeId;
 use crate::util::sorting;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@
 
 use super::{Name, POST_BYTES, Post, Receiver};
 use crate::kv::{Answer, Failure};
-use crate::protocol::binary::publication::Publication;
+use crate::protocol::binary::message::Publication;
 use crate::protocol::redis::Published;
 use crate::raft::NodeId;
 use crate::server::admission::Admission;

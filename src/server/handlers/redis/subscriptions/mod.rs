@@ -13,7 +13,7 @@ mod sequencer;
 
 use crate::kv::{KeyEvent, glob};
 use crate::net::ConnId;
-use crate::protocol::binary::subscribers::Topic;
+use crate::protocol::binary::message::Topic;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::{
     SHARD_PREFIX, channel_name, shard_channel, shard_name,
@@ -738,7 +738,7 @@ mod tests {
 
     #[test]
     fn the_subscribers_of_other_members_count_until_they_or_their_member_leave() {
-        use crate::protocol::binary::subscribers::SubscriberCounts;
+        use crate::protocol::binary::message::SubscriberCounts;
         let total = Total::default();
         let mut pubsub = PubSub::new(&total, Duration::ZERO);
         let topic = |is_pattern, name: &[u8]| Topic { is_pattern, name: name.into() };

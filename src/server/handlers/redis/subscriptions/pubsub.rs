@@ -9,9 +9,9 @@ use super::{
     Audience, ChannelKind, DELIVERY_BYTES, Delivery, Loss, NAME_BYTES, Name, Post, Receiver, Since,
 };
 use crate::kv::redis::RedisOp;
-use crate::kv::{Answer, Command, Failure, FailureCode, LEVEL_9, Request};
+use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::Net;
-use crate::node::{Node, RequestKind};
+use crate::node::{Feature, Node, RequestKind};
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
 use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
@@ -140,7 +140,7 @@ impl RedisState {
     /// Whether a message becomes a step of an entry.
     #[inline]
     pub(in crate::server::handlers::redis) fn logs_messages(&self, node: &Node) -> bool {
-        !self.has_direct_messages && node.raft().membership().level >= LEVEL_9
+        !self.has_direct_messages && node.has(Feature::LoggedMessages)
     }
 
     /// Whether numbers of subscribers may be on their way between this node and its leader.

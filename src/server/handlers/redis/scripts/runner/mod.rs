@@ -24,12 +24,12 @@ use super::notes::{NodeAnswers, NodeQuestion};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, Key, LEVEL_9, LEVEL_10, Outcome, ReadOp, Request,
-    STEPS_MAX, Store, UsedKey, WATCHED_KEYS_MAX,
+    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
+    WATCHED_KEYS_MAX,
 };
 use crate::node::{
-    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT, Node, RequestSource, ScriptRequest, ScriptSite,
-    Ticket,
+    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, Feature, LEFT_OUT, Node, RequestSource, ScriptRequest,
+    ScriptSite, Ticket,
 };
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
@@ -511,7 +511,7 @@ impl ScriptRunner {
         };
         // A follower answers the reads before a script when it applies the script's entry.
         let may_follow_reads =
-            call.is_pipelined && source.0.is_some() && node.raft().membership().level >= LEVEL_9;
+            call.is_pipelined && source.0.is_some() && node.has(Feature::PipelinedScripts);
         let (end, form) = (attempt.end, ReplyForm::of(call));
         self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits });
         if may_follow_reads {
@@ -681,8 +681,8 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
 /// What an entry carries to the node that has forwarded the script.
 fn logged_reply(request: &ScriptRequest, end: &mut ScriptEnd, node: &Node) -> Option<Outcome> {
     request.is_traced().then(|| {
-        end.is_reply_logged = end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX
-            && node.raft().membership().level >= LEVEL_10;
+        end.is_reply_logged =
+            end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX && node.has(Feature::LoggedReplies);
         let reply =
             if end.is_reply_logged { std::mem::take(&mut end.reply) } else { end.reply.clone() };
         to_outcome(reply, &end.notes)

@@ -1,0 +1,243 @@
+//! What the messages of the server carry, and the bytes of those with several fields.
+
+use super::{Message, NewerKind};
+use crate::kv::{EvictionPolicy, FeatureLevel};
+use crate::node::{CacheReport, CacheSettings, ClockReading, Configured, NodeMessage};
+use crate::payload::read_text;
+use crate::protocol::binary::peer::NUMBER_MAX;
+use crate::protocol::redis::shard_channels::{is_too_long, shard_name};
+use crate::protocol::redis::{CHANNEL_BYTES_MAX, Notifications};
+use crate::raft::Index;
+use crate::util::codec::{
+    Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u32, put_u64,
+};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A longer announcement counts as this, which bounds the delay of a failover if the sender then
+/// freezes. It covers what an entry of the largest default size, 256 MiB, announces.
+pub(crate) const LONG_TURN_MAX: Duration = Duration::from_secs(33);
+/// The longest name of a release.
+const RELEASE_BYTES_MAX: usize = 64;
+
+/// Nodes compare their wall clocks (`node/cluster_time.rs`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClockMessage {
+    Ask { asked_at_ms: u64 },
+    Answer(ClockReading),
+}
+
+pub(super) fn put_clock(out: &mut Vec<u8>, reading: &ClockReading) {
+    put_u64(out, reading.asked_at_ms);
+    put_u64(out, reading.wall_ms);
+    put_u64(out, reading.cluster_ms.unwrap_or(0));
+}
+
+pub(super) fn read_clock(reader: &mut Reader<'_>) -> Result<ClockReading, Malformed> {
+    Ok(ClockReading {
+        asked_at_ms: reader.u64("time of the question")?,
+        wall_ms: reader.u64("wall clock")?,
+        cluster_ms: Some(reader.u64("time of the cluster")?).filter(|ms| *ms > 0),
+    })
+}
+
+/// A node learns, for `WAIT`, which members have an entry on their disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Durability {
+    /// The receiver reports its progress until it has this entry.
+    Ask(Index),
+    /// The sender has synced the committed entries up to this one.
+    Has(Index),
+}
+
+/// What `SCRIPT LOAD` and `SCRIPT FLUSH` have done. Each node sends every script that it learns of to
+/// every member, and all of them on every new connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LoadedScript<'a> {
+    /// The newest flush that the sender knows, in milliseconds of Unix time; 0: none.
+    pub flushed_at_ms: u64,
+    /// A script that was loaded after it.
+    pub text: Option<&'a [u8]>,
+}
+
+/// A node may be silent for a while, because it runs a long script, or copies and syncs a large entry.
+/// The announcement changes only timers, so safety does not depend on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LongTurn {
+    pub duration: Duration,
+    /// Whether the sender leads. One that has stepped down must not keep its followers waiting.
+    pub leads: bool,
+}
+
+impl LongTurn {
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        put_u32(out, self.duration.min(LONG_TURN_MAX).as_millis() as u32);
+        put_bool(out, self.leads);
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let duration = Duration::from_millis(reader.u32("length of a turn")?.into());
+        let leads = reader.bool("whether the sender leads")?;
+        Ok(LongTurn { duration: duration.min(LONG_TURN_MAX), leads })
+    }
+}
+
+/// A leader must not accept more than each voter can apply. Each figure is in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MemoryReport {
+    Limit(usize),
+    /// How far the node is beyond the memory at which the store must not grow.
+    Pressure(usize),
+}
+
+/// Ping and Pong measure the round trip, and tell the sender's release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Ping {
+    pub is_pong: bool,
+    /// Such as `0.2.0`.
+    pub release: String,
+}
+
+impl Ping {
+    pub(super) fn read(is_pong: bool, reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Ping { is_pong, release: read_text(reader, "release", RELEASE_BYTES_MAX)? })
+    }
+}
+
+/// A published message that does not travel in the log. It names the entry that it follows, and the
+/// receiver delivers it after that entry, as Redis would.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Publication {
+    /// The publisher's earlier writes are in the log up to this entry.
+    pub after: Index,
+    /// A script of the receiver's client has published it, and the receiver sends it to all members. So
+    /// all messages of one client take the same way, and keep their order.
+    pub is_relayed: bool,
+    pub channel: Rc<[u8]>,
+    pub message: Rc<[u8]>,
+}
+
+impl Publication {
+    /// The message for a peer that speaks this version. `None`: that peer knows no such channel.
+    pub fn for_version(&self, version: FeatureLevel) -> Option<Message> {
+        if version >= NewerKind::Publication.version() {
+            return Some(Message::Publication(self.clone()));
+        }
+        let Publication { channel, message, .. } = self.clone();
+        let is_plain = channel.len() <= CHANNEL_BYTES_MAX && shard_name(&channel).is_none();
+        is_plain.then_some(Message::Node(NodeMessage::Published { channel, message }))
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_u64(out, self.after);
+        put_bool(out, self.is_relayed);
+        put_blob(out, &self.channel);
+        put_blob(out, &self.message);
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (after, is_relayed) = (reader.u64("log index")?, reader.bool("whether to relay")?);
+        let (channel, message) = (reader.blob("channel")?, reader.blob("published message")?);
+        if after > NUMBER_MAX {
+            return Err(Malformed("log index"));
+        }
+        if is_too_long(channel) {
+            return Err(Malformed("channel: too long"));
+        }
+        Ok(Publication { after, is_relayed, channel: channel.into(), message: message.into() })
+    }
+}
+
+/// `notify-keyspace-events`, while the log does not carry settings. Each node keeps the newest one,
+/// which is the greatest, and sends it to every member when it changes, and on every new connection.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SharedSetting {
+    /// When it was set, in milliseconds of Unix time. 0: it is this node's flag, and is not shared.
+    pub set_at_ms: u64,
+    pub notifications: Notifications,
+}
+
+impl SharedSetting {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_u64(out, self.set_at_ms);
+        put_u32(out, self.notifications.0.into());
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let set_at_ms = reader.u64("time of a setting")?;
+        let bits = u16::try_from(reader.u32("classes of events")?);
+        let notifications = Notifications(bits.map_err(|_| Malformed("classes of events"))?);
+        Ok(SharedSetting { set_at_ms, notifications })
+    }
+}
+
+/// A channel or a pattern.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Topic {
+    pub is_pattern: bool,
+    pub name: Rc<[u8]>,
+}
+
+/// The present number of subscribers of each topic. 0: the last one has left. The numbers hold for the
+/// connection on which they come, and a new connection begins with all of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct SubscriberCounts(pub Vec<(Topic, u32)>);
+
+impl SubscriberCounts {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_u32(out, self.0.len() as u32);
+        for (topic, count) in &self.0 {
+            put_bool(out, topic.is_pattern);
+            put_blob(out, &topic.name);
+            put_u32(out, *count);
+        }
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let mut counts = Vec::new();
+        for _ in 0..reader.u32("number of topics")? {
+            let is_pattern = reader.bool("kind of a topic")?;
+            let name = reader.blob("channel or pattern")?.into();
+            counts.push((Topic { is_pattern, name }, reader.u32("number of subscribers")?));
+        }
+        Ok(SubscriberCounts(counts))
+    }
+}
+
+pub(super) fn put_cache_report(out: &mut Vec<u8>, report: &CacheReport) {
+    put_option(out, report.settings.maxmemory, |out, it| {
+        put_u64(out, it.at_ms);
+        put_u64(out, it.value as u64);
+    });
+    put_option(out, report.settings.policy, |out, it| {
+        put_u64(out, it.at_ms);
+        put_u8(out, it.value as u8);
+    });
+    put_option(out, report.settings.script_time_ms, |out, it| {
+        put_u64(out, it.at_ms);
+        put_u64(out, it.value);
+    });
+    report.reads.iter().for_each(|hash| put_u64(out, *hash));
+}
+
+pub(super) fn read_cache_report(reader: &mut Reader<'_>) -> Result<CacheReport, Malformed> {
+    let maxmemory = reader.option("maxmemory", |reader| {
+        let at_ms = reader.u64("time of a setting")?;
+        let value = reader.i64("maxmemory")?.try_into().map_err(|_| Malformed("maxmemory"))?;
+        Ok(Configured { at_ms, value })
+    })?;
+    let policy = reader.option("policy", |reader| {
+        let at_ms = reader.u64("time of a setting")?;
+        let known = EvictionPolicy::ALL.get(usize::from(reader.u8("policy")?));
+        Ok(Configured { at_ms, value: known.ok_or(Malformed("policy"))?.0 })
+    })?;
+    let script_time_ms = reader.option("time of scripts", |reader| {
+        let at_ms = reader.u64("time of a setting")?;
+        Ok(Configured { at_ms, value: reader.u64("time of scripts")?.min(u32::MAX.into()) })
+    })?;
+    let mut reads = Vec::new();
+    while !reader.is_empty() {
+        reads.push(reader.u64("hash of a key")?);
+    }
+    Ok(CacheReport { settings: CacheSettings { maxmemory, policy, script_time_ms }, reads })
+}

@@ -1,0 +1,224 @@
+//! Every message between two nodes that have finished their handshake, with its bytes.
+//!
+//! The messages of the pure node have their codec in `peer.rs`. The others concern the server around it,
+//! and the log has none of them. docs/internals/peer-protocol.md describes each.
+
+mod bodies;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use bodies::{
+    ClockMessage, Durability, LONG_TURN_MAX, LoadedScript, LongTurn, MemoryReport, Ping,
+    Publication, SharedSetting, SubscriberCounts, Topic,
+};
+
+use super::{forward, peer};
+use crate::kv::{FIRST_LEVEL, FeatureLevel};
+use crate::node::{CacheReport, NodeMessage};
+use crate::payload::{put_membership, read_membership};
+use crate::raft::Membership;
+use crate::util::codec::{
+    Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u16, put_u32, put_u64,
+};
+use std::rc::Rc;
+use std::time::Duration;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Message {
+    Node(NodeMessage),
+    /// The settings of eviction, and the keys that the sender's clients have read.
+    Cache(CacheReport),
+    Clock(ClockMessage),
+    Durability(Durability),
+    /// Whether the sender's clients wait to be told of changed keys. Its leader then sends it each
+    /// commit index at once, instead of with the next entries or at the next tick.
+    HasListeners(bool),
+    /// Tells a node whose log is behind at which addresses it finds the newer members.
+    KnownMembers(Rc<Membership>),
+    /// See [`LoadedScript`].
+    LoadedScript {
+        flushed_at_ms: u64,
+        text: Option<Box<[u8]>>,
+    },
+    LongTurn(LongTurn),
+    Memory(MemoryReport),
+    Ping(Ping),
+    Publication(Publication),
+    /// The sender's `--sentinel-port`, which the other members name to their clients.
+    SentinelPort(u16),
+    Setting(SharedSetting),
+    Subscribers(SubscriberCounts),
+    /// From a follower to its leader: how long its disk takes for a sync.
+    SyncTime(Duration),
+}
+
+macro_rules! newer_kinds {
+    ($($name:ident = $byte:literal, since $version:literal;)*) => {
+        /// The types of messages that [`super::MessageKind`] lacks, which is released and cannot grow.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u8)]
+        pub(crate) enum NewerKind {
+            $($name = $byte,)*
+        }
+
+        impl NewerKind {
+            #[inline]
+            pub fn of(payload: &[u8]) -> Option<Self> {
+                match payload.first()? {
+                    $($byte => Some(NewerKind::$name),)*
+                    _ => None,
+                }
+            }
+
+            /// The first version of the peer protocol that has this type.
+            pub const fn version(self) -> FeatureLevel {
+                match self {
+                    $(NewerKind::$name => $version,)*
+                }
+            }
+        }
+    };
+}
+
+newer_kinds! {
+    ForwardNamed = 0x5f, since 10;
+    AskClock = 0x66, since 10;
+    Clock = 0x67, since 10;
+    HasListeners = 0x68, since 10;
+    AskDurable = 0x6d, since 9;
+    Durable = 0x6e, since 9;
+    SentinelPort = 0x6f, since 9;
+    Ping = 0x70, since 6;
+    Pong = 0x71, since 6;
+    Credentials = 0x72, since 9;
+    Accepted = 0x73, since 9;
+    KnownMembers = 0x74, since 9;
+    SyncTime = 0x75, since 9;
+    CacheReport = 0x76, since 9;
+    MemoryPressure = 0x77, since 9;
+    Setting = 0x78, since 7;
+    Publication = 0x79, since 8;
+    LongTurn = 0x7a, since 8;
+    MemoryLimit = 0x7b, since 8;
+    LoadedScript = 0x7c, since 8;
+    Subscribers = 0x7d, since 9;
+}
+
+impl Message {
+    /// `None`: `peer.rs` writes the type.
+    fn kind(&self) -> Option<NewerKind> {
+        Some(match self {
+            Message::Node(_) => return None,
+            Message::Cache(_) => NewerKind::CacheReport,
+            Message::Clock(ClockMessage::Ask { .. }) => NewerKind::AskClock,
+            Message::Clock(ClockMessage::Answer(_)) => NewerKind::Clock,
+            Message::Durability(Durability::Ask(_)) => NewerKind::AskDurable,
+            Message::Durability(Durability::Has(_)) => NewerKind::Durable,
+            Message::HasListeners(_) => NewerKind::HasListeners,
+            Message::KnownMembers(_) => NewerKind::KnownMembers,
+            Message::LoadedScript { .. } => NewerKind::LoadedScript,
+            Message::LongTurn(_) => NewerKind::LongTurn,
+            Message::Memory(MemoryReport::Limit(_)) => NewerKind::MemoryLimit,
+            Message::Memory(MemoryReport::Pressure(_)) => NewerKind::MemoryPressure,
+            Message::Ping(Ping { is_pong: false, .. }) => NewerKind::Ping,
+            Message::Ping(Ping { is_pong: true, .. }) => NewerKind::Pong,
+            Message::Publication(_) => NewerKind::Publication,
+            Message::SentinelPort(_) => NewerKind::SentinelPort,
+            Message::Setting(_) => NewerKind::Setting,
+            Message::Subscribers(_) => NewerKind::Subscribers,
+            Message::SyncTime(_) => NewerKind::SyncTime,
+        })
+    }
+
+    /// The oldest protocol version whose peers may be sent this. The node checks its own messages.
+    pub fn version(&self) -> FeatureLevel {
+        self.kind().map_or(FIRST_LEVEL, NewerKind::version)
+    }
+
+    /// Appends the message as the payload of a frame.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(kind) = self.kind() {
+            put_u8(out, kind as u8);
+        }
+        match self {
+            Message::Node(message) => peer::put_message(message, out),
+            Message::Cache(report) => bodies::put_cache_report(out, report),
+            Message::Clock(ClockMessage::Ask { asked_at_ms }) => put_u64(out, *asked_at_ms),
+            Message::Clock(ClockMessage::Answer(reading)) => bodies::put_clock(out, reading),
+            Message::Durability(Durability::Ask(index) | Durability::Has(index)) => {
+                put_u64(out, *index)
+            }
+            Message::HasListeners(has_listeners) => put_bool(out, *has_listeners),
+            Message::KnownMembers(membership) => put_membership(out, membership),
+            Message::LoadedScript { flushed_at_ms, text } => {
+                put_u64(out, *flushed_at_ms);
+                put_option(out, text.as_deref(), put_blob);
+            }
+            Message::LongTurn(turn) => turn.put(out),
+            Message::Memory(MemoryReport::Limit(bytes) | MemoryReport::Pressure(bytes)) => {
+                put_u64(out, *bytes as u64);
+            }
+            Message::Ping(ping) => put_blob(out, ping.release.as_bytes()),
+            Message::Publication(publication) => publication.put(out),
+            Message::SentinelPort(port) => put_u16(out, *port),
+            Message::Setting(setting) => setting.put(out),
+            Message::Subscribers(counts) => counts.put(out),
+            Message::SyncTime(time) => {
+                put_u32(out, time.as_micros().try_into().unwrap_or(u32::MAX))
+            }
+        }
+    }
+
+    #[inline]
+    pub fn decode(payload: &[u8]) -> Result<Self, Malformed> {
+        let Some(kind) = NewerKind::of(payload) else {
+            return peer::read_message(payload).map(Message::Node);
+        };
+        let mut reader = Reader::new(&payload[1..]);
+        let message = Message::read(kind, &mut reader)?;
+        reader.finish("message: bytes after its end").map(|()| message)
+    }
+
+    fn read(kind: NewerKind, reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match kind {
+            NewerKind::ForwardNamed => {
+                Message::Node(NodeMessage::Forward(forward::read_named(reader)?))
+            }
+            NewerKind::AskClock => Message::Clock(ClockMessage::Ask {
+                asked_at_ms: reader.u64("time of the question")?,
+            }),
+            NewerKind::Clock => Message::Clock(ClockMessage::Answer(bodies::read_clock(reader)?)),
+            NewerKind::HasListeners => Message::HasListeners(reader.bool("has listeners")?),
+            NewerKind::AskDurable => Message::Durability(Durability::Ask(reader.u64("index")?)),
+            NewerKind::Durable => Message::Durability(Durability::Has(reader.u64("index")?)),
+            NewerKind::SentinelPort => Message::SentinelPort(reader.u16("sentinel port")?),
+            NewerKind::Ping | NewerKind::Pong => {
+                Message::Ping(Ping::read(kind == NewerKind::Pong, reader)?)
+            }
+            NewerKind::Credentials | NewerKind::Accepted => {
+                return Err(Malformed("message type: the handshake is over"));
+            }
+            NewerKind::KnownMembers => Message::KnownMembers(Rc::new(read_membership(reader)?)),
+            NewerKind::SyncTime => {
+                Message::SyncTime(Duration::from_micros(reader.u32("time of a sync")?.into()))
+            }
+            NewerKind::CacheReport => Message::Cache(bodies::read_cache_report(reader)?),
+            NewerKind::MemoryLimit => Message::Memory(MemoryReport::Limit(read_bytes(reader)?)),
+            NewerKind::MemoryPressure => {
+                Message::Memory(MemoryReport::Pressure(read_bytes(reader)?))
+            }
+            NewerKind::Setting => Message::Setting(SharedSetting::read(reader)?),
+            NewerKind::Publication => Message::Publication(Publication::read(reader)?),
+            NewerKind::LongTurn => Message::LongTurn(LongTurn::read(reader)?),
+            NewerKind::LoadedScript => Message::LoadedScript {
+                flushed_at_ms: reader.u64("time of a flush")?,
+                text: reader.option("script", |reader| reader.blob("script"))?.map(Box::from),
+            },
+            NewerKind::Subscribers => Message::Subscribers(SubscriberCounts::read(reader)?),
+        })
+    }
+}
+
+fn read_bytes(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
+    Ok(reader.u64("bytes of memory")?.try_into().unwrap_or(usize::MAX))
+}

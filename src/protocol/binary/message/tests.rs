@@ -1,0 +1,123 @@
+use super::*;
+use crate::kv::{EvictionPolicy, Request};
+use crate::node::{
+    CacheSettings, ClockReading, Configured, Forward, ForwardBody, Submission, TermTag,
+};
+use crate::protocol::redis::Notifications;
+
+fn bytes_of(message: &Message) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    message.encode(&mut bytes);
+    assert_eq!(Message::decode(&bytes).as_ref(), Ok(message));
+    bytes
+}
+
+fn assert_only_encoding(message: Message, documented: &[u8]) {
+    assert_eq!(bytes_of(&message), documented);
+    for end in 0..documented.len() {
+        assert!(Message::decode(&documented[..end]).is_err(), "{message:?}, cut at {end}");
+    }
+    assert!(Message::decode(&[documented, b"x"].concat()).is_err(), "{message:?}");
+}
+
+fn publication(channel: &[u8]) -> Publication {
+    Publication { after: 5, is_relayed: true, channel: channel.into(), message: b"hi"[..].into() }
+}
+
+#[test]
+fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
+    let reading = ClockReading { asked_at_ms: 1, wall_ms: 2, cluster_ms: None };
+    let turn = LongTurn { duration: Duration::from_millis(258), leads: true };
+    let setting =
+        SharedSetting { set_at_ms: 5, notifications: Notifications::parse(b"gK").unwrap() };
+    let counts = SubscriberCounts(vec![(Topic { is_pattern: true, name: b"n*"[..].into() }, 3)]);
+    let script = Message::LoadedScript { flushed_at_ms: 5, text: Some(b"a"[..].into()) };
+    for (message, documented) in [
+        (Message::Clock(ClockMessage::Ask { asked_at_ms: 1 }), &b"\x66\0\0\0\0\0\0\0\x01"[..]),
+        (
+            Message::Clock(ClockMessage::Answer(reading)),
+            b"\x67\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\0",
+        ),
+        (Message::HasListeners(true), b"\x68\x01"),
+        (Message::Durability(Durability::Ask(7)), b"\x6d\0\0\0\0\0\0\0\x07"),
+        (Message::Durability(Durability::Has(7)), b"\x6e\0\0\0\0\0\0\0\x07"),
+        (Message::SentinelPort(26379), b"\x6f\x67\x0b"),
+        (Message::Ping(Ping { is_pong: true, release: "0.2.0".into() }), b"\x71\0\0\0\x050.2.0"),
+        (Message::SyncTime(Duration::from_micros(258)), b"\x75\0\0\x01\x02"),
+        (Message::Memory(MemoryReport::Pressure(1 << 20)), b"\x77\0\0\0\0\0\x10\0\0"),
+        (Message::Setting(setting), b"\x78\0\0\0\0\0\0\0\x05\0\0\x08\x01"),
+        (
+            Message::Publication(publication(b"c")),
+            b"\x79\0\0\0\0\0\0\0\x05\x01\0\0\0\x01c\0\0\0\x02hi",
+        ),
+        (Message::LongTurn(turn), b"\x7a\0\0\x01\x02\x01"),
+        (Message::Memory(MemoryReport::Limit(1 << 30)), b"\x7b\0\0\0\0\x40\0\0\0"),
+        (script, b"\x7c\0\0\0\0\0\0\0\x05\x01\0\0\0\x01a"),
+        (Message::Subscribers(counts), b"\x7d\0\0\0\x01\x01\0\0\0\x02n*\0\0\0\x03"),
+    ] {
+        assert_only_encoding(message, documented);
+    }
+}
+
+#[test]
+fn a_long_turn_and_the_name_of_a_release_are_bounded() {
+    let longest = Message::LongTurn(LongTurn { duration: LONG_TURN_MAX, leads: false });
+    assert_eq!(Message::decode(b"\x7a\xff\xff\xff\xff\0"), Ok(longest));
+    assert!(Message::decode(&[&b"\x70\0\0\0\x41"[..], &[b'1'; 65]].concat()).is_err());
+}
+
+#[test]
+fn a_cache_report_numbers_the_policies_and_ends_with_the_hashes() {
+    for (number, (value, _)) in (0..).zip(EvictionPolicy::ALL) {
+        let settings = CacheSettings {
+            maxmemory: Some(Configured { at_ms: 2, value: 3 }),
+            policy: Some(Configured { at_ms: 4, value }),
+            script_time_ms: None,
+        };
+        let mut bytes = bytes_of(&Message::Cache(CacheReport { settings, reads: vec![5] }));
+        let long = u64::to_be_bytes;
+        let parts = [&[0x76, 1][..], &long(2), &long(3), &[1], &long(4), &[number, 0], &long(5)];
+        assert_eq!(bytes, parts.concat());
+        for end in (1..bytes.len()).filter(|end| *end != 29) {
+            assert!(Message::decode(&bytes[..end]).is_err());
+        }
+        bytes[27] = 8;
+        assert!(Message::decode(&bytes).is_err());
+    }
+}
+
+#[test]
+fn older_peers_get_their_own_form_and_neither_long_channels_nor_shard_channels() {
+    let older = publication(b"c").for_version(7).unwrap();
+    assert_eq!(bytes_of(&older), b"\x59\0\0\0\x01c\0\0\0\x02hi");
+    assert!(publication(&[b'c'; 256]).for_version(7).is_some());
+    for newer in [publication(&[b'c'; 257]), publication(b"\xffshard\xffc")] {
+        assert!(newer.for_version(7).is_none() && newer.for_version(8).is_some());
+    }
+}
+
+#[test]
+fn a_forward_names_its_client_before_the_older_fields() {
+    let body = ForwardBody::Submission(Request::Get { key: b"a"[..].into() }.into());
+    let forward = Forward { id: 41, client: 7, users: 12, term: None, body };
+    let numbers = [7, 12, 41].map(u64::to_be_bytes).concat();
+    let documented = [b"\x5f", &numbers[..], b"\x10\0\0\0\x01a"].concat();
+    assert_only_encoding(Message::Node(NodeMessage::Forward(forward)), &documented);
+}
+
+#[test]
+fn every_kind_of_forward_has_its_released_bytes_in_every_term() {
+    let pop = ForwardBody::RegisterPop { waited_ms: 2, pop: b"pop"[..].into() };
+    for (body, documented) in [
+        (ForwardBody::Submission(Submission::Script(b"\x3fa"[..].into())), &b"\x11\x3fa"[..]),
+        (pop, b"\x11\x3d\0\0\0\0\0\0\0\x02pop"),
+        (ForwardBody::WithdrawPop { registration: 3 }, b"\x11\x3c\0\0\0\0\0\0\0\x03"),
+        (ForwardBody::Fence, b"\0\0\0\0"),
+    ] {
+        for term in [1, 2046, 2047, 4094, 4095] {
+            let (term, body) = (Some(TermTag::of(term)), body.clone());
+            let forward = Forward { id: 1, client: 0, users: 0, term, body };
+            assert!(bytes_of(&Message::Node(NodeMessage::Forward(forward))).ends_with(documented));
+        }
+    }
+}

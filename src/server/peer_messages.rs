@@ -1,0 +1,98 @@
+//! Gives each message of another node to the part of the server that it concerns.
+
+use super::Server;
+use super::admission::{Pause, Step};
+use super::handlers::redis::settings::adopt_cache_settings;
+use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
+use super::peers::handshake::take_frame;
+use crate::kv::{Answer, Failure, FailureCode};
+use crate::net::ConnId;
+use crate::node::{Forward, NodeMessage};
+use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
+use crate::protocol::binary::message::{Durability, LoadedScript, Message, Publication};
+use crate::raft::NodeId;
+use crate::wal::Disk;
+use std::time::Instant;
+
+impl<D: Disk> Server<D> {
+    pub(super) fn receive_from_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
+        let unread = self.unread(conn);
+        let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, Message::decode);
+        let message = message.inspect_err(|pause| {
+            self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
+        })?;
+        let bytes = unread - self.unread(conn);
+        match message {
+            Message::Node(message) => self.step_peer_message(from, message, now)?,
+            Message::Cache(report) if self.peers.is_member(from) => {
+                adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);
+                self.replica.inputs().note_reported_reads(&report.reads);
+            }
+            Message::Cache(_) => {}
+            Message::Clock(message) => {
+                // Every connection begins with these, so they do not show that the peer has accepted it.
+                self.receive_clock(from, message, now);
+                return Ok(());
+            }
+            Message::Durability(message) => {
+                self.peers.note_durability(from, message);
+                if matches!(message, Durability::Ask(_)) {
+                    self.replica.inputs().spread_commit();
+                }
+            }
+            Message::HasListeners(has_listeners) => self.peers.note_listeners(from, has_listeners),
+            Message::KnownMembers(members) => self.peers.note_known_members(from, members),
+            Message::LoadedScript { flushed_at_ms, text } => {
+                self.handlers
+                    .redis
+                    .scripts
+                    .adopt(LoadedScript { flushed_at_ms, text: text.as_deref() });
+            }
+            Message::LongTurn(turn) => self.receive_long_turn(from, turn, now),
+            Message::Memory(report) => self.peers.note_memory(from, report),
+            Message::Ping(ping) => self.peers.receive_ping(&mut self.net, from, ping, now),
+            Message::Publication(publication) => self.receive_publication(from, publication),
+            Message::SentinelPort(port) => self.peers.note_sentinel_port(from, port),
+            Message::Setting(setting) => self.handlers.redis.adopt_setting(setting),
+            Message::Subscribers(counts) => {
+                self.handlers.redis.pubsub_mut().note_elsewhere(from, counts)
+            }
+            Message::SyncTime(time) => self.receive_sync_time(from, time, now),
+        }
+        // A rejected message does not count, so a peer that repeats it does not fill the log.
+        self.peers.heard(from, bytes, now);
+        Ok(())
+    }
+
+    fn step_peer_message(&mut self, from: NodeId, message: NodeMessage, now: Instant) -> Step {
+        match message {
+            NodeMessage::Forward(Forward { id, .. }) if self.has_enough_for(from) => {
+                let message = "more answers wait for the node that forwarded this than it takes; \
+                    nothing was done, try again later";
+                let (code, message) = (FailureCode::Overloaded, message.to_string());
+                let answer = Answer::Failed(Failure { code, message, leader: None });
+                let reply = NodeMessage::ForwardReply { id, answer };
+                self.peers.send(&mut self.net, from, &reply, now);
+            }
+            NodeMessage::Published { channel, message } => {
+                let publication = Publication { after: 0, is_relayed: false, channel, message };
+                self.receive_publication(from, publication);
+            }
+            message => {
+                if let Err(distrust) = self.replica.inputs().receive(from, message) {
+                    self.peers.note_distrust(from, &distrust, now);
+                    return Err(Pause::Close(distrust.to_string()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether to carry out nothing more for a peer's clients until it has taken some of their answers.
+    fn has_enough_for(&self, peer: NodeId) -> bool {
+        let node = self.replica.node();
+        let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);
+        let of_all = node.forwarded_bytes_of_all() + self.peers.forwarding_bytes_of_all();
+        bytes >= PEER_ANSWERS_BYTES_MAX || (bytes > 0 && self.admission.is_enough_for_peers(of_all))
+    }
+}
