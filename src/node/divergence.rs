@@ -131,7 +131,6 @@ impl Node {
         fresh.presume_users(users, PresumedUntil::CaughtUp);
         fresh.acl_check = self.acl_check;
         fresh.ids = self.ids;
-        fresh.order.epoch = self.order.epoch + 1;
         fresh.aging = self.aging.restarted();
         fresh.wall_ms = self.wall_ms;
         fresh.clocks = std::mem::take(&mut self.clocks);
@@ -141,28 +140,20 @@ impl Node {
     fn give_up(mut self) -> TurnOutput {
         self.abandon_backups();
         self.give_up_waiters();
-        let held = std::mem::take(&mut self.order).into_waiting().chain(self.held.take());
-        let held = held.chain(std::mem::take(&mut self.mixed).into_waiting());
-        for held in held.chain(self.scripts.take_waiting()) {
+        self.give_up_pipelines();
+        for held in self.scripts.take_waiting() {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }
-        for id in self.forwards.ids(None) {
-            self.fail_forward(id, "this node has dropped its state");
-        }
-        for write in std::mem::take(&mut self.writes).into_values() {
+        for origin in std::mem::take(&mut self.writes).origins() {
             let what = format!("this node has dropped its state; {OUTCOME_UNKNOWN_ADVICE}");
-            self.answer(write.origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
+            self.answer(origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
         if let Some(origin) = self.members.abandon_transfer() {
             let what = "this node has dropped its state; ask for the status".to_string();
             self.answer(origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
-        let what = "this node has dropped its state; nothing was read, try again".to_string();
-        let dropped = failure(FailureCode::NoLeader, what);
-        self.fail_own_reads(u64::MAX, &dropped);
-        self.fail_placed_reads(|_| true, &dropped);
-        for origin in std::mem::take(&mut self.reads).into_origins() {
+        for origin in std::mem::take(&mut self.reads).origins() {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }

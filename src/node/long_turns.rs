@@ -33,8 +33,7 @@ impl Node {
     /// timeouts of requests.
     pub(super) fn excuse_busy_leader(&mut self, ticks: u64) {
         if ticks > 0 && (self.machine.is_applying() || self.raft.is_leader_excused()) {
-            self.forwards.postpone(ticks);
-            self.own_reads.postpone(ticks);
+            self.excused_ticks += ticks;
         }
     }
 

@@ -43,6 +43,7 @@ mod members;
 mod memory;
 mod message;
 mod peers;
+mod pipeline;
 mod read_lease;
 mod recency;
 mod requests;
@@ -72,18 +73,16 @@ pub use members::{Applicant, Standing};
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub(crate) use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
 pub use peers::{Peer, STANDING_VERSION};
+pub use pipeline::{RequestKind, Sequence};
 pub(crate) use recency::LfuSettings;
 pub(crate) use requests::incomplete;
 pub(crate) use requests::long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
-pub use requests::request_bytes;
-pub(crate) use requests::scripts::{
-    NEWER_SCRIPT_CALL, RequestSource, SCRIPT_CALL, ScriptRequest, ScriptSite,
-};
-pub use requests::sequence::{RequestKind, Sequence};
+pub(crate) use requests::scripts::{RequestSource, ScriptRequest, ScriptSite};
 pub(crate) use requests::waiters::{ParkedCommand, WaitQueues, WaiterId};
 pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
-pub(crate) use submission::Submission;
+pub use submission::request_bytes;
+pub(crate) use submission::{ScriptCall, Submission};
 
 use crate::kv::{Answer, Limits, Machine, Request};
 use crate::raft::{self, Distrust, Entry, Index, NodeId, Position, Raft, Restored, Term};
@@ -101,13 +100,8 @@ use limits::AnnouncedLimits;
 use log_growth::LogGrowth;
 use members::Members;
 use peers::{PeerStatus, Peers};
+use pipeline::{ForwardedAnswers, LeaderWait, Pipelines, ReadIndexes, Recovery};
 use requests::RequestIds;
-use requests::forwards::Forwards;
-use requests::held::{Held, HeldRequest};
-use requests::mixed::MixedPipelines;
-use requests::order::RequestOrder;
-use requests::outcomes::Outcomes;
-use requests::own_reads::OwnReads;
 pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
 use requests::reads::Reads;
@@ -115,6 +109,7 @@ use requests::scripts::ScriptRouting;
 use requests::waiters::Waiters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use submission::{Origin, Submitted};
 
 // Names and paths of earlier releases.
 pub use self::NodeConfig as Config;
@@ -184,17 +179,20 @@ pub struct Node {
     writes: PendingWrites,
     checked_work: u64,
     reads: Reads,
-    forwards: Forwards,
-    outcomes: Outcomes,
-    order: RequestOrder,
-    mixed: MixedPipelines,
-    own_reads: OwnReads,
+    pipelines: Pipelines,
+    forwarded_answers: ForwardedAnswers,
+    read_indexes: ReadIndexes,
+    recovery: Recovery,
+    /// The ticks that do not count towards the timeouts of requests.
+    excused_ticks: u64,
+    /// At the leader: the id of the newest fence of each process of a peer.
+    fences: BTreeSet<(NodeId, u64)>,
     scripts: ScriptRouting,
     waiters: Waiters,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
     forwarded: BTreeMap<NodeId, usize>,
-    held: Held,
+    leader_wait: LeaderWait,
     abandoned: BTreeSet<Ticket>,
     peers: Peers,
     members: Members,
@@ -236,15 +234,6 @@ pub struct Tally {
     pub expired: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Origin {
-    /// `users`: the grant, or the version of the users, that allowed the request (`users.rs`).
-    Client { ticket: Ticket, users: Index },
-    /// `bytes`: its share of [`Node::forwarded_bytes`] until it is answered.
-    /// `term`: the request may enter the log only in this term, and in an envelope.
-    Peer { node: NodeId, id: u64, bytes: u32, users: Index, term: Option<TermTag> },
-}
-
 /// A committed entry that is not a command of this version. Nothing after it can be applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unreadable {
@@ -280,15 +269,16 @@ impl Node {
             writes: PendingWrites::default(),
             checked_work: 0,
             reads: Reads::default(),
-            forwards: Forwards::default(),
-            outcomes: Outcomes::default(),
-            order: RequestOrder::default(),
-            mixed: MixedPipelines::default(),
-            own_reads: OwnReads::default(),
+            pipelines: Pipelines::default(),
+            forwarded_answers: ForwardedAnswers::default(),
+            read_indexes: ReadIndexes::default(),
+            recovery: Recovery::default(),
+            excused_ticks: 0,
+            fences: BTreeSet::new(),
             scripts: ScriptRouting::default(),
             waiters: Waiters::default(),
             forwarded: BTreeMap::new(),
-            held: Held::default(),
+            leader_wait: LeaderWait::default(),
             abandoned: BTreeSet::new(),
             peers: Peers::default(),
             audit: Audit::default(),
@@ -310,7 +300,7 @@ impl Node {
             answers: Vec::new(),
         };
         node.look_for_users();
-        node.held.wait_to_forward(0, &node.config);
+        node.leader_wait.begin_for_forwards(0, &node.config);
         node
     }
 
@@ -328,10 +318,7 @@ impl Node {
 
     /// Requests that have no answer yet.
     pub fn requests_pending(&self) -> usize {
-        let reads = self.reads.len();
-        let with_others = self.forwards.len() + self.order.waiting() + self.own_reads.len();
-        let waiting = self.held.len() + self.scripts.waiting() + self.mixed.waiting();
-        self.writes.len() + reads + with_others + waiting
+        self.pipelines.len() + self.writes.len() + self.reads.len() + self.scripts.waiting()
     }
 
     /// Steps that searches through keys have taken since this process started.
@@ -405,14 +392,12 @@ impl Node {
         self.raft.tick();
         self.request_promises();
         self.excuse_busy_leader(1);
-        self.expire_forwards();
-        self.expire_own_reads();
         self.notice_lost_leadership();
+        self.expire_requests();
         self.tick_waiters();
         self.tick_members();
         self.update_limits();
-        self.release_held();
-        self.redirect_held();
+        self.advance_pipelines();
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
         self.tick_cache();
@@ -424,11 +409,11 @@ impl Node {
     /// under the same ticket. Returns the approximate length of the answer in bytes, as far as this node
     /// knows.
     pub fn request(&mut self, ticket: Ticket, request: Request, routing: Routing) -> usize {
-        self.handle_request(self.client_origin(ticket), request, routing)
+        self.request_as(self.machine.users().version(), ticket, request, routing)
     }
 
-    fn client_origin(&self, ticket: Ticket) -> Origin {
-        Origin::Client { ticket, users: self.machine.users().version() }
+    fn client_origin(&mut self, ticket: Ticket) -> Origin {
+        Origin::Client { ticket, users: self.machine.users().version(), arrival: self.next_id() }
     }
 
     pub(crate) fn receive(&mut self, from: NodeId, message: NodeMessage) -> Result<(), Distrust> {
@@ -439,7 +424,7 @@ impl Node {
                 self.note_entries(&message);
                 self.raft.step(from, message)?;
                 self.notice_lost_leadership();
-                self.release_held();
+                self.advance_pipelines();
             }
             NodeMessage::Forward(forward) => self.take_forward(from, forward),
             NodeMessage::ForwardReply { id, answer } => {
@@ -491,7 +476,6 @@ impl Node {
     pub fn peer_unreachable(&mut self, peer: NodeId) {
         self.peers.disconnect(peer);
         self.raft.peer_unreachable(peer);
-        self.own_reads.forget_questions_to(peer);
         self.doubt_forwards_to(peer);
         self.doubt_registrations_with(peer);
         self.dismiss_pops_of(peer);

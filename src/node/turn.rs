@@ -56,10 +56,8 @@ impl Node {
             || !self.answers.is_empty()
             || self.has_backup_reads()
             || self.reads.has_searches()
-            || self.may_release_held()
-            || self.mixed.has_work()
+            || self.has_pipelines_to_advance()
             || self.has_waiters_to_wake()
-            || self.leader_to_ask().is_some()
             || (self.machine.applied() < self.raft.commit_index() && !self.awaits_reader())
     }
 
@@ -67,8 +65,8 @@ impl Node {
     /// and forwarded requests.
     pub(crate) fn begin_flush(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, NodeMessage)>) {
         self.evict_log();
-        self.ask_for_own_reads();
-        self.release_held();
+        self.advance_pipelines();
+        self.ask_for_read_index();
         // Renewals of leases wait for an entry that is partly applied, and so does their end.
         if !self.scripts.defers_writes && !self.machine.is_applying() {
             self.remove_expired();
@@ -98,7 +96,7 @@ impl Node {
         self.abort_reads();
         for read in self.raft.take_reads() {
             // A read that waits for the log may depend on an entry that is lost.
-            if !self.forwards.contains(read.id) {
+            if !self.pipelines.is_in_flight(read.id) {
                 self.confirm_read(read.id);
             }
         }
@@ -106,7 +104,8 @@ impl Node {
         self.note_catch_up();
         self.wake_waiters();
         if !self.machine.is_applying() {
-            self.carry_out_own_reads();
+            self.execute_local_reads();
+            self.advance_pipelines();
             self.search();
         }
         self.continue_commands();
@@ -116,9 +115,6 @@ impl Node {
 
     /// Messages and answers that have come up since the last call. None of them depends on the disk.
     pub(crate) fn take_outgoing(&mut self) -> TurnOutput {
-        if !self.mixed.is_empty() {
-            self.mixed.note_answers(&self.answers);
-        }
         let messages = std::mem::take(&mut self.messages);
         TurnOutput { messages, answers: std::mem::take(&mut self.answers) }
     }
@@ -164,6 +160,7 @@ impl Node {
         self.raft.drop_messages();
         self.abort_reads();
         self.notice_lost_leadership();
+        self.advance_pipelines();
         self.take_outgoing()
     }
 
@@ -189,9 +186,7 @@ impl Node {
             if index > looked_ahead {
                 looked_ahead = self.look_ahead(index, upto);
             }
-            if !self.own_reads.placed.is_empty() && !self.machine.is_applying() {
-                self.read_before_entry(index);
-            }
+            self.read_before_entry(index);
             let level = self.machine.membership().level;
             let Some(entry) = entry_at(&self.raft, &self.reread, index) else {
                 let is_on_disk = index <= self.raft.log().evicted().index;
@@ -220,7 +215,8 @@ impl Node {
                 .as_ref()
                 .is_some_and(|it| long_outcomes::is_left_out(&entry.payload, &it.outcome, level));
             let has_waiters = self.has_waiters();
-            let needs_payload = changes_leases || is_long || has_waiters || self.forwards.len() > 0;
+            let needs_payload =
+                changes_leases || is_long || has_waiters || self.pipelines.has_in_flight();
             let payload = if needs_payload { entry.payload.clone() } else { Payload::Noop };
             if changes_leases {
                 self.leases_changed(Envelope::command_in(&payload), executed.as_ref());
@@ -275,17 +271,17 @@ impl Node {
     ) {
         let Some(write) = self.writes.remove(index) else {
             return match (payload, executed) {
-                _ if self.forwards.len() == 0 => {}
+                _ if !self.pipelines.has_in_flight() => {}
                 (Payload::Command(command), Some(executed))
-                    if is_long && !Envelope::is_one(command) && !self.outcomes.awaits(index) =>
+                    if is_long && !Envelope::is_one(command) && !self.recovery.awaits(index) =>
                 {
-                    self.forwards.keep_long_outcome(command, executed);
+                    self.keep_long_outcome(command, executed);
                 }
-                (_, executed) => self.trace_entry((index, term), payload, executed),
+                (_, executed) => self.trace_entry(index, term, payload, executed),
             };
         };
-        if self.forwards.len() > 0 {
-            self.trace_entry((index, term), &Payload::Noop, None);
+        if self.pipelines.has_in_flight() {
+            self.trace_entry(index, term, &Payload::Noop, None);
         }
         assert_eq!(write.term, term, "pending writes end with the leadership they began in");
         match (executed, write.origin) {

@@ -10,12 +10,12 @@
 
 use super::requests::{failure, users_have_changed};
 use super::snapshot::entry_at;
-use super::{Feature, Node, Origin, Routing, Ticket};
-use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, Request, User};
-use crate::raft::{Index, NodeId};
+use super::{Feature, Node, Origin, Routing, Submission, Submitted, Ticket};
+use crate::kv::{Command, Envelope, Failure, FailureCode, FeatureLevel, Grant, User};
+use crate::raft::Index;
 
 /// Whether a user may send a request. Only the protocols know what rules mean.
-pub(super) type AclCheck = fn(&User, &Request) -> bool;
+pub(super) type AclCheck = fn(&User, &Submission) -> bool;
 
 impl Node {
     pub(crate) fn set_acl_check(&mut self, check: AclCheck) {
@@ -29,10 +29,11 @@ impl Node {
         &mut self,
         users: Index,
         ticket: Ticket,
-        request: Request,
+        request: impl Into<Submission>,
         routing: Routing,
     ) -> usize {
-        self.handle_request(Origin::Client { ticket, users }, request, routing)
+        let origin = Origin::Client { ticket, users, arrival: self.next_id() };
+        self.submit(Submitted { origin, submission: request.into(), routing })
     }
 
     /// Finds the last entry that this node has yet to apply, and that may change users. What is only on
@@ -86,22 +87,28 @@ impl Node {
 
     /// Whether the present users allow a request. A node that is behind may always ask how far it is.
     #[inline]
-    pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {
-        let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
-        self.allows(users, request) || request.is_barrier()
+    pub(super) fn is_allowed_still(
+        &self,
+        origin: Origin,
+        request: &(impl Clone + Into<Submission>),
+    ) -> bool {
+        let users = origin.users();
+        self.allows(users, request) || request.clone().into().is_barrier()
     }
 
     #[inline]
-    fn allows(&self, users: Index, request: &Request) -> bool {
+    fn allows(&self, users: Index, request: &(impl Clone + Into<Submission>)) -> bool {
         let present = self.machine.users();
         let Some(grant) = Grant::decode(users) else { return users >= present.version() };
         present.honour(grant)
-            || present.holder_of(grant).is_some_and(|user| (self.acl_check)(user, request))
+            || present
+                .holder_of(grant)
+                .is_some_and(|user| (self.acl_check)(user, &request.clone().into()))
     }
 
     /// The answer to a request that is not [allowed still](Node::is_allowed_still).
     pub(super) fn refusal_by_users(&self, origin: Origin) -> Failure {
-        let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
+        let users = origin.users();
         let error = match Grant::decode(users).map(|it| self.machine.users().holder_of(it)) {
             None => return users_have_changed(),
             Some(None) => "NOAUTH Authentication required; nothing was done",
@@ -112,10 +119,16 @@ impl Node {
         failure(FailureCode::NotPossible, error.to_owned())
     }
 
-    /// What a request carries to this leader. An older one would take any grant for a new version.
+    /// What a request carries to a leader of this version. An older one would take any grant for a new
+    /// version of the users.
     #[inline]
-    pub(super) fn users_for(&self, leader: NodeId, users: Index, request: &Request) -> Index {
-        if self.peer_has(leader, Feature::Grants) || Grant::decode(users).is_none() {
+    pub(super) fn users_for(
+        &self,
+        version: FeatureLevel,
+        users: Index,
+        request: &(impl Clone + Into<Submission>),
+    ) -> Index {
+        if Feature::Grants.is_in(version) || Grant::decode(users).is_none() {
             users
         } else if self.allows(users, request) {
             self.machine.users().version()

@@ -181,7 +181,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().limit_below_level_8(config.modest_limits());
-        replica.inputs().set_acl_check(crate::protocol::acl::readmit_request);
+        replica.inputs().set_acl_check(crate::protocol::acl::readmit);
         replica.inputs().enable_scripts();
         replica.inputs().date_entries();
         if config.lease_reads {
@@ -274,7 +274,9 @@ impl<D: Disk> Server<D> {
     /// One turn, for a simulator that has done the waiting. Returns what [`Server::turn`] does.
     #[cfg(feature = "simulation")]
     pub fn simulated_turn(&mut self) -> Result<Option<Duration>, ServerError> {
-        self.turn(Duration::ZERO, &mut Vec::new())
+        let next = self.turn(Duration::ZERO, &mut Vec::new())?;
+        self.replica.node().assert_requests_have_one_owner();
+        Ok(next)
     }
 
     #[cfg(feature = "simulation")]

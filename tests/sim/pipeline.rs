@@ -5,7 +5,7 @@ use super::clients::Ticket;
 use super::faults::Fault;
 use super::world::{Event, Heard, Input, Micros, Number, World};
 use raftkv::kv::{Answer, Command, NEWEST_LEVEL, Request, WriteOp};
-use raftkv::node::{RequestKind, Routing, Sequence};
+use raftkv::node::{Routing, Sequence};
 use raftkv::raft::{Bytes, Index};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -125,25 +125,25 @@ impl World {
 
     /// Does what the server does with text commands.
     pub fn ask_for_pipeline(&mut self, id: Number) {
+        if let Some(process) = self.process(id) {
+            process.replica.node().assert_requests_have_one_owner();
+        }
         let Some((node, client)) = self.pipeline.connection.filter(|(node, _)| *node == id) else {
             return;
         };
         while let Some(ticket) = self.pipeline.unasked.front().copied() {
             let request = self.pipeline.sent[&ticket].request.clone();
-            let kind = RequestKind::of(&request);
-            let routing = self.pipeline.sequence.routing(client);
-            let process = self.process(node).expect("it is its turn");
-            let led_term = process.replica.node().term_in_charge();
-            if self.pipeline.sequence.must_wait(kind, led_term) {
+            let mut sequence = std::mem::take(&mut self.pipeline.sequence);
+            let replica = &mut self.process(node).expect("it is its turn").replica;
+            let is_submitted =
+                replica.inputs().request_in_sequence(&mut sequence, client, ticket, request);
+            let knows_level = replica.node().raft().membership().level == NEWEST_LEVEL;
+            self.pipeline.sequence = sequence;
+            if !is_submitted {
                 return;
             }
-            let replica = &mut self.process(node).expect("it is its turn").replica;
-            replica.inputs().request(ticket, request, routing);
-            let last_index = replica.node().raft().log().last().index;
-            let knows_level = replica.node().raft().membership().level == NEWEST_LEVEL;
             let snapshots = knows_level.then(|| self.faults.times(Fault::SnapshotInstalled));
             self.pipeline.sent.entry(ticket).and_modify(|sent| sent.snapshots = snapshots);
-            self.pipeline.sequence.asked(kind, led_term, last_index);
             self.pipeline.unasked.pop_front();
         }
     }

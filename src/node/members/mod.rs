@@ -13,7 +13,7 @@ pub use applicants::Applicant;
 pub use bootstrap::Standing;
 
 use super::peers::Peers;
-use super::requests::held::Held;
+use super::pipeline::LeaderWait;
 use super::requests::{RequestIds, failure};
 use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
 use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
@@ -73,7 +73,7 @@ struct Cluster<'a> {
     /// Ticks that were missed just before this one.
     missed_ticks: u64,
     ids: &'a mut RequestIds,
-    held: &'a mut Held,
+    leader_wait: &'a mut LeaderWait,
     messages: &'a mut Vec<(NodeId, NodeMessage)>,
 }
 
@@ -90,15 +90,18 @@ impl Cluster<'_> {
     /// New requests wait meanwhile. Returns until which tick at most.
     fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<u64, HandoverError> {
         self.raft.hand_over(to)?;
-        Ok(self.held.wait_for_leader(self.now_ticks, self.config))
+        Ok(self.leader_wait.begin(self.now_ticks, self.config))
     }
 }
 
 impl Node {
     fn members_and_cluster(&mut self) -> (&mut Members, Cluster<'_>) {
         let (now_ticks, missed_ticks) = (self.now_ticks, self.missed_ticks.counted_lately);
-        let Node { members, raft, peers, config, ids, held, messages, .. } = self;
-        (members, Cluster { raft, peers, config, now_ticks, missed_ticks, ids, held, messages })
+        let Node { members, raft, peers, config, ids, leader_wait, messages, .. } = self;
+        (
+            members,
+            Cluster { raft, peers, config, now_ticks, missed_ticks, ids, leader_wait, messages },
+        )
     }
 
     // Inputs.

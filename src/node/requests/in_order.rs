@@ -22,12 +22,12 @@ impl<K, V> InOrder<K, V> {
         self.items.len()
     }
 
-    pub fn values(&self) -> impl Iterator<Item = &V> {
-        self.items.iter().map(|(_, value)| value)
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.items.iter().map(|(key, _)| key)
     }
 
-    pub fn into_values(self) -> impl Iterator<Item = V> {
-        self.items.into_iter().map(|(_, value)| value)
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.items.iter().map(|(_, value)| value)
     }
 }
 
@@ -35,6 +35,7 @@ impl<K: Ord, V> InOrder<K, V> {
     fn find(&self, key: &K) -> Result<usize, usize> {
         match self.items.front() {
             Some((first, _)) if first == key => Ok(0),
+            Some((first, _)) if first > key => Err(0),
             _ => self.items.binary_search_by(|(other, _)| other.cmp(key)),
         }
     }
@@ -129,7 +130,7 @@ mod tests {
                     prop_assert_eq!(list.get(&key), map.get(&key));
                 }
             }
-            prop_assert!(list.into_values().eq(map.into_values()));
+            prop_assert!(list.values().eq(map.values()));
         }
     }
 }

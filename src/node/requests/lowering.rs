@@ -35,8 +35,7 @@ impl Node {
 
     /// The level of the entry that this command would become.
     #[inline]
-    pub(super) fn level_of_entry(&self, command: &[u8]) -> FeatureLevel {
-        let level = Command::level(command);
+    pub(super) fn level_of_entry(&self, command: &[u8], level: FeatureLevel) -> FeatureLevel {
         self.may_lower(level).then(|| redis::lowered_level(command)).flatten().unwrap_or(level)
     }
 }

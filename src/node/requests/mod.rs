@@ -1,23 +1,15 @@
 //! Requests and their answers: which the leader carries out, which are forwarded to it, and which wait
 //! while leadership changes hands.
 
-mod abandoned;
 mod commands;
-pub(in crate::node) mod forwards;
-pub(in crate::node) mod held;
-mod in_order;
+pub(in crate::node) mod in_order;
 mod local_reads;
 pub(in crate::node) mod long_outcomes;
 mod lowering;
-pub(in crate::node) mod mixed;
-pub(in crate::node) mod order;
 pub(in crate::node) mod outcomes;
-pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
-mod placed_reads;
 pub(in crate::node) mod reads;
 pub(in crate::node) mod scripts;
-pub(in crate::node) mod sequence;
 mod undo;
 pub(in crate::node) mod waiters;
 
@@ -29,17 +21,15 @@ use crate::kv::{
 };
 use crate::node::growth::counted_bytes;
 use crate::node::{
-    Forward, ForwardBody, HeldRequest, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX,
-    Routing, Submission, TermTag,
+    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
+    Submission, Submitted, TermTag,
 };
 use crate::raft::{
     self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
 };
 use outcomes::Retry;
-use own_reads::may_be_read_here;
 use pending_writes::PENDING_WORK_MAX;
 use scripts::ScriptRequest;
-use std::rc::Rc;
 
 /// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
 /// comes from the keys that the write reads, and may be far too high.
@@ -50,7 +40,11 @@ const CERTAIN_GROWTH_PER_BYTE: usize = 16;
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::node) struct Checked {
     /// The approximate length of the answer in bytes, without the value of a [`Request::Get`].
-    answer_bytes: usize,
+    pub answer_bytes: usize,
+    /// The work of a write that may cost more than its bytes tell.
+    pub heavy_work: u64,
+    /// See [`Command::level`].
+    level: FeatureLevel,
     /// The id of a write in a session, which must be carried out only once.
     id: Option<RequestId>,
     needs: Needs,
@@ -119,151 +113,74 @@ impl RequestIds {
 }
 
 impl Node {
-    /// Returns the approximate length of the answer in bytes, as far as it is known.
-    pub(in crate::node) fn handle_request(
-        &mut self,
-        origin: Origin,
-        mut request: Request,
-        routing: Routing,
-    ) -> usize {
-        let checked = self.check_or_lower(origin, &mut request, routing);
-        if let (Ok(checked), Request::Write { command }) = (&checked, &request)
-            && Command::may_be_heavy(command)
-        {
-            self.checked_work = self.checked_work.wrapping_add(checked.needs.work);
-        }
-        self.take_in(origin, request, routing, checked)
-    }
-
-    /// The work of the writes that this node has accepted as the leader, and that may cost more than
+    /// The work of the writes that this node has accepted from its clients, and that may cost more than
     /// their bytes tell. The sum wraps around.
     #[inline]
     pub(crate) fn checked_work(&self) -> u64 {
         self.checked_work
     }
 
-    /// The limits may have fallen while a request was queued. A binary client has chosen its own.
+    /// The check of a request that does not count as pending yet.
     #[inline]
-    fn check_or_lower(
+    pub(in crate::node) fn check_new(&self, request: &mut Submitted) -> Result<Checked, Failure> {
+        if self.requests_pending() >= REQUESTS_MAX {
+            return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
+        }
+        self.check_or_lower(request)
+    }
+
+    /// The limits may have fallen since the request was made.
+    #[inline]
+    pub(in crate::node) fn check_or_lower(
         &self,
-        origin: Origin,
-        request: &mut Request,
-        routing: Routing,
+        request: &mut Submitted,
     ) -> Result<Checked, Failure> {
-        let mut checked = self.check(request);
-        if checked.is_err() && !follows_redirects(origin, routing) && self.lower_limits(request) {
-            checked = self.check(request);
+        // A peer finds an untraced write in the log by its bytes.
+        let is_fixed = request.is_of_binary_client()
+            || matches!(request.origin, Origin::Peer { term: None, .. });
+        let Submission::Store(store_request) = &mut request.submission else {
+            return self.check_script(request.submission.bytes());
+        };
+        let checked = self.check(store_request);
+        if checked.is_err() && !is_fixed && self.lower_limits(store_request) {
+            return self.check(store_request);
         }
         checked
     }
 
-    fn take_in(
-        &mut self,
-        origin: Origin,
-        request: Request,
-        routing: Routing,
-        checked: Result<Checked, Failure>,
-    ) -> usize {
-        match checked {
-            Ok(checked) => {
-                checked.answer_bytes + self.take_checked(origin, request, routing, checked)
-            }
-            Err(failure) => {
-                self.answer(origin, Answer::Failed(failure));
-                0
-            }
+    fn check_script(&self, bytes: usize) -> Result<Checked, Failure> {
+        if !self.scripts.is_enabled {
+            let what = "this node runs no scripts; nothing was done".to_owned();
+            return Err(failure(FailureCode::Malformed, what));
         }
+        self.check_memory_for_call(bytes)?;
+        self.check_membership().map(|()| Checked::default())
+    }
+
+    #[inline]
+    fn check_membership(&self) -> Result<(), Failure> {
+        if self.raft.is_removed() {
+            let message = format!("{} was removed from the cluster; ask another", self.config.name);
+            return Err(failure(FailureCode::ShuttingDown, message));
+        }
+        Ok(())
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
-    fn take_checked(
+    #[inline]
+    pub(in crate::node) fn take_as_leader(
         &mut self,
-        origin: Origin,
-        request: Request,
-        routing: Routing,
-        checked: Checked,
+        request: Submitted,
+        checked: &Checked,
     ) -> usize {
-        self.follow_leader();
-        if let Routing::Forward { client, .. } = routing
-            && self.order.is_behind(client)
-        {
-            let (id, value_bytes) = (self.next_id(), self.value_bytes(&request));
-            self.order.wait(client, id, HeldRequest { origin, request, routing });
-            return value_bytes;
+        if self.scripts.is_behind(&request) {
+            return self.queue_in_lane(request);
         }
-        if !self.mixed.is_empty()
-            && let Routing::Forward { client, .. } = routing
-            && let Some(queue) = self.mixed.queue_for(client, origin, request.is_write())
-        {
-            queue.push_back(HeldRequest { origin, request, routing });
-            return 0;
+        if request.submission.request().is_some_and(|it| self.defers(it)) {
+            self.defer_writes();
+            return self.queue_in_lane(request);
         }
-        let has_lane = self.scripts.is_behind(origin, &request, routing);
-        // Such a client knows no other node to ask, so it waits out its timeout.
-        let is_patient = || routing != Routing::Redirect && self.traces_requests();
-        if !has_lane
-            && (!self.routes_at_once() || (self.present_leader().is_none() && is_patient()))
-        {
-            let value_bytes = self.value_bytes(&request);
-            let deadline_ticks =
-                if is_patient() { self.now_ticks + self.config.forward_timeout_ticks } else { 0 };
-            self.held.push(HeldRequest { origin, request, routing }, deadline_ticks);
-            return value_bytes;
-        }
-        if self.members.is_leaving() && follows_redirects(origin, routing) {
-            let what = format!("{} stops; nothing was done, ask another node", self.config.name);
-            let leaving =
-                Failure { leader: self.leader_hint(), ..failure(FailureCode::ShuttingDown, what) };
-            self.answer(origin, Answer::Failed(leaving));
-            return 0;
-        }
-        self.route(origin, request, routing, checked)
-    }
-
-    fn route(
-        &mut self,
-        origin: Origin,
-        request: Request,
-        routing: Routing,
-        checked: Checked,
-    ) -> usize {
-        if let Request::Backup(step @ (BackupRequest::Find { .. } | BackupRequest::Piece { .. })) =
-            request
-        {
-            self.go_on_with_backup(origin, step);
-            return 0;
-        }
-        if self.scripts.is_behind(origin, &request, routing) {
-            return self.queue_in_lane(HeldRequest { origin, request, routing });
-        }
-        match (self.raft.leader(), origin, routing) {
-            (Some(leader), ..) if leader == self.raft.id() => {
-                let (is_deferred, held) =
-                    (self.defers(&request), HeldRequest { origin, request, routing });
-                if !is_deferred {
-                    return self.execute_at_leader(held, checked);
-                }
-                self.defer_writes();
-                return self.queue_in_lane(held);
-            }
-            _ if self.has_client_left(origin) => self.fail_abandoned(origin),
-            (Some(leader), Origin::Client { .. }, _)
-                if self.scripts.is_call(&request) && self.runs_scripts_under(leader) =>
-            {
-                let Request::Write { command } = request else { unreachable!("a call is a write") };
-                self.accept_script(origin, command, routing);
-            }
-            (Some(leader), Origin::Client { ticket, users }, Routing::Forward { client, .. }) => {
-                let value_bytes = self.value_bytes(&request);
-                match self.order.reads_here() && may_be_read_here(&request) {
-                    true => self.begin_own_read((ticket, users), client, request),
-                    false => self.forward((ticket, users), client, leader, request),
-                }
-                return value_bytes;
-            }
-            _ => self.fail_not_leader(origin),
-        }
-        0
+        self.execute_at_leader(request, checked)
     }
 
     /// At the leader: whether the request would add an entry while the log has to be applied.
@@ -272,30 +189,31 @@ impl Node {
         if !request.is_write() || matches!(request, Request::Member(_)) {
             return self.scripts.defers_writes && self.due_keys_of(request).is_some();
         }
-        (self.scripts.defers_writes || self.is_space_in_doubt()) && !self.scripts.is_call(request)
+        self.scripts.defers_writes || self.is_space_in_doubt()
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
     #[inline]
-    fn execute_at_leader(&mut self, held: HeldRequest, checked: Checked) -> usize {
-        let HeldRequest { origin, request, routing } = held;
-        let is_call = self.scripts.is_call(&request);
-        match request {
+    fn execute_at_leader(&mut self, request: Submitted, checked: &Checked) -> usize {
+        let Submitted { origin, submission, routing } = request;
+        match submission {
             _ if self.has_client_left(origin) => self.fail_abandoned(origin),
-            _ if self.is_stalled() && !matches!(request, Request::Member(_)) => {
+            _ if self.is_stalled() && !matches!(submission.request(), Some(Request::Member(_))) => {
                 self.fail_stalled(origin)
             }
-            _ if !self.is_allowed_still(origin, &request) => {
+            _ if !self.is_allowed_still(origin, &submission) => {
                 self.answer(origin, Answer::Failed(self.refusal_by_users(origin)));
             }
-            Request::Write { command } if is_call => self.accept_script(origin, command, routing),
-            Request::Write { .. } => self.take_write(origin, request, routing, checked),
-            Request::Get { .. }
-            | Request::Digest
-            | Request::Read(_)
-            | Request::Backup(_)
-            | Request::Lease(_) => return self.take_read(origin, request, routing),
-            Request::Member(request) => self.change_members(origin, request),
+            Submission::Script(call) => self.accept_script(origin, call, routing),
+            Submission::Store(request) => match request {
+                Request::Write { .. } => self.take_write(origin, request, routing, checked),
+                Request::Get { .. }
+                | Request::Digest
+                | Request::Read(_)
+                | Request::Backup(_)
+                | Request::Lease(_) => return self.take_read(origin, request, routing),
+                Request::Member(request) => self.change_members(origin, request),
+            },
         }
         0
     }
@@ -307,20 +225,14 @@ impl Node {
         self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
     }
 
-    fn fail_abandoned(&mut self, origin: Origin) {
-        let what = "the client has left while its request waited; nothing was done";
-        self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
-    }
-
     /// A peer forwards a client's request. If this node does not lead either, it says so and does not
     /// forward again. So no request goes in circles.
     pub(in crate::node) fn take_forward(&mut self, from: NodeId, forward: Forward) {
-        let Forward { id, users, term, body, .. } = forward;
-        let origin = Origin::Peer { node: from, id, bytes: 0, users, term };
-        let mut request = match body {
-            ForwardBody::Submission(Submission::Store(request)) => request,
-            ForwardBody::Submission(Submission::Script(command)) => Request::Write { command },
-            ForwardBody::ReadIndex => Request::barrier(),
+        let Forward { id, client, users, term, body } = forward;
+        let origin = Origin::Peer { node: from, id, client, bytes: 0, users, term };
+        let submission = match body {
+            ForwardBody::Submission(submission) => submission,
+            ForwardBody::ReadIndex => Request::barrier().into(),
             ForwardBody::Fence => return term.map_or((), |term| self.append_fence(from, id, term)),
             ForwardBody::RegisterPop { waited_ms, pop } => {
                 return self.serve_remote(origin, Request::Write { command: pop }, waited_ms);
@@ -329,31 +241,33 @@ impl Node {
                 return self.withdraw_remote(from, registration);
             }
         };
-        let mut checked = self.check(&request);
-        if checked.is_err() && term.is_some() && self.lower_limits(&mut request) {
-            checked = self.check(&request);
-        }
-        let answer_bytes = checked.as_ref().map_or(0, |checked| checked.answer_bytes);
-        let answer_bytes = long_outcomes::sent_bytes(&request, answer_bytes);
-        let bytes = request_bytes(&request) + answer_bytes + self.value_bytes(&request);
-        let bytes = bytes.min(QUEUED_BYTES_MAX) as u32;
-        let origin = Origin::Peer { node: from, id, bytes, users, term };
-        *self.forwarded.entry(from).or_default() += bytes as usize;
-        // A node that has just been removed still reports the replies that it has sent.
-        let settles = || match &request {
-            Request::Write { command } => QueuesChange::settles_deliveries(command),
-            _ => false,
-        };
         // A leader that has removed itself has a successor, at which the peer repeats the request.
         if self.raft.is_removed() {
             return self.fail_not_leader(origin);
         }
+        // A node that has just been removed still reports the replies that it has sent.
+        let settles = || match submission.request() {
+            Some(Request::Write { command }) => QueuesChange::settles_deliveries(command),
+            _ => false,
+        };
         if self.raft.is_leader() && !self.raft.membership().contains(from) && !settles() {
             let what = "the node that passed this on is no member; nothing was done, ask another";
             let stranger = failure(FailureCode::ShuttingDown, what.to_string());
             return self.answer(origin, Answer::Failed(stranger));
         }
-        self.take_in(origin, request, Routing::Redirect, checked);
+        self.advance_pipelines();
+        let mut request = Submitted { origin, submission, routing: Routing::Redirect };
+        let checked = match self.check_new(&mut request) {
+            Ok(checked) => checked,
+            Err(failure) => return self.answer(origin, Answer::Failed(failure)),
+        };
+        let answer_bytes = request.submission.request().map_or(0, |it| {
+            long_outcomes::sent_bytes(it, checked.answer_bytes) + self.value_bytes(it)
+        });
+        let bytes = (request.submission.bytes() + answer_bytes).min(QUEUED_BYTES_MAX) as u32;
+        request.origin = Origin::Peer { node: from, id, client, bytes, users, term };
+        *self.forwarded.entry(from).or_default() += bytes as usize;
+        self.enqueue(request, &checked);
     }
 
     /// The approximate bytes of the unanswered requests that this peer has forwarded, and of their
@@ -397,58 +311,51 @@ impl Node {
         }
     }
 
+    #[inline]
+    pub(in crate::node) fn value_bytes_of(&self, submission: &Submission) -> usize {
+        submission.request().map_or(0, |request| self.value_bytes(request))
+    }
+
     /// Refuses requests that can be judged without any other node.
     pub(in crate::node) fn check(&self, request: &Request) -> Result<Checked, Failure> {
-        let checked = match request {
-            call if self.scripts.is_call(call) => {
-                self.check_memory_for_call(request_bytes(call))?;
-                Checked::default()
-            }
-            Request::Write { command } if Load::is_one(command) => self.check_load(command)?,
-            Request::Write { command } if FunctionsChange::is_one(command) => {
-                self.check_functions(command)?;
-                Checked::default()
-            }
-            Request::Write { command } if QueuesChange::is_one(command) => {
+        self.check_membership()?;
+        match request {
+            Request::Write { command } => return self.check_write(command),
+            Request::Read(op) => self.check_agreed_level(op.redis_level())?,
+            Request::Lease(request) => self.check_level(request.level())?,
+            Request::Member(MemberRequest::Level { .. }) => self.check_level(USERS_LEVEL)?,
+            Request::Backup(BackupRequest::Begin) => self.check_complete()?,
+            _ => {}
+        }
+        if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = request {
+            self.check_versions()?;
+        }
+        self.config.limits.check_with(request, self.counts())?;
+        Ok(Checked { answer_bytes: self.answer_bytes(request), ..Checked::default() })
+    }
+
+    #[inline]
+    fn check_write(&self, command: &[u8]) -> Result<Checked, Failure> {
+        let mut checked = Checked::default();
+        match command {
+            _ if Load::is_one(command) => checked = self.check_load(command)?,
+            _ if FunctionsChange::is_one(command) => self.check_functions(command)?,
+            _ if QueuesChange::is_one(command) => {
                 self.check_agreed_level(Command::level(command))?;
                 self.config.limits.check_queues(command)?;
                 // A key that a delivery brings back may be due at once.
-                let earliest_expiry_ms = Command::may_set_times(command).then_some(0);
-                Checked { earliest_expiry_ms, ..Checked::default() }
+                checked.earliest_expiry_ms = Command::may_set_times(command).then_some(0);
             }
-            Request::Write { command } if SettingChange::is_entry(command) => {
+            _ if SettingChange::is_entry(command) => {
                 self.check_agreed_level(Command::level(command))?;
                 SettingChange::of_entry(command).map_err(|it| {
                     failure(FailureCode::Malformed, format!("{it}; nothing was done"))
                 })?;
-                Checked::default()
             }
-            Request::Write { command } => self.check_command(command)?,
-            read => {
-                match read {
-                    Request::Read(op) => self.check_agreed_level(op.redis_level())?,
-                    Request::Lease(request) => self.check_level(request.level())?,
-                    Request::Member(MemberRequest::Level { .. }) => {
-                        self.check_level(USERS_LEVEL)?
-                    }
-                    Request::Backup(BackupRequest::Begin) => self.check_complete()?,
-                    _ => {}
-                }
-                if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = read {
-                    self.check_versions()?;
-                }
-                self.config.limits.check_with(read, self.counts())?;
-                Checked { answer_bytes: self.answer_bytes(read), ..Checked::default() }
-            }
-        };
-        if self.raft.is_removed() {
-            let message = format!("{} was removed from the cluster; ask another", self.config.name);
-            return Err(failure(FailureCode::ShuttingDown, message));
+            _ => return self.check_command(command),
         }
-        if self.requests_pending() >= REQUESTS_MAX {
-            return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
-        }
-        Ok(checked)
+        let heavy_work = if Command::may_be_heavy(command) { checked.needs.work } else { 0 };
+        Ok(Checked { level: Command::level(command), heavy_work, ..checked })
     }
 
     /// Refuses a write that needs space if this node's store is beyond its configured limit.
@@ -510,16 +417,21 @@ impl Node {
         if self.judges_space() && !self.scripts.is_exempt {
             self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
         }
-        let level = self.level_of_entry(bytes);
-        self.check_agreed_level(level)?;
-        self.check_level(level)?;
+        let level = Command::level(bytes);
+        let of_entry = self.level_of_entry(bytes, level);
+        self.check_agreed_level(of_entry)?;
+        self.check_level(of_entry)?;
         if Command::needs_versions(bytes) {
             self.check_versions()?;
             self.check_complete()?;
         }
-        // Only a leader proposes it.
-        let needs = if self.raft.is_leader() { command.needs(store) } else { Needs::default() };
+        // A follower needs them only to charge the client for its work.
+        let is_heavy = Command::may_be_heavy(bytes);
+        let needs =
+            if is_heavy || self.raft.is_leader() { command.needs(store) } else { Needs::default() };
         let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
+        let heavy_work = if is_heavy { needs.work } else { 0 };
+        let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = measured_growth
@@ -533,24 +445,21 @@ impl Node {
                     }
                     _ => 0,
                 };
+                let is_of_script = measured_growth.is_some();
                 Checked {
                     answer_bytes,
                     id,
-                    needs,
-                    growth_bytes,
                     doubtful_bytes,
                     earliest_expiry_ms,
-                    is_of_script: measured_growth.is_some(),
+                    is_of_script,
+                    ..checked
                 }
             }
-            Command::Txn(txn) => {
-                let answer_bytes = txn.answer_bytes(store);
-                Checked { answer_bytes, needs, growth_bytes, ..Checked::default() }
-            }
+            Command::Txn(txn) => Checked { answer_bytes: txn.answer_bytes(store), ..checked },
             Command::OpenSession
             | Command::Users(_)
             | Command::Lease(_)
-            | Command::Compact { .. } => Checked { needs, growth_bytes, ..Checked::default() },
+            | Command::Compact { .. } => checked,
         })
     }
 
@@ -586,7 +495,13 @@ impl Node {
 
     /// At the leader: proposes a write, after the removal of the due keys that it would meet.
     #[inline]
-    fn take_write(&mut self, origin: Origin, request: Request, routing: Routing, checked: Checked) {
+    fn take_write(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        routing: Routing,
+        checked: &Checked,
+    ) {
         let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),
@@ -601,10 +516,10 @@ impl Node {
         &mut self,
         origin: Origin,
         mut command: Bytes,
-        checked: Checked,
+        checked: &Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, growth_bytes, doubtful_bytes, earliest_expiry_ms, .. } = checked;
+        let Checked { id, needs, growth_bytes, doubtful_bytes, earliest_expiry_ms, .. } = *checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -615,10 +530,10 @@ impl Node {
             let (index, outcome) = (self.machine.applied(), crate::kv::Outcome::Swapped(false));
             return self.answer_written(origin, Executed { index, outcome });
         }
-        let mut level = Command::level(&command);
+        let mut level = checked.level;
         if let Some(lowered) = self.lowered(&command, level) {
             return match self.check_command(&lowered) {
-                Ok(checked) => self.propose(origin, lowered.into(), checked, caller),
+                Ok(checked) => self.propose(origin, lowered.into(), &checked, caller),
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             };
         }
@@ -641,8 +556,7 @@ impl Node {
         let retry = match caller {
             Caller::Own { client, script } => {
                 let command = script.map_or_else(|| command.suffix(length), |it| it.call.clone());
-                let caller = script.and_then(ScriptRequest::caller);
-                Some(Retry { id: self.next_id(), client, command, caller })
+                Some(Retry { client, command, script: script.map(ScriptRequest::caller) })
             }
             Caller::Peer { .. } | Caller::Untraced => None,
         };
@@ -719,19 +633,9 @@ impl Node {
         self.ids.next()
     }
 
-    /// Whether requests wait for leadership to be settled: it is being handed over, or just was.
-    #[inline]
-    pub(in crate::node) fn is_holding(&self) -> bool {
-        let is_unsettled = self.held.waits_for_leader(self.now_ticks)
-            || (self.held.waits_to_forward(self.now_ticks) && self.traces_requests());
-        self.raft.is_handing_over()
-            || (is_unsettled && self.present_leader().is_none())
-            || (self.raft.is_leader() && (!self.knows_users() || self.may_inherit_space()))
-    }
-
     /// Whether the store of this new leader is full, but entries of its predecessors may still empty it.
     #[inline]
-    fn may_inherit_space(&self) -> bool {
+    pub(in crate::node) fn may_inherit_space(&self) -> bool {
         self.raft.first_own_index() > Some(self.machine.applied() + 1) && self.is_store_full()
     }
 
@@ -739,42 +643,6 @@ impl Node {
     #[inline]
     fn judges_space(&self) -> bool {
         self.raft.is_leader() && !self.may_inherit_space()
-    }
-
-    /// Releases the waiting requests once a leader is known again, or after too long a wait. Checks them
-    /// again, because the state may have changed.
-    pub(in crate::node) fn release_held(&mut self) {
-        self.follow_leader();
-        if !self.mixed.is_empty() {
-            let ready = self.mixed.take_ready(|client| self.order.is_behind(client));
-            self.take_up(ready);
-        }
-        if self.may_release_held() {
-            let until_ticks =
-                if self.present_leader().is_some() { u64::MAX } else { self.now_ticks };
-            for HeldRequest { origin, mut request, routing } in self.held.take_overdue(until_ticks)
-            {
-                match self.check_or_lower(origin, &mut request, routing) {
-                    Ok(checked) => drop(self.route(origin, request, routing, checked)),
-                    Err(failure) => self.answer(origin, Answer::Failed(failure)),
-                }
-            }
-        }
-    }
-
-    /// Clients that can ask another node wait only for the usual length of an election.
-    pub(in crate::node) fn redirect_held(&mut self) {
-        if !self.held.waits_for_leader(self.now_ticks) && self.present_leader().is_none() {
-            for held in self.held.take_if(|held| held.routing == Routing::Redirect) {
-                self.fail_not_leader(held.origin);
-            }
-        }
-    }
-
-    pub(in crate::node) fn may_release_held(&self) -> bool {
-        !self.held.is_empty()
-            && !self.is_holding()
-            && (self.present_leader().is_some() || self.held.has_overdue(self.now_ticks))
     }
 
     pub(in crate::node) fn notice_lost_leadership(&mut self) {
@@ -851,43 +719,8 @@ impl Node {
     }
 }
 
-/// Whether the client goes to another node by itself, and needs no error for that.
-fn follows_redirects(origin: Origin, routing: Routing) -> bool {
-    routing == Routing::Redirect && matches!(origin, Origin::Client { .. })
-}
-
 pub(in crate::node) const OUTCOME_UNKNOWN_ADVICE: &str =
     "it may or may not take effect: read before trying again, or retry it in its session";
-
-/// Memory of a waiting request besides its own bytes: its place in the maps.
-const REQUEST_BYTES: usize = 256;
-/// Memory of each of its keys besides the key's bytes.
-const KEY_BYTES: usize = 32;
-
-/// Memory that a request takes while it waits for its answer, in bytes.
-pub fn request_bytes(request: &Request) -> usize {
-    let keys = |keys: &[Rc<[u8]>]| keys.iter().map(|key| KEY_BYTES + key.len()).sum();
-    let own = match request {
-        Request::Get { key } => key.len(),
-        Request::Write { command } => command.len(),
-        Request::Read(
-            ReadOp::Values(wanted) | ReadOp::Lengths(wanted) | ReadOp::Versions(wanted),
-        ) => keys(wanted),
-        Request::Read(ReadOp::Range(range)) => {
-            let bounds = [Some(&range.start), range.end.as_ref(), range.pattern.as_ref()];
-            bounds.into_iter().flatten().map(|bytes| KEY_BYTES + bytes.len()).sum()
-        }
-        Request::Read(ReadOp::Expiry(key) | ReadOp::Stat(key) | ReadOp::Etcd(key)) => key.len(),
-        Request::Read(ReadOp::Redis(read)) => KEY_BYTES + read.bytes(),
-        Request::Lease(LeaseRequest::KeepAlive { ids }) => size_of_val(ids.as_slice()),
-        Request::Read(ReadOp::RandomKey | ReadOp::Digest)
-        | Request::Digest
-        | Request::Backup(_)
-        | Request::Member(_)
-        | Request::Lease(_) => 0,
-    };
-    REQUEST_BYTES + own
-}
 
 pub(in crate::node) fn failure(code: FailureCode, message: String) -> Failure {
     Failure { code, message, leader: None }

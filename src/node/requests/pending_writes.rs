@@ -92,7 +92,7 @@ impl PendingWrites {
         self.doubtful_bytes -= write.doubtful_bytes;
     }
 
-    pub fn into_values(self) -> impl Iterator<Item = PendingWrite> {
-        self.writes.into_values()
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        self.writes.values().map(|write| write.origin)
     }
 }

@@ -1,13 +1,12 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
 use super::commands::{LongCommands, Unfinished};
-use super::outcomes::Trace;
-use super::sequence::RequestKind;
 use super::*;
-use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
 use crate::kv::redis::Listing;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
+use crate::kv::{Found, RANGE_WORK_MAX};
+use crate::node::pipeline::{RequestKind, Trace};
 use crate::raft::Term;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -90,7 +89,7 @@ impl Reads {
         self.pending.len() + self.searches.len() + self.listings.len() + commands
     }
 
-    pub(super) fn remove(&mut self, id: ReadId) -> Option<Origin> {
+    pub fn remove(&mut self, id: ReadId) -> Option<Origin> {
         let read = self.pending.remove(&id)?;
         self.early.remove(&(read.index, id));
         Some(read.origin)
@@ -122,11 +121,11 @@ impl Reads {
     }
 
     /// Everybody who waits for an answer.
-    pub fn into_origins(self) -> impl Iterator<Item = Origin> {
-        let searches = self.searches.into_iter().map(|search| search.origin);
-        let searches = searches.chain(self.listings.into_iter().map(|(origin, ..)| origin));
-        let commands = self.commands.into_iter().chain(self.starved).map(|(origin, _)| origin);
-        self.pending.into_values().map(|read| read.origin).chain(searches).chain(commands)
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        let searches = self.searches.iter().map(|search| search.origin);
+        let searches = searches.chain(self.listings.iter().map(|(origin, ..)| *origin));
+        let commands = self.commands.iter().chain(&self.starved).map(|(origin, _)| *origin);
+        self.pending.values().map(|read| read.origin).chain(searches).chain(commands)
     }
 }
 
@@ -206,6 +205,17 @@ impl Node {
         value_bytes
     }
 
+    /// The read index for a follower, if this node need not ask others.
+    fn answer_for_follower(&mut self, origin: Origin, request: &Request) -> Option<Answer> {
+        let Origin::Peer { node, .. } = origin else { return None };
+        if !request.is_barrier() {
+            return None;
+        }
+        let index = self.raft.read_index_for(node)?;
+        let leader = number(self.raft.id());
+        Some(Answer::Found { found: Found::Versions(Vec::new()), index, leader })
+    }
+
     /// `None` if the read must wait until this node has proved that it leads: it looks at many keys,
     /// begins a backup, or renews a lease.
     pub(in crate::node) fn carry_out_read(
@@ -269,7 +279,7 @@ impl Node {
 
     /// This node may not lead any more. The read fails, unless it waits for the log (`outcomes.rs`).
     pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
-        if self.forwards.contains(id) || (self.traces_requests() && self.trace_read(id)) {
+        if self.pipelines.is_in_flight(id) || (self.traces_requests() && self.trace_read(id)) {
             return;
         }
         if let Some(origin) = self.reads.remove(id) {
@@ -279,13 +289,8 @@ impl Node {
 
     /// Returns whether it is the read of a client of this node.
     fn trace_read(&mut self, id: ReadId) -> bool {
-        let Some(PendingRead {
-            origin: Origin::Client { ticket, users },
-            own: Some(own),
-            wanted,
-            is_confirmed,
-            ..
-        }) = self.reads.pending.get_mut(&id)
+        let Some(PendingRead { origin, own: Some(own), wanted, is_confirmed, .. }) =
+            self.reads.pending.get_mut(&id)
         else {
             return false;
         };
@@ -294,14 +299,18 @@ impl Node {
             _ => own.request.take().expect("it has left `wanted`"),
         };
         *is_confirmed = false;
-        let (origin, ids, term) = ((*ticket, *users), (id, own.client), own.term);
+        let (origin, term) = (*origin, own.term);
+        let routing = Routing::Forward { client: own.client, after: 0 };
         // Only a leader can answer a search, and no write of its client follows one.
         let next = (RequestKind::of(&request) == RequestKind::Read).then_some(own.last_index + 1);
         match next.filter(|next| *next <= self.machine.applied()) {
             Some(next) if self.raft.log().term_at(next) == Some(term) => self.confirm_read(id),
             Some(_) => return false,
-            None if self.outcomes.has_left(term) => return false,
-            None => self.await_position((next, term), origin, ids, (request, Trace::OwnRead)),
+            None if self.recovery.has_left(term) => return false,
+            None => {
+                let request = Submitted { origin, submission: request.into(), routing };
+                self.put_back_in_doubt(id, request, Trace::OwnRead, term, next);
+            }
         }
         true
     }

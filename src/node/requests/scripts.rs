@@ -5,36 +5,27 @@
 //! never gets into the log.
 //!
 //! A script is *unplaced* until its place in the log is decided. Later requests of the same source wait
-//! behind it in the source's *lane*, mostly within one turn. A source is a client of this node, or a
-//! peer, whose clients the leader cannot tell apart. Other sources go on.
+//! behind it in the source's *lane*, mostly within one turn. A source is a client of any node. All
+//! clients of an older peer count as one. Other sources go on.
 //!
 //! The leader defers the writes of all sources, in the same lanes, only while the log has to be applied:
 //! because a script cannot do without that, or because nothing else can tell whether the store is full.
 
 use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
-use crate::kv::{Answer, FeatureLevel, Outcome, Request, STEP_ANSWER_BYTES};
+use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES};
 use crate::node::growth::counted_bytes;
-use crate::node::{HeldRequest, Node, Origin, Routing, Ticket};
+use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-
-/// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
-/// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
-pub(crate) const SCRIPT_CALL: u8 = 0x3f;
-/// Like `SCRIPT_CALL`, but from version 7 on, for a call with a database, in a pipeline, or with a
-/// transaction.
-pub(crate) const NEWER_SCRIPT_CALL: u8 = 0x3e;
-/// From this version of the protocol on, a leader runs the scripts of its followers.
-const SCRIPTS_VERSION: FeatureLevel = 5;
 
 /// Scripts may take the store beyond its limit by this part of it, or by so many bytes if that is more.
 /// Past that, only those go on that leave it no larger.
 const BEYOND_LIMIT_PART: usize = 16;
 const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
-/// The peer that has forwarded a request, or else the number of the client.
+/// The peer that has forwarded a request, if any, and the number of the client.
 pub(crate) type RequestSource = (Option<NodeId>, u64);
 
 #[derive(Debug, Default)]
@@ -47,7 +38,7 @@ pub(in crate::node) struct ScriptRouting {
     /// How many scripts of each source are unplaced.
     unplaced: BTreeMap<RequestSource, usize>,
     /// The requests that wait, each with the tick at which it came, and how many they are.
-    lanes: BTreeMap<RequestSource, VecDeque<(HeldRequest, u64)>>,
+    lanes: BTreeMap<RequestSource, VecDeque<(Submitted, u64)>>,
     queued: usize,
     /// The term in which this node has begun these two as the leader.
     term: Term,
@@ -65,6 +56,7 @@ pub(crate) struct ScriptRequest {
     origin: Origin,
     routing: Routing,
     pub call: Bytes,
+    needs: Feature,
     /// The [`ScriptRouting::term`] in which it counts as unplaced.
     unplaced_in: Option<Term>,
 }
@@ -108,42 +100,35 @@ impl ScriptRequest {
         matches!(self.origin, Origin::Peer { term: Some(_), .. })
     }
 
-    /// The ticket of its client, if that is one of this node, and the version of the users.
-    pub(super) fn caller(&self) -> Option<(Ticket, Index)> {
-        let Origin::Client { ticket, users } = self.origin else { return None };
-        Some((ticket, users))
+    /// See [`super::outcomes::Retry::script`].
+    pub(super) fn caller(&self) -> (Origin, Feature) {
+        (self.origin, self.needs)
     }
 
     pub fn routing(&self) -> Routing {
         self.routing
     }
 
-    fn into_held(self) -> HeldRequest {
-        let ScriptRequest { origin, routing, call, .. } = self;
-        HeldRequest { origin, request: Request::Write { command: call }, routing }
+    fn into_submitted(self) -> Submitted {
+        let ScriptRequest { origin, routing, call: bytes, needs, .. } = self;
+        Submitted { origin, submission: Submission::Script(ScriptCall { bytes, needs }), routing }
     }
 }
 
 #[inline]
 fn source_of(origin: Origin, routing: Routing) -> RequestSource {
     match (origin, routing) {
-        (Origin::Peer { node, .. }, _) => (Some(node), 0),
+        (Origin::Peer { node, client, .. }, _) => (Some(node), client),
         (Origin::Client { .. }, Routing::Forward { client, .. }) => (None, client),
         (Origin::Client { .. }, Routing::Redirect) => (None, 0),
     }
 }
 
-/// Whether the request is a call that nodes below version 7 do not understand.
-pub(in crate::node) fn is_newer_call(request: &Request) -> bool {
-    matches!(request, Request::Write { command } if command.first() == Some(&NEWER_SCRIPT_CALL))
-}
-
 impl ScriptRouting {
-    #[inline]
-    pub fn is_call(&self, request: &Request) -> bool {
-        matches!(request, Request::Write { command }
-            if matches!(command.first(), Some(&(SCRIPT_CALL | NEWER_SCRIPT_CALL))))
-            && self.is_enabled
+    #[cfg(feature = "simulation")]
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        let queued = self.lanes.values().flatten().map(|(request, _)| request.origin);
+        self.arrived.iter().map(|script| script.origin).chain(queued)
     }
 
     pub fn waiting(&self) -> usize {
@@ -164,27 +149,31 @@ impl ScriptRouting {
 
     /// Whether the request has to wait behind earlier ones of its source.
     #[inline]
-    pub fn is_behind(&self, origin: Origin, request: &Request, routing: Routing) -> bool {
-        self.has_lanes() && self.follows_lane(source_of(origin, routing), request)
+    pub fn is_behind(&self, request: &Submitted) -> bool {
+        self.has_lanes() && self.follows_lane(request)
     }
 
-    fn follows_lane(&self, source: RequestSource, request: &Request) -> bool {
+    fn follows_lane(&self, request: &Submitted) -> bool {
+        let source = source_of(request.origin, request.routing);
+        // The caller runs the scripts of a source in their order.
+        let Some(request) = request.submission.request() else {
+            return self.lanes.contains_key(&source);
+        };
         let sees_keys =
             !matches!(request, Request::Lease(_) | Request::Member(_)) && !request.is_barrier();
-        // The caller runs the scripts of a source in their order, and a peer orders its own reads.
-        let follows_scripts =
-            if request.is_write() { !self.is_call(request) } else { source.0.is_none() };
+        // A peer orders its own reads.
+        let follows_scripts = request.is_write() || source.0.is_none();
         sees_keys
             && (self.lanes.contains_key(&source)
                 || (follows_scripts && self.unplaced.contains_key(&source)))
     }
 
-    pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
+    pub fn take_waiting(&mut self) -> Vec<Submitted> {
         self.unplaced.clear();
         self.queued = 0;
         self.term = 0;
         let queued = std::mem::take(&mut self.lanes).into_values().flatten().map(|(held, _)| held);
-        self.arrived.drain(..).map(ScriptRequest::into_held).chain(queued).collect()
+        self.arrived.drain(..).map(ScriptRequest::into_submitted).chain(queued).collect()
     }
 }
 
@@ -194,17 +183,22 @@ impl Node {
         self.scripts.is_enabled = true;
     }
 
-    pub(in crate::node) fn runs_scripts_under(&self, leader: NodeId) -> bool {
-        let version = self.peers.get(leader).map(|peer| peer.version);
-        leader == self.raft.id() || version.is_some_and(|version| version < SCRIPTS_VERSION)
+    fn runs_scripts_under(&self, leader: NodeId) -> bool {
+        self.peers.contains(leader) && !self.peer_has(leader, Feature::ForwardedScripts)
     }
 
-    pub(in crate::node) fn accept_script(&mut self, origin: Origin, call: Bytes, routing: Routing) {
+    pub(in crate::node) fn accept_script(
+        &mut self,
+        origin: Origin,
+        call: ScriptCall,
+        routing: Routing,
+    ) {
+        let ScriptCall { bytes: call, needs } = call;
         let (id, unplaced_in) = (self.next_id(), self.raft.is_leader().then(|| self.lane_term()));
         if unplaced_in.is_some() {
             *self.scripts.unplaced.entry(source_of(origin, routing)).or_default() += 1;
         }
-        self.scripts.arrived.push(ScriptRequest { id, origin, routing, call, unplaced_in });
+        self.scripts.arrived.push(ScriptRequest { id, origin, routing, call, needs, unplaced_in });
     }
 
     fn lane_term(&mut self) -> Term {
@@ -215,9 +209,9 @@ impl Node {
     }
 
     /// The request waits in the lane of its source. Returns the length of the requested value in bytes.
-    pub(super) fn queue_in_lane(&mut self, held: HeldRequest) -> usize {
+    pub(super) fn queue_in_lane(&mut self, held: Submitted) -> usize {
         self.lane_term();
-        let value_bytes = self.value_bytes(&held.request);
+        let value_bytes = self.value_bytes_of(&held.submission);
         let lane = self.scripts.lanes.entry(source_of(held.origin, held.routing)).or_default();
         lane.push_back((held, self.now_ticks));
         self.scripts.queued += 1;
@@ -242,6 +236,7 @@ impl Node {
     }
 
     /// Whether the lanes are those of a term that this node no longer leads.
+    #[inline]
     pub(crate) fn has_lost_lanes(&self) -> bool {
         self.scripts.has_lanes()
             && !(self.raft.is_leader() && self.raft.term() == self.scripts.term)
@@ -249,7 +244,7 @@ impl Node {
 
     pub(crate) fn script_site(&self) -> ScriptSite {
         match self.raft.leader() {
-            _ if !self.routes_at_once() => ScriptSite::Elsewhere,
+            _ if self.is_holding() => ScriptSite::Elsewhere,
             Some(leader) if leader == self.raft.id() => ScriptSite::Leader(self.raft.term()),
             Some(leader) if self.runs_scripts_under(leader) => ScriptSite::UnderOlderLeader,
             _ => ScriptSite::Elsewhere,
@@ -258,7 +253,7 @@ impl Node {
 
     /// The term of the leader that gets a call now.
     pub(crate) fn script_leader_term(&self) -> Option<Term> {
-        self.present_leader().map(|(_, term)| term)
+        self.present_leader().map(|leader| leader.term)
     }
 
     /// Frees a collection over the next turns, unless somebody shares it.
@@ -329,7 +324,7 @@ impl Node {
         let has_space = growth_bytes == 0 || !self.store_reaches(beyond);
         self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
         match self.check_measured_command(&command, Some(growth_bytes)) {
-            Ok(checked) => self.propose(origin, command, checked, caller),
+            Ok(checked) => self.propose(origin, command, &checked, caller),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
         self.scripts.is_exempt = false;
@@ -359,28 +354,16 @@ impl Node {
     /// The script has had no effect, and scripts run elsewhere now.
     pub(crate) fn reroute_script(&mut self, mut script: ScriptRequest) {
         self.place_script(&mut script);
-        let HeldRequest { origin, request, routing } = script.into_held();
-        self.handle_request(origin, request, routing);
+        self.put_back(script.into_submitted());
     }
 
-    /// Like `reroute_script`, but for all that wait, and for the lanes behind them. They came after the
-    /// requests that are in the log, and before those that this node holds.
+    /// Like `reroute_script`, but for all that wait, and for the lanes behind them.
     pub(crate) fn reroute_scripts(&mut self, scripts: Vec<ScriptRequest>) {
         self.scripts.defers_writes = false;
-        let scripts = scripts.into_iter().map(ScriptRequest::into_held);
-        let mut others = Vec::new();
-        for held in scripts.chain(self.scripts.take_waiting()) {
-            if let Routing::Forward { client, .. } = held.routing {
-                let id = self.next_id();
-                self.mixed.expect(client);
-                self.order.wait(client, id, held);
-            } else {
-                others.push(held);
-            }
+        let scripts = scripts.into_iter().map(ScriptRequest::into_submitted);
+        for request in scripts.chain(self.scripts.take_waiting()) {
+            self.put_back(request);
         }
-        self.held.prepend(others);
-        self.order.unsettle();
-        self.release_held();
     }
 
     pub(crate) fn defers_writes(&self) -> bool {
@@ -429,13 +412,12 @@ impl Node {
     }
 
     /// Returns the first request of a lane if it still has to wait.
-    fn release(&mut self, mut held: HeldRequest, since: u64) -> Option<HeldRequest> {
-        let HeldRequest { origin, ref request, routing } = held;
-        if self.scripts.follows_lane(source_of(origin, routing), request) {
+    fn release(&mut self, mut held: Submitted, since: u64) -> Option<Submitted> {
+        if self.scripts.follows_lane(&held) {
             return Some(held);
         }
         let is_in_doubt =
-            request.is_write() && !self.scripts.is_call(request) && self.is_space_in_doubt();
+            held.submission.request().is_some_and(Request::is_write) && self.is_space_in_doubt();
         // A follower gives up after twice that time, and would not know the outcome.
         if is_in_doubt && self.now_ticks < since + self.config.forward_timeout_ticks / 2 {
             self.defer_writes();
@@ -444,11 +426,11 @@ impl Node {
         let checked = if is_in_doubt {
             Err(overloaded("the writes before this one may fill the store".to_owned()))
         } else {
-            self.check_or_lower(origin, &mut held.request, routing)
+            self.check_or_lower(&mut held)
         };
         match checked {
-            Ok(checked) => drop(self.execute_at_leader(held, checked)),
-            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+            Ok(checked) => drop(self.execute_at_leader(held, &checked)),
+            Err(failure) => self.answer(held.origin, Answer::Failed(failure)),
         }
         None
     }

@@ -11,7 +11,7 @@ use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::waiting::XREAD_OR_IDS;
 use crate::kv::redis::{Invocation, Reading};
 use crate::kv::{Command, KeyAccess, ReadOp, Request, SettingChange, TransactionStep, User};
-use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
+use crate::node::Submission;
 use crate::protocol::binary::scripts::{self, Body, Part};
 use crate::protocol::redis::{Call, Row};
 use crate::util::codec::Reader;
@@ -34,18 +34,22 @@ fn synonyms(name: &str) -> &'static str {
     }
 }
 
-pub(crate) fn readmit_request(user: &User, request: &Request) -> bool {
-    let admit = || check_sets(user, |rules| admit_request(rules, request)).is_ok();
-    match request {
-        Request::Read(op) => readmit_step(user, &op.step()),
-        Request::Write { command }
-            if matches!(command.first(), Some(&(SCRIPT_CALL | NEWER_SCRIPT_CALL))) =>
-        {
-            scripts::Call::decode(command).is_ok_and(|call| match &call.body {
+pub(crate) fn readmit(user: &User, submission: &Submission) -> bool {
+    match submission {
+        Submission::Store(request) => readmit_request(user, request),
+        Submission::Script(call) => {
+            scripts::Call::decode(&call.bytes).is_ok_and(|call| match &call.body {
                 Body::Script(script) => readmit_script(user, &script.keys),
                 Body::Transaction { parts, .. } => parts.iter().all(|it| readmit_part(user, it)),
             })
         }
+    }
+}
+
+fn readmit_request(user: &User, request: &Request) -> bool {
+    let admit = || check_sets(user, |rules| admit_request(rules, request)).is_ok();
+    match request {
+        Request::Read(op) => readmit_step(user, &op.step()),
         Request::Write { command } if SettingChange::is_entry(command) => {
             check_sets(user, |rules| check_subcommand(rules, "config", "set")).is_ok()
         }

@@ -26,7 +26,7 @@ pub use commands::{
 pub(crate) use commands::{
     is_administrator, require_password, require_passwords, short_password_warning,
 };
-pub(crate) use in_flight::{readmit_ops, readmit_request, readmit_row};
+pub(crate) use in_flight::{readmit, readmit_ops, readmit_row};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};

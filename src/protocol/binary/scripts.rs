@@ -6,13 +6,28 @@
 
 use crate::kv::redis::{Db, read_db};
 use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
-pub(super) use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
+use crate::node::{Feature, ScriptCall, Submission};
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::Version;
-use crate::raft::Index;
+use crate::raft::{Bytes, Index};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
+
+/// The first byte of a call. No command of the log begins with it.
+/// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
+pub(super) const SCRIPT_CALL: u8 = 0x3f;
+/// Like `SCRIPT_CALL`, but from version 7 on, for a call with a database, in a pipeline, or with a
+/// transaction.
+pub(super) const NEWER_SCRIPT_CALL: u8 = 0x3e;
+
+/// An encoded [`Call`], as a node takes it.
+#[inline]
+pub(crate) fn submission_of(bytes: Bytes) -> Submission {
+    let is_newer = bytes.first() == Some(&NEWER_SCRIPT_CALL);
+    let needs = if is_newer { Feature::Collections } else { Feature::ForwardedScripts };
+    Submission::Script(ScriptCall { bytes, needs })
+}
 
 /// The outcome of a call without a text, if the node does not know the hash. Nothing was done.
 pub(crate) const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);

@@ -6,9 +6,9 @@ use super::redis::blocking::WaiterId;
 use super::redis::slots::SlotId;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
-use crate::kv::{Command, Request, UsedKey};
+use crate::kv::{Request, UsedKey};
 use crate::net::ConnId;
-use crate::node::{self, Node, RequestKind, Routing, Sequence, Ticket};
+use crate::node::{Node, RequestKind, Routing, Sequence, Submission, Ticket};
 use crate::protocol::redis;
 use crate::server::admission::memory::Total;
 use slab::Slab;
@@ -127,25 +127,28 @@ impl Requests {
         node: &mut Node,
         login: &mut Login,
         recipient: Recipient,
-        request: Request,
+        request: impl Into<Submission>,
         routing: Routing,
     ) -> usize {
-        let request_bytes = node::request_bytes(&request);
-        // A leader finds that out when it checks the request, which saves decoding it here.
-        let work = if node.raft().is_leader() { 0 } else { work_of(&request, node) };
+        let submission: Submission = request.into();
+        let (request_bytes, is_write) = (submission.bytes(), submission.is_write());
         let checked_work = node.checked_work();
-        let is_write = request.is_write();
-        if node.is_eviction_on() && !is_write {
-            touch_keys(node, recipient.reply, &request);
+        if node.is_eviction_on()
+            && !is_write
+            && let Some(read) = submission.request()
+        {
+            touch_keys(node, recipient.reply, read);
         }
         let ticket =
             self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes });
         let answer_bytes = ANSWER_BYTES
-            + match login.must_defer(&request, node, &mut self.work) {
-                true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
-                false => node.request_as(login.authority(node), ticket as Ticket, request, routing),
+            + match submission {
+                Submission::Store(request) if login.must_defer(&request, node, &mut self.work) => {
+                    self.defer(node, ticket as Ticket, login.clone(), request, routing)
+                }
+                _ => node.request_as(login.authority(node), ticket as Ticket, submission, routing),
             };
-        let work = work + node.checked_work().wrapping_sub(checked_work);
+        let work = node.checked_work().wrapping_sub(checked_work);
         self.work += if work > HEAVY_WORK { work } else { 0 };
         self.asked[ticket].answer_bytes = answer_bytes;
         self.awaited_bytes += answer_bytes;
@@ -204,17 +207,6 @@ fn touch_keys(node: &mut Node, reply: ReplyTo, read: &Request) {
     }
 }
 
-/// The work of a write that may cost more than its bytes tell. It depends on the present state of this
-/// node.
-fn work_of(request: &Request, node: &Node) -> u64 {
-    let Request::Write { command } = request else { return 0 };
-    if !Command::may_be_heavy(command) {
-        return 0;
-    }
-    let Ok(command) = Command::decode(command) else { return 0 };
-    command.needs(node.machine().store()).work
-}
-
 impl Context<'_> {
     /// The present command of this connection, as the recipient of an answer.
     #[inline]
@@ -230,7 +222,7 @@ impl Context<'_> {
         kind: RequestKind,
         login: &mut Login,
         recipient: Recipient,
-        request: Request,
+        request: Submission,
         routing: Routing,
     ) -> usize {
         let requests = &mut self.shared.requests;

@@ -125,17 +125,17 @@ impl Node {
     pub(crate) fn registers_pops(&self) -> bool {
         let knows_them = |id| id == self.raft.id() || self.peer_has(id, Feature::RegisteredPops);
         self.has(Feature::RegisteredPops)
-            && self.present_leader().is_some_and(|(id, _)| knows_them(id))
+            && self.present_leader().is_some_and(|leader| knows_them(leader.node))
     }
 
     /// The client waits until the answer with this ticket comes. This node must have applied the state
     /// in which the command has found nothing.
     pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) {
-        let origin = Origin::Client { ticket, users: command.users };
+        let origin = Origin::Client { ticket, users: command.users, arrival: self.next_id() };
         let is_pop = command.request.is_write();
         let place = match self.present_leader().filter(|_| is_pop && self.registers_pops()) {
             None => Place::Here,
-            Some((leader, _)) if leader == self.raft.id() => {
+            Some(leader) if leader.node == self.raft.id() => {
                 Place::Served(self.serve_own(id, origin, &command))
             }
             Some(leader) => Place::Registered(self.register(id, origin, &command, leader)),

@@ -13,6 +13,7 @@ use super::super::outcomes::is_behind_fence;
 use super::super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{ParkedCommand, WaiterId};
 use crate::kv::{Answer, Executed, FailureCode, QueuesChange, Request};
+use crate::node::pipeline::Leadership;
 use crate::node::requests::long_outcomes::LEFT_OUT;
 use crate::node::{ForwardBody, Node, NodeMessage, Origin};
 use crate::raft::{Index, NodeId, Payload, Term, number};
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct Registration {
     waiter: WaiterId,
-    to: (NodeId, Term),
+    to: Leadership,
     log: Logged,
     /// The leader has answered without the outcome, which is too long.
     is_confirmed: bool,
@@ -90,13 +91,14 @@ impl Node {
         waiter: WaiterId,
         origin: Origin,
         command: &ParkedCommand,
-        to: (NodeId, Term),
+        to: Leadership,
     ) -> u64 {
-        let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
+        let version = self.peers.get(to.node).map_or(0, |peer| peer.version);
         let Request::Write { command: pop } = &command.request else { unreachable!("it is a pop") };
         let body = ForwardBody::RegisterPop { waited_ms: command.waited_ms, pop: pop.clone() };
-        let (id, users) = (self.next_id(), self.users_for(to.0, users, &command.request));
-        self.messages.push((to.0, NodeMessage::in_term(to.1, id, users, body)));
+        let (id, users) =
+            (self.next_id(), self.users_for(version, origin.users(), &command.request));
+        self.messages.push((to.node, NodeMessage::in_term(to.term, id, users, body)));
         let log = Logged::Nothing;
         let registration =
             Registration { waiter, to, log, is_confirmed: false, overdue_ticks: None };
@@ -110,7 +112,7 @@ impl Node {
         if it.overdue_ticks.is_some() {
             return;
         }
-        let (leader, term) = it.to;
+        let Leadership { node: leader, term } = it.to;
         let (id, body) = (self.next_id(), ForwardBody::WithdrawPop { registration });
         self.messages.push((leader, NodeMessage::in_term(term, id, 0, body)));
         self.expect_answer_soon(registration);
@@ -122,7 +124,7 @@ impl Node {
     }
 
     /// Whether only a fence can tell what has become of a registration.
-    pub(in crate::node) fn has_registration_in_doubt(&self, leader: (NodeId, Term)) -> bool {
+    pub(in crate::node) fn has_registration_in_doubt(&self, leader: Leadership) -> bool {
         let Registrations { by_id, overdue } = &self.waiters.registrations;
         let mut lost = overdue.iter().take_while(|(ticks, _)| *ticks <= self.now_ticks);
         lost.any(|(_, id)| by_id[id].to == leader)
@@ -131,7 +133,7 @@ impl Node {
     /// The connection to this peer is gone.
     pub(in crate::node) fn doubt_registrations_with(&mut self, peer: NodeId) {
         let registrations = &mut self.waiters.registrations;
-        for id in registrations.ids(|_, it| it.to.0 == peer) {
+        for id in registrations.ids(|_, it| it.to.node == peer) {
             registrations.expect_answer(id, 0);
         }
     }
@@ -154,7 +156,7 @@ impl Node {
         answer: Answer,
     ) -> Option<Answer> {
         let registration = self.waiters.registrations.by_id.get_mut(&id);
-        let Some(it) = registration.filter(|it| from.is_none_or(|from| from == it.to.0)) else {
+        let Some(it) = registration.filter(|it| from.is_none_or(|from| from == it.to.node)) else {
             return Some(answer);
         };
         match answer {
@@ -192,7 +194,8 @@ impl Node {
             return self
                 .resolve_registrations(|other, to| is_behind_fence(other, id) && to == term);
         }
-        let registration = self.waiters.registrations.by_id.get(&id).filter(|it| it.to.1 == term);
+        let registration =
+            self.waiters.registrations.by_id.get(&id).filter(|it| it.to.term == term);
         let (Some(it), Some(executed)) = (registration, executed) else { return };
         if QueuesChange::is_one(envelope.command) {
             return self.end_registration(id, self.release_answer());
@@ -225,10 +228,13 @@ impl Node {
         if let Some(leader) = self.raft.leader().filter(|id| *id != self.raft.id()) {
             let (registrations, queues) = (&mut self.waiters.registrations, self.machine.queues());
             let may_return = |index| queues.deliveries().is_open(index);
-            for id in
-                registrations.ids(|_, it| it.to.1 < term && it.log.index().is_some_and(may_return))
+            for id in registrations
+                .ids(|_, it| it.to.term < term && it.log.index().is_some_and(may_return))
             {
-                registrations.by_id.entry(id).and_modify(|it| it.to = (leader, self.raft.term()));
+                registrations
+                    .by_id
+                    .entry(id)
+                    .and_modify(|it| it.to = Leadership { node: leader, term: self.raft.term() });
                 registrations.expect_answer(id, 0);
             }
         }
@@ -237,14 +243,14 @@ impl Node {
 
     /// No further entry can concern the registrations with these ids and terms.
     pub(in crate::node) fn resolve_registrations(&mut self, is_meant: impl Fn(u64, Term) -> bool) {
-        for id in self.waiters.registrations.ids(|id, it| is_meant(id, it.to.1)) {
+        for id in self.waiters.registrations.ids(|id, it| is_meant(id, it.to.term)) {
             self.resolve_registration(id);
         }
     }
 
     fn resolve_registration(&mut self, id: u64) {
         let Some(it) = self.waiters.registrations.by_id.get_mut(&id) else { return };
-        let leader = number(it.to.0);
+        let leader = number(it.to.node);
         let answer = match std::mem::replace(&mut it.log, Logged::Nothing) {
             Logged::Nothing => self.release_answer(),
             Logged::Outcome(executed) => Answer::of_entry(executed.outcome, executed.index, leader),

@@ -239,7 +239,7 @@ impl Node {
             Ok(_) if !self.is_allowed_still(pop.origin, &pop.request) => {
                 self.answer(pop.origin, Answer::Failed(self.refusal_by_users(pop.origin)));
             }
-            Ok(checked) => self.take_write(pop.origin, request, pop.routing, checked),
+            Ok(checked) => self.take_write(pop.origin, request, pop.routing, &checked),
             Err(failure) => self.answer(pop.origin, Answer::Failed(failure)),
         }
         let index = self.raft.log().last().index;

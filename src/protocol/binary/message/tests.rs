@@ -3,6 +3,7 @@ use crate::kv::{EvictionPolicy, Request};
 use crate::node::{
     CacheSettings, ClockReading, Configured, Forward, ForwardBody, Submission, TermTag,
 };
+use crate::protocol::binary::scripts::submission_of;
 use crate::protocol::redis::Notifications;
 
 fn bytes_of(message: &Message) -> Vec<u8> {
@@ -109,7 +110,7 @@ fn a_forward_names_its_client_before_the_older_fields() {
 fn every_kind_of_forward_has_its_released_bytes_in_every_term() {
     let pop = ForwardBody::RegisterPop { waited_ms: 2, pop: b"pop"[..].into() };
     for (body, documented) in [
-        (ForwardBody::Submission(Submission::Script(b"\x3fa"[..].into())), &b"\x11\x3fa"[..]),
+        (ForwardBody::Submission(submission_of(b"\x3fa"[..].into())), &b"\x11\x3fa"[..]),
         (pop, b"\x11\x3d\0\0\0\0\0\0\0\x02pop"),
         (ForwardBody::WithdrawPop { registration: 3 }, b"\x11\x3c\0\0\0\0\0\0\0\x03"),
         (ForwardBody::Fence, b"\0\0\0\0"),

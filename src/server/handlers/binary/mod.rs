@@ -253,7 +253,7 @@ impl BinaryClient {
         let BinaryClient { sequence, login, owed, .. } = self;
         let recipient = context.recipient(ReplyTo::Request(id));
         owed.answers += 1;
-        owed.bytes += context.submit_in(sequence, kind, login, recipient, request, routing);
+        owed.bytes += context.submit_in(sequence, kind, login, recipient, request.into(), routing);
     }
 
     fn log_in_binary(&mut self, context: &mut Context<'_>, id: u64, wanted: &Credentials) -> Step {

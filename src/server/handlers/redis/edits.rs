@@ -56,7 +56,7 @@ impl Editing {
             self.reply = None;
             return Some(match self.tries > TRIES_MAX {
                 true => Progress::Reply(error_reply(CHANGED)),
-                false => Progress::Ask(self.edit.read(limits)),
+                false => Progress::Ask(self.edit.read(limits).into()),
             });
         };
         if let Some(reply) = self.reply.take() {
@@ -71,13 +71,13 @@ impl Editing {
         if steps.iter().any(|step| step.as_reply().is_some())
             && let Some(logged) = self.logged.take()
         {
-            return Some(Progress::Ask(logged));
+            return Some(Progress::Ask(logged.into()));
         }
         Some(match self.edit.go_on(steps, limits) {
             Ok(Edited::Reply(reply)) => Progress::Reply(reply),
             Ok(Edited::Write { request, reply }) => {
                 self.reply = Some(reply);
-                Progress::Ask(request)
+                Progress::Ask(request.into())
             }
             Err(error) => Progress::Reply(error_reply(&error)),
         })

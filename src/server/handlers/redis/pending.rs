@@ -18,8 +18,8 @@ use super::streamed_replies::Pieces;
 use super::subscriptions::Name;
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
-use crate::kv::{Answer, Request};
-use crate::node::{Node, RequestKind};
+use crate::kv::Answer;
+use crate::node::{Node, RequestKind, Submission};
 use crate::protocol::redis::{Formatter, Published, Reply, Setting, Shape, answer_to_resp};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
@@ -68,7 +68,7 @@ pub enum Pending {
 
 /// What follows an answer to a command that may take several requests.
 pub enum Progress {
-    Ask(Request),
+    Ask(Submission),
     Reply(Vec<u8>),
 }
 
@@ -135,14 +135,15 @@ impl RedisHandler {
         context: &mut Context<'_>,
         pending: Pending,
         kind: RequestKind,
-        request: Request,
+        request: impl Into<Submission>,
     ) {
         self.scripts.repeatable = None;
         let slot = ReplyTo::Slot(self.slots.push(pending));
         let recipient = Recipient { command: self.command, ..context.recipient(slot) };
         let routing = self.sequence.routing(self.info.id);
         let (login, sequence) = (&mut self.info.login, &mut self.sequence);
-        self.awaited_bytes += context.submit_in(sequence, kind, login, recipient, request, routing);
+        self.awaited_bytes +=
+            context.submit_in(sequence, kind, login, recipient, request.into(), routing);
     }
 
     /// Takes in the answer for a slot. Returns the messages of a transaction that has taken effect.

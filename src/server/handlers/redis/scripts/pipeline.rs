@@ -6,9 +6,9 @@
 //! change the order of the connection's commands. A transaction always has its texts.
 
 use super::NO_SCRIPT;
-use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, RequestId};
+use crate::kv::{Answer, Failure, FailureCode, Outcome, RequestId};
 use crate::node::{Feature, Node, RequestKind};
-use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
+use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome, submission_of};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Reply, answer_to_resp};
 use crate::raft::{Bytes, Index, Term};
@@ -130,7 +130,7 @@ impl RedisHandler {
             script.taught_in = Some(term);
         }
         let (kind, slot) = (self.scripts.kind_of_next(session, node), self.slots.next_id());
-        self.submit(context, Pending::Script(Box::new(script)), kind, Request::Write { command });
+        self.submit(context, Pending::Script(Box::new(script)), kind, submission_of(command));
         self.scripts.unanswered += 1;
         self.scripts.repeatable = Some(slot);
     }
@@ -151,7 +151,7 @@ impl RedisHandler {
             && let Some((call, scripts)) = script.without_text.take()
         {
             self.sequence.close();
-            return Progress::Ask(Request::Write { command: with_texts(&call, &scripts) });
+            return Progress::Ask(submission_of(with_texts(&call, &scripts)));
         }
         let ended = outcome.and_then(from_outcome);
         let reply = match (&script.exec, &ended) {

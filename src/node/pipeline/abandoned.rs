@@ -1,17 +1,14 @@
 //! Writes whose clients have left. Each stays in the queue in which it waits, and fails as not done when
 //! it would go to a leader. So it still gets exactly one answer, in its place.
 
+use crate::kv::{Answer, FailureCode};
+use crate::node::requests::failure;
 use crate::node::{Node, Origin, Ticket};
 
 impl Node {
-    /// Whether requests wait for a leader, or may be repeated at the present one.
-    #[inline]
-    pub(crate) fn awaits_leader(&self) -> bool {
-        let leader = self.present_leader();
-        let oldest = self.forwards.by_id.values().next();
-        leader.is_none()
-            || !self.routes_at_once()
-            || oldest.is_some_and(|it| it.is_in_doubt || Some(it.to) != leader)
+    pub(in crate::node) fn fail_abandoned(&mut self, origin: Origin) {
+        let what = "the client has left while its request waited; nothing was done";
+        self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
     }
 
     /// Nobody waits for the answer with this ticket. The caller calls [`Node::release_ticket`] when that
@@ -29,7 +26,7 @@ impl Node {
     }
 
     #[inline]
-    pub(super) fn has_client_left(&self, origin: Origin) -> bool {
+    pub(in crate::node) fn has_client_left(&self, origin: Origin) -> bool {
         !self.abandoned.is_empty()
             && matches!(origin, Origin::Client { ticket, .. } if self.abandoned.contains(&ticket))
     }

@@ -4,9 +4,10 @@
 //! The log keeps the order of writes, and a node carries out reads as they arrive. A node also orders
 //! reads and writes among each other: a read sees the state after the writes before it, and before the
 //! writes after it. A leader does that by [`Raft::read_index`](crate::raft::Raft::read_index), and a
-//! follower in `placed_reads.rs`. So they wait for each other only while the leader changes, at a
+//! follower in `reads.rs`. So they wait for each other only while the leader changes, at a
 //! follower that is far behind, and below feature level 8. Searches wait everywhere.
 
+use super::route::{ReadMode, Route};
 use crate::kv::{Command, QueuesChange, Request};
 use crate::node::{Node, Routing};
 use crate::raft::{Index, Term};
@@ -59,8 +60,6 @@ pub struct Sequence {
     /// The last index of the log when the last write was passed to the node. `Index::MAX`: that write
     /// had no entry yet.
     last_write: Index,
-    /// The node has given none of them a lower id.
-    first_id: u64,
 }
 
 impl Sequence {
@@ -129,19 +128,17 @@ impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
         let is_at_once =
-            self.routes_at_once() && !self.scripts.defers_writes && !self.is_space_in_doubt();
+            !self.is_holding() && !self.scripts.defers_writes && !self.is_space_in_doubt();
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 
-    /// While this stays the same, the node keeps the order between the reads and the writes of a client.
+    /// While this stays the same, the reads and the writes of a client need not wait for each other.
     #[inline]
     pub(crate) fn order_token(&self) -> Option<Term> {
-        if !self.routes_at_once() {
-            None
-        } else if self.raft.is_leader() {
-            Some(self.raft.term())
-        } else {
-            self.may_place_reads().then_some(OF_FOLLOWER | self.order.epoch)
+        match self.choose_route() {
+            Route::Here => Some(self.raft.term()),
+            Route::Leader { to, reads: ReadMode::Placed, .. } => Some(OF_FOLLOWER | to.term),
+            _ => None,
         }
     }
 
@@ -149,45 +146,49 @@ impl Node {
     #[inline]
     pub(crate) fn prepare_order(
         &mut self,
-        sequence: &mut Sequence,
+        sequence: &Sequence,
         kind: RequestKind,
         client: u64,
     ) -> Option<Term> {
-        let token = self.order_token();
-        if sequence.is_empty() {
-            sequence.first_id = self.ids.last() + 1;
-        } else if sequence.kind != Some(kind)
-            && token >= Some(OF_FOLLOWER)
-            && token == sequence.led_term
+        if !sequence.is_empty()
+            && sequence.kind != Some(kind)
+            && let Some(queue) = self.pipelines.of_mut(client)
         {
-            self.place_reads_of(client, sequence.first_id);
+            queue.order_below(u64::MAX);
         }
-        token
+        self.order_token()
+    }
+
+    /// Takes the steps of a Redis connection, for a simulator. Returns false if the request has to wait.
+    #[cfg(feature = "simulation")]
+    pub fn request_in_sequence(
+        &mut self,
+        sequence: &mut Sequence,
+        client: u64,
+        ticket: crate::node::Ticket,
+        request: Request,
+    ) -> bool {
+        let kind = RequestKind::of(&request);
+        if sequence.must_wait(kind, self.order_token()) {
+            return false;
+        }
+        let token = self.prepare_order(sequence, kind, client);
+        self.request(ticket, request, sequence.routing(client));
+        sequence.asked(kind, token, self.last_write_of(client));
+        true
     }
 
     /// The entry that a read of this client has to follow, after its write was passed to the node.
     #[inline]
     pub(crate) fn last_write_of(&self, client: u64) -> Index {
-        if self.scripts.has_lane((None, client)) {
+        let is_unsent = self.pipelines.counts().unsent > 0
+            && self.raft.is_leader()
+            && self.pipelines.of(client).is_some_and(|queue| queue.counts().unsent > 0);
+        if is_unsent || self.scripts.has_lane((None, client)) {
             Index::MAX
         } else {
             self.raft.log().last().index
         }
-    }
-
-    /// Whether a new request goes to a leader at once.
-    pub(crate) fn reaches_leader(&self) -> bool {
-        self.present_leader().is_some() && self.routes_at_once()
-    }
-
-    /// Whether requests fail for lack of a leader.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.present_leader().is_none() && !self.is_holding()
-    }
-
-    /// Whether requests wait for a leader, instead of failing for lack of one.
-    pub(crate) fn waits_for_leader(&self) -> bool {
-        self.is_holding()
     }
 
     /// Whether a read that has to follow this entry would see the present state.
@@ -197,11 +198,6 @@ impl Node {
             && self.raft.read_index() == Some(applied)
             && after.max(self.reads.floor) <= applied
             && !self.machine.is_loading_exclusively()
-    }
-
-    /// Whether a new request is not held.
-    pub(in crate::node) fn routes_at_once(&self) -> bool {
-        !self.is_holding() && self.held.is_empty()
     }
 }
 

@@ -1,0 +1,229 @@
+//! Sends a client's request to the leader, and takes the leader's answer.
+
+use super::queue::{Attempt, Slot, State, Trace};
+use super::{Leadership, not_read};
+use crate::kv::{
+    Answer, Command, Executed, Failure, FailureCode, FeatureLevel, QueuesChange, Request,
+    SettingChange,
+};
+use crate::node::requests::long_outcomes::{LEFT_OUT, LongOutcomes};
+use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::node::{
+    Feature, Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag,
+};
+use crate::raft::{Index, NodeId};
+use std::collections::BTreeMap;
+
+/// Answers to forwarded writes that this node's own entries have to complete.
+#[derive(Debug, Default)]
+pub(in crate::node) struct ForwardedAnswers {
+    /// Those of the leader, by the index that this node has to apply first, and the id of the request.
+    early: BTreeMap<(Index, u64), Answer>,
+    long_outcomes: LongOutcomes,
+    /// See [`Node::answer_when_applied`].
+    all_await_apply: bool,
+}
+
+fn is_left_out(answer: &Answer) -> bool {
+    matches!(answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT)
+}
+
+/// A client hears of a change of users, leases or settings once its node has applied that too. So what
+/// it does next sees the change, and so does the revision in the header of an answer of etcd's. An
+/// outcome that the leader has left out is made by apply.
+fn awaits_apply(submission: &Submission, answer: &Answer) -> bool {
+    let Submission::Store(request @ Request::Write { command }) = submission else {
+        return is_left_out(answer);
+    };
+    (is_left_out(answer) && (request.needs_collections() || !Command::needs_versions(command)))
+        || Command::changes_users(command)
+        || Command::changes_leases(command)
+        || SettingChange::is_entry(command)
+        || QueuesChange::changes_patterns(command)
+}
+
+impl Node {
+    pub(super) fn forward(
+        &mut self,
+        client: u64,
+        request: Submitted,
+        to: Leadership,
+        version: FeatureLevel,
+    ) {
+        let Submitted { origin, ref submission, .. } = request;
+        if !submission.is_known_in(version) {
+            let what = "the leader has an older version, which cannot do this; nothing was done";
+            return self
+                .answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
+        }
+        let is_traced =
+            matches!(submission, Submission::Store(Request::Write { .. }) | Submission::Script(_))
+                && self.traces_requests()
+                && Feature::Envelopes.is_in(version);
+        self.announce_keys_before(client, origin, to.node);
+        let users = self.users_for(version, origin.users(), submission);
+        let body = ForwardBody::Submission(submission.clone());
+        let trace = if is_traced { Trace::Envelope } else { Trace::None };
+        let slot = self.slot_for(request, State::Sent(Attempt { to, trace, logged: None }));
+        let (id, term) = (slot.id, is_traced.then(|| TermTag::of(to.term)));
+        self.pipelines.put(client, slot);
+        self.tally.forwards += 1;
+        let client = if Feature::NamedClients.is_in(version) { client } else { 0 };
+        self.messages
+            .push((to.node, NodeMessage::Forward(Forward { id, client, users, term, body })));
+    }
+
+    /// A leader has answered. If it has stepped down, it has done nothing, and the request goes to the
+    /// next leader.
+    pub(in crate::node) fn forward_answered(&mut self, from: NodeId, id: u64, answer: Answer) {
+        let Some((slot, attempt)) =
+            self.pipelines.in_flight(id).filter(|(_, it)| it.to.node == from)
+        else {
+            if !self.members.take_answer(id, &answer)
+                && let Some(answer) = self.registration_answered(Some(from), id, answer)
+            {
+                self.read_index_answered(from, id, answer);
+            }
+            return;
+        };
+        match &answer {
+            Answer::Written { index, .. }
+                if *index > self.machine.applied()
+                    && (self.forwarded_answers.all_await_apply
+                        || awaits_apply(&slot.submission, &answer)) =>
+            {
+                self.forwarded_answers.early.insert((*index, id), answer);
+            }
+            // A client's barrier is a read index, and needs the same proof (`reads.rs`).
+            Answer::Found { .. }
+                if attempt.to.term != self.raft.term() && slot.submission.is_barrier() =>
+            {
+                if self.traces_requests() {
+                    self.repeat(id);
+                } else {
+                    self.fail_forward(id, "another leader may have been elected");
+                }
+            }
+            Answer::Failed(failure)
+                if attempt.trace == Trace::Envelope
+                    && (slot.is_in_doubt() || failure.code.outcome_is_unknown()) =>
+            {
+                self.pipelines.doubt(id);
+            }
+            Answer::Failed(Failure {
+                code: FailureCode::NotLeader | FailureCode::NoLeader,
+                ..
+            }) => {
+                self.leader_has_left(attempt.to);
+                self.repeat(id);
+            }
+            _ => self.end_forward(id, answer),
+        }
+    }
+
+    /// A request could not be sent to the leader, and never will be.
+    pub fn forward_not_sent(&mut self, id: u64) {
+        let leader = self.pipelines.in_flight(id).map(|(_, attempt)| attempt.to.node);
+        if self.traces_requests() && leader.is_some_and(|leader| !self.peers.contains(leader)) {
+            return self.repeat(id);
+        }
+        let what = "the leader was not reached; nothing was done, try again".to_string();
+        let failure = failure(FailureCode::NoLeader, what);
+        self.read_index_not_sent(id, &failure);
+        if let Some(answer) = self.registration_answered(None, id, Answer::Failed(failure)) {
+            self.end_forward(id, answer);
+        }
+    }
+
+    /// Whether every write is answered only once this node has applied it. Its clients that cache keys
+    /// are then told of the change before the writer can tell them.
+    pub(crate) fn answer_when_applied(&mut self, is_wanted: bool) {
+        self.forwarded_answers.all_await_apply = is_wanted;
+    }
+
+    pub(in crate::node) fn release_early_answers(&mut self) {
+        while let Some(first) = self.forwarded_answers.early.first_entry()
+            && first.key().0 <= self.machine.applied()
+        {
+            let ((_, id), answer) = first.remove_entry();
+            self.end_forward(id, answer);
+        }
+    }
+
+    /// This node has applied a command without an envelope, whose outcome the leader does not send.
+    pub(in crate::node) fn keep_long_outcome(&mut self, command: &[u8], executed: Executed) {
+        let is_same = |slot: &Slot, _: &Attempt| match slot.submission.request() {
+            Some(Request::Write { command: own }) => Command::differs_only_in_stamp(own, command),
+            _ => false,
+        };
+        if let Some(id) = self.pipelines.ids(&is_same).pop() {
+            self.forwarded_answers.long_outcomes.keep(id, executed);
+        }
+    }
+
+    /// The leader can do nothing more with the request. It becomes unsent, unless it is in the log, or
+    /// has lost its place.
+    pub(super) fn repeat(&mut self, id: u64) {
+        let Some((_, &Attempt { trace, ref logged, .. })) = self.pipelines.in_flight(id) else {
+            return;
+        };
+        if logged.is_some() || !self.pipelines.repeat(id, self.deadline_ticks()) {
+            return self.end_forward(id, Answer::Failed(overtaken()));
+        }
+        match trace {
+            Trace::OwnRead => drop(self.reads.remove(id)),
+            Trace::OwnScript(runner) => {
+                self.scripts.repeated.push(runner);
+                self.answers.push((runner, Answer::Failed(overtaken())));
+            }
+            Trace::None | Trace::Envelope | Trace::OwnWrite => {}
+        }
+    }
+
+    /// A request in flight has its final answer.
+    pub(super) fn end_forward(&mut self, id: u64, mut answer: Answer) {
+        let Some((slot, attempt)) = self.pipelines.in_flight(id) else { return };
+        let (origin, trace) = (slot.origin, attempt.trace);
+        if attempt.logged.is_some()
+            && (is_left_out(&answer) || matches!(answer, Answer::Failed(_)))
+            && let Some(logged) = self.pipelines.attempt_mut(id).and_then(|it| it.logged.take())
+        {
+            answer = *logged;
+        }
+        let done_at = match &answer {
+            Answer::Written { index, .. } => Some(*index),
+            Answer::Failed(failure) if !failure.code.outcome_is_unknown() => None,
+            _ => Some(0),
+        };
+        let passed = self.pipelines.end(id, done_at);
+        let long_outcomes = &mut self.forwarded_answers.long_outcomes;
+        long_outcomes.complete(&mut answer);
+        long_outcomes.forget_before(self.pipelines.oldest_id().unwrap_or(u64::MAX));
+        if trace == Trace::OwnRead {
+            self.reads.remove(id);
+        }
+        match trace {
+            Trace::OwnScript(runner) => self.answers.push((runner, answer)),
+            _ => self.answer(origin, answer),
+        }
+        if !passed.is_empty() {
+            self.fail_all(passed, &overtaken());
+        }
+    }
+
+    pub(super) fn fail_forward(&mut self, id: u64, cause: &str) {
+        let Some((slot, _)) = self.pipelines.in_flight(id) else { return };
+        let failure = if slot.submission.is_write() {
+            failure(FailureCode::OutcomeUnknown, format!("{cause}; {OUTCOME_UNKNOWN_ADVICE}"))
+        } else {
+            not_read(cause)
+        };
+        self.end_forward(id, Answer::Failed(failure));
+    }
+}
+
+fn overtaken() -> Failure {
+    let what = "leadership has changed, and the request has lost its place in the order; \
+                nothing was done, try again";
+    failure(FailureCode::NoLeader, what.to_string())
+}
