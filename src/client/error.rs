@@ -1,7 +1,7 @@
 //! Why a request was given up. The first distinction is the one that matters to a caller: the request
 //! was not done, or it may have been done.
 
-use crate::kv::{Refusal, STORE_IS_FULL};
+use crate::kv::{Cause, Refusal, STORE_IS_FULL};
 use std::fmt;
 use std::time::Duration;
 
@@ -139,18 +139,20 @@ impl fmt::Display for ServerReason {
 
 /// Whether a server's message says that the user lacks a permission.
 pub(crate) fn is_denial(message: &str) -> bool {
-    message.contains("NOPERM")
+    Cause::NoPermission.is_quoted_in(message)
 }
 
 /// Whether a server's message is about the login or its permissions.
 #[cfg(feature = "server")]
 pub(crate) fn is_about_access(message: &str) -> bool {
-    is_denial(message) || message.contains("NOAUTH") || message.contains("WRONGPASS")
+    is_denial(message)
+        || Cause::NoLogin.is_quoted_in(message)
+        || Cause::WrongPassword.is_quoted_in(message)
 }
 
 /// Whether a leader has refused because the store is full.
 pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
-    servers.iter().any(|server| server.reason.contains(STORE_IS_FULL))
+    servers.iter().any(|server| Cause::StoreFull.is_quoted_in(&server.reason))
 }
 
 /// `a: reason; b: reason`, in one line.

@@ -11,8 +11,8 @@ use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
 use super::{
-    Blobs, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load, Outcome,
-    QueuesChange, RemoveDue, TimeShift, TimedOp, Transaction, UsersChange,
+    Blobs, EntryKind, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load,
+    Outcome, QueuesChange, RemoveDue, TimeShift, TimedOp, Transaction, UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -382,24 +382,16 @@ impl<'a> Command<'a> {
 
     /// Whether the bytes are something that a log entry may hold.
     pub(crate) fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
-        if Load::is_one(bytes) {
-            Load::decode(bytes).map(drop)
-        } else if FunctionsChange::is_one(bytes) {
-            FunctionsChange::decode(bytes).map(drop)
-        } else if super::SettingChange::is_entry(bytes) {
-            super::SettingChange::of_entry(bytes).map(drop)
-        } else if Eviction::is_one(bytes) {
-            Eviction::decode(bytes).map(drop)
-        } else if TimeShift::is_one(bytes) {
-            TimeShift::decode(bytes).map(drop)
-        } else if RemoveDue::is_one(bytes) {
-            RemoveDue::decode(bytes).map(drop)
-        } else if QueuesChange::is_one(bytes) {
-            QueuesChange::decode(bytes).map(drop)
-        } else if Envelope::is_one(bytes) {
-            Envelope::check_form(bytes)
-        } else {
-            Command::decode(bytes).map(drop)
+        match EntryKind::of(bytes) {
+            EntryKind::Command => Command::decode(bytes).map(drop),
+            EntryKind::Envelope => Envelope::check_form(bytes),
+            EntryKind::Eviction => Eviction::decode(bytes).map(drop),
+            EntryKind::Functions => FunctionsChange::decode(bytes).map(drop),
+            EntryKind::Load => Load::decode(bytes).map(drop),
+            EntryKind::Queues => QueuesChange::decode(bytes).map(drop),
+            EntryKind::RemoveDue => RemoveDue::decode(bytes).map(drop),
+            EntryKind::Settings => super::SettingChange::of_entry(bytes).map(drop),
+            EntryKind::TimeShift => TimeShift::decode(bytes).map(drop),
         }
     }
 
@@ -422,13 +414,7 @@ impl<'a> Command<'a> {
             }
             // Only writes have flags.
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
-            Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
-            Family::Queues => return Err(Malformed("command kind: it changes queues")),
-            Family::Settings => return Err(Malformed("command kind: it changes settings")),
-            Family::Functions => return Err(Malformed("command kind: it changes functions")),
-            Family::RemoveDue | Family::Eviction => {
-                return Err(Malformed("command kind: only a leader makes it"));
-            }
+            Family::Other(_) => return Err(Malformed("command kind: it has a type of its own")),
             Family::OpenSession => return Ok(Command::OpenSession),
             Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
             Family::Lease => return LeaseChange::read(opcode, reader).map(Command::Lease),
@@ -482,13 +468,14 @@ impl<'a> Command<'a> {
         {
             return LARGE_LEVEL;
         }
-        if Load::is_one(bytes) {
+        if EntryKind::of(bytes) == EntryKind::Load {
             return Load::level(bytes);
         }
         let Some(Traits { level: of_opcode, family, .. }) = traits(bytes) else {
             let least = if Envelope::is_dated(bytes) { super::LEVEL_9 } else { LEVEL_8 };
             let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(least);
-            let envelope = Envelope::of(bytes).filter(|it| !Envelope::is_one(it.command));
+            let envelope =
+                Envelope::of(bytes).filter(|it| EntryKind::of(it.command) != EntryKind::Envelope);
             return envelope.map_or(NEWEST_LEVEL, of_envelope);
         };
         if of_opcode >= COLLECTIONS_LEVEL {
@@ -520,16 +507,12 @@ impl<'a> Command<'a> {
     /// Whether it needs the versions of keys.
     pub fn needs_versions(bytes: &[u8]) -> bool {
         traits(bytes).is_some_and(|traits| match traits.family {
-            Family::EtcdTxn | Family::Compact | Family::Load => true,
+            Family::EtcdTxn | Family::Compact | Family::Other(EntryKind::Load) => true,
             Family::OpenSession
             | Family::Write
             | Family::TimedWrite
             | Family::Users
-            | Family::RemoveDue
-            | Family::Eviction
-            | Family::Functions
-            | Family::Queues
-            | Family::Settings
+            | Family::Other(_)
             | Family::Lease => false,
         })
     }

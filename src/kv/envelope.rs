@@ -6,14 +6,14 @@
 //! From feature level 9 on, an envelope may also carry the leader's time, for a command that has no
 //! stamp. Only a restore to a point in time reads that.
 
-use super::{Command, Outcome};
+use super::{Command, EntryKind, Outcome};
 use crate::raft::{Bytes, NodeId, Payload};
 use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The first byte. It is no opcode, so no client can send an envelope.
-const ENVELOPE: u8 = 29;
+pub(super) const ENVELOPE: u8 = 29;
 /// The first byte of an envelope that begins with a time.
-const DATED_ENVELOPE: u8 = 47;
+pub(super) const DATED_ENVELOPE: u8 = 47;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Envelope<'a> {
@@ -28,11 +28,6 @@ pub(crate) struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    #[inline]
-    pub fn is_one(bytes: &[u8]) -> bool {
-        matches!(bytes.first(), Some(&(ENVELOPE | DATED_ENVELOPE)))
-    }
-
     pub(super) fn is_dated(bytes: &[u8]) -> bool {
         bytes.first() == Some(&DATED_ENVELOPE)
     }
@@ -68,7 +63,9 @@ impl<'a> Envelope<'a> {
     /// The envelope of a command in the log, if it has one.
     #[inline]
     pub fn of(bytes: &'a [u8]) -> Option<Self> {
-        Envelope::is_one(bytes).then(|| Envelope::decode(bytes).ok()).flatten()
+        (EntryKind::of(bytes) == EntryKind::Envelope)
+            .then(|| Envelope::decode(bytes).ok())
+            .flatten()
     }
 
     /// A command of the log without its envelope.
@@ -100,7 +97,9 @@ impl<'a> Envelope<'a> {
         }
         match envelope.command {
             [] => Ok(()),
-            command if Envelope::is_one(command) => Err(Malformed("command: two envelopes")),
+            command if EntryKind::of(command) == EntryKind::Envelope => {
+                Err(Malformed("command: two envelopes"))
+            }
             command => Command::check_form(command),
         }
     }

@@ -202,11 +202,6 @@ impl Candidates<'_> {
 pub(crate) struct Eviction<'a>(Vec<(Db, &'a [u8], Index)>);
 
 impl<'a> Eviction<'a> {
-    #[inline]
-    pub fn is_one(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::Evict as u8))
-    }
-
     /// Adds a key to an entry, which may be empty so far.
     pub fn push(command: &mut Vec<u8>, Candidate { db, key, modified, .. }: &Candidate) {
         if command.is_empty() {

@@ -151,12 +151,6 @@ fn put_libraries(out: &mut Vec<u8>, libraries: &[Rc<Library>]) {
 }
 
 impl FunctionsChange {
-    /// Whether a command is such a change. [`super::Command`] decodes all others.
-    #[inline]
-    pub fn is_one(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::ChangeFunctions as u8))
-    }
-
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = vec![Opcode::ChangeFunctions as u8];
         match self {

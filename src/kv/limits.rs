@@ -3,8 +3,8 @@
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
 use super::op::{Longest, Op, Ops, Step};
 use super::{
-    Command, Failure, FailureCode, FunctionsChange, LeaseRequest, Load, QueuesChange, Range,
-    ReadOp, Request, STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
+    Command, EntryKind, Failure, FailureCode, FunctionsChange, LeaseRequest, Load, QueuesChange,
+    Range, ReadOp, Request, STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
 };
 
 /// The limit of a key in etcd's API and below feature level 8, in bytes, unless a flag sets one.
@@ -118,16 +118,18 @@ impl Limits {
                 few("leases", ids.len(), READ_KEYS_MAX)
             }
             Request::Get { key } => within("key", key.len(), self.key_bytes_max),
-            Request::Write { command } if Load::is_one(command) => {
-                self.decode_load(command).map(drop)
-            }
-            Request::Write { command } if FunctionsChange::is_one(command) => {
-                self.check_functions(command)
-            }
-            Request::Write { command } if QueuesChange::is_one(command) => {
-                self.check_queues(command)
-            }
-            Request::Write { command } => self.decode_with(command, counts).map(|_| ()),
+            Request::Write { command } => match EntryKind::of(command) {
+                EntryKind::Load => self.decode_load(command).map(drop),
+                EntryKind::Functions => self.check_functions(command),
+                EntryKind::Queues => self.check_queues(command),
+                // No client may send the other kinds, and decoding refuses them.
+                EntryKind::Command
+                | EntryKind::Settings
+                | EntryKind::Envelope
+                | EntryKind::Eviction
+                | EntryKind::RemoveDue
+                | EntryKind::TimeShift => self.decode_with(command, counts).map(drop),
+            },
             Request::Read(op) => self.check_read(&op.step(), counts),
             Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => Ok(()),
         }

@@ -226,11 +226,6 @@ fn read_items<'a, T>(
 }
 
 impl<'a> Load<'a> {
-    /// Whether a command is a step of a load. [`super::Command`] decodes all others.
-    pub fn is_one(command: &[u8]) -> bool {
-        command.first() == Some(&LOAD)
-    }
-
     /// Whether a step may overtake its neighbours of the same kind.
     pub fn is_unordered(command: &[u8]) -> bool {
         command.get(1 + size_of::<u64>()) == Some(&KEYS)

@@ -1,7 +1,6 @@
 //! The replicated state machine: committed log entries in, outcomes out. The same entries give the same
 //! state and outcomes on every node.
 
-use super::Envelope;
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
@@ -22,6 +21,7 @@ use super::{
     LeaseRequest, Outcome, Queues, QueuesChange, ReadOp, Refusal, RemoveDue, Request, RequestId,
     SettingChange, Settings, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
+use super::{EntryKind, Envelope};
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
 use std::rc::Rc;
@@ -85,42 +85,42 @@ impl Machine {
             self.store.history_mut().begin(revision);
         }
         let bytes = Envelope::command_in(&entry.payload);
-        let executed = match &entry.payload {
-            Payload::Noop => None,
-            Payload::Command(sealed) if bytes.is_empty() && Envelope::is_one(sealed) => None,
-            Payload::Members(membership) => {
+        let executed = match (&entry.payload, EntryKind::of(bytes)) {
+            (Payload::Noop, _) => None,
+            (Payload::Members(membership), _) => {
                 check_members(membership)?;
                 self.set_membership(revision, Rc::clone(membership));
                 None
             }
-            Payload::Command(_) if Load::is_one(bytes) => {
+            // A fence is an envelope without a command.
+            (Payload::Command(sealed), _) if bytes.is_empty() && !sealed.is_empty() => None,
+            (_, EntryKind::Envelope) => return Err(Malformed("command kind")),
+            (_, EntryKind::Load) => {
                 let outcome = self.load(&Load::decode(bytes)?, entry.index)?;
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(_) if RemoveDue::is_one(bytes) || TimeShift::is_one(bytes) => {
+            (_, EntryKind::RemoveDue | EntryKind::TimeShift) => {
                 match self.pass_time(bytes, entry.index)? {
                     Progress::Partly => return Ok(Progress::Partly),
                     Progress::Whole(executed) => executed,
                 }
             }
-            Payload::Command(_) if Eviction::is_one(bytes) && self.is_following() => None,
-            Payload::Command(_) if Eviction::is_one(bytes) => {
+            (_, EntryKind::Eviction) if self.is_following() => None,
+            (_, EntryKind::Eviction) => {
                 let keys = Eviction::decode(bytes)?.apply(&mut self.store, revision);
                 Some(Executed { index: entry.index, outcome: Outcome::Counter(keys) })
             }
-            Payload::Command(_) if FunctionsChange::is_one(bytes) => {
+            (_, EntryKind::Functions) => {
                 let outcome = self.change_functions(bytes, !self.is_following())?;
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(_) if SettingChange::is_entry(bytes) => {
-                Some(self.configure(bytes, entry.index)?)
-            }
-            Payload::Command(_) if QueuesChange::is_one(bytes) => {
+            (_, EntryKind::Settings) => Some(self.configure(bytes, entry.index)?),
+            (_, EntryKind::Queues) => {
                 let at = EntryMoment { index: revision, now_ms: self.clock_ms };
                 let outcome = self.queues.apply(QueuesChange::decode(bytes)?, &mut self.store, at);
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(_) => {
+            (_, EntryKind::Command) => {
                 let outline = self.outline.take();
                 let command = match &outline {
                     Some(outline) => outline.command(bytes),
@@ -154,7 +154,7 @@ impl Machine {
 
     /// Applies a [`RemoveDue`] or a [`TimeShift`].
     fn pass_time(&mut self, command: &[u8], index: Index) -> Result<Progress, Malformed> {
-        if TimeShift::is_one(command) {
+        if EntryKind::of(command) == EntryKind::TimeShift {
             return Ok(self.shift_time(TimeShift::decode(command)?, index));
         }
         if self.is_expiry_suspended() {

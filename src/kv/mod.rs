@@ -39,6 +39,7 @@
 //! - Lua: the log has only the writes of a script, and the code of functions (`functions.rs`).
 
 mod blobs;
+mod cause;
 pub(crate) mod collections;
 mod command;
 mod envelope;
@@ -52,6 +53,7 @@ mod growth;
 mod history;
 mod integer;
 mod key;
+mod kind;
 mod level;
 mod lifetime;
 mod limits;
@@ -83,6 +85,7 @@ mod value;
 mod work;
 
 pub use blobs::Blobs;
+pub(crate) use cause::Cause;
 pub use command::{Command, Condition, RequestId, WriteOp};
 pub(crate) use envelope::Envelope;
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
@@ -100,6 +103,7 @@ pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
 pub use integer::parse_integer;
 pub use key::Key;
+pub(crate) use kind::EntryKind;
 pub(crate) use level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVELS};
 pub use level::{
     FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,

@@ -4,8 +4,8 @@
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
 use super::{
-    COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10,
-    USERS_LEVEL,
+    COLLECTIONS_LEVEL, EntryKind, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9,
+    LEVEL_10, USERS_LEVEL,
 };
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
@@ -20,7 +20,7 @@ macro_rules! opcodes {
 
         impl $name {
             #[inline]
-            pub(crate) fn from_byte(byte: u8) -> Option<Self> {
+            pub(crate) const fn from_byte(byte: u8) -> Option<Self> {
                 match byte {
                     $($byte => Some(Self::$variant),)*
                     _ => None,
@@ -131,18 +131,8 @@ pub(super) enum Family {
     Lease,
     EtcdTxn,
     Compact,
-    /// No variant: it decodes to a [`super::Load`].
-    Load,
-    /// No variant: it decodes to a [`super::FunctionsChange`].
-    Functions,
-    /// No variant: it decodes to some [`super::SettingChange`]s.
-    Settings,
-    /// No variant: it decodes to a [`super::QueuesChange`].
-    Queues,
-    /// No variant: it decodes to an [`super::Eviction`].
-    Eviction,
-    /// No variant: it decodes to a [`super::RemoveDue`] or a [`super::TimeShift`].
-    RemoveDue,
+    /// No variant: it has a type of its own.
+    Other(EntryKind),
 }
 
 /// What a node needs to know about a command before it decodes it.
@@ -184,8 +174,9 @@ impl Opcode {
     }
 
     #[inline]
-    pub(super) fn traits(self) -> Traits {
+    pub(super) const fn traits(self) -> Traits {
         use Cost::{ByLength, ByState};
+        use EntryKind::{Eviction, Functions, Load, Queues, RemoveDue, Settings, TimeShift};
         use Keys::{One, Other};
         let (family, level, keys, cost) = match self {
             Opcode::OpenSession => (Family::OpenSession, FIRST_LEVEL, Other, ByLength),
@@ -214,20 +205,20 @@ impl Opcode {
             Opcode::Redis => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisTransaction => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
-            Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
-            Opcode::ShiftTime => (Family::RemoveDue, super::LEVEL_10, Other, ByLength),
+            Opcode::RemoveDue => (Family::Other(RemoveDue), LEVEL_8, Other, ByLength),
+            Opcode::ShiftTime => (Family::Other(TimeShift), LEVEL_10, Other, ByLength),
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
-            Opcode::ProtectQueues => (Family::Queues, LEVEL_8, Other, ByLength),
-            Opcode::SettleHolds => (Family::Queues, LEVEL_8, Other, ByLength),
+            Opcode::ProtectQueues => (Family::Other(Queues), LEVEL_8, Other, ByLength),
+            Opcode::SettleHolds => (Family::Other(Queues), LEVEL_8, Other, ByLength),
             Opcode::ReturnPop | Opcode::ReleaseHolds | Opcode::Unpark => {
-                (Family::Queues, LEVEL_9, Other, ByLength)
+                (Family::Other(Queues), LEVEL_9, Other, ByLength)
             }
-            Opcode::SettleDeliveries => (Family::Queues, LEVEL_10, Other, ByLength),
-            Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
-            Opcode::Configure => (Family::Settings, LEVEL_10, Other, ByLength),
-            Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
-            Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
+            Opcode::SettleDeliveries => (Family::Other(Queues), LEVEL_10, Other, ByLength),
+            Opcode::ChangeFunctions => (Family::Other(Functions), LEVEL_8, Other, ByLength),
+            Opcode::Configure => (Family::Other(Settings), LEVEL_10, Other, ByLength),
+            Opcode::Evict => (Family::Other(Eviction), LEVEL_8, Other, ByLength),
+            Opcode::Load => (Family::Other(Load), LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }
     }

@@ -304,28 +304,6 @@ pub const STORE_IS_FULL: &str = "the store is full";
 /// Like `STORE_IS_FULL`, but if the users that allowed the request are no longer the present ones.
 pub const USERS_HAVE_CHANGED: &str = "users have changed";
 
-impl Failure {
-    /// Whether the store is full: only requests that make it larger are refused.
-    pub fn is_store_full(&self) -> bool {
-        self.code == FailureCode::Overloaded && self.message.starts_with(STORE_IS_FULL)
-    }
-
-    /// Whether the user may not do it. The message is a whole error of Redis.
-    pub(crate) fn is_denial(&self) -> bool {
-        self.code == FailureCode::NotPossible && self.message.starts_with("NOPERM ")
-    }
-
-    /// Whether the client's login has ended meanwhile. The message is a whole error of Redis.
-    pub(crate) fn needs_login(&self) -> bool {
-        self.code == FailureCode::NotPossible && self.message.starts_with("NOAUTH ")
-    }
-
-    /// Whether the node that the client asked is behind with the users.
-    pub fn is_about_users(&self) -> bool {
-        self.code == FailureCode::Overloaded && self.message.starts_with(USERS_HAVE_CHANGED)
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderHint {
     pub id: NodeId,

@@ -61,11 +61,6 @@ pub(crate) enum SettingChange {
 impl SettingChange {
     const BYTES: usize = 26;
 
-    #[inline]
-    pub fn is_entry(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::Configure as u8))
-    }
-
     pub fn to_entry(changes: &[SettingChange]) -> Vec<u8> {
         let mut out = vec![Opcode::Configure as u8];
         for change in changes {

@@ -9,7 +9,7 @@ use super::redis::{Bounds, Db, Edited, Invocation, Listing, Reading, Run, Sees, 
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    CollectionSize, EntryMoment, Found, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
+    Cause, CollectionSize, EntryMoment, Found, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
     STEPS_MAX, Stamp, StepOutcome, Steps, Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
@@ -524,7 +524,9 @@ impl StepsDone {
         store.add_work(OP_WORK * (1 + op.keys() as u64) + searched);
         match found {
             Ok(found) => Ok(StepOutcome::Found(found)),
-            Err(failure) if failure.is_wrong_type() => Ok(Outcome::wrong_type().into_step()),
+            Err(failure) if failure.cause() == Some(Cause::WrongType) => {
+                Ok(Outcome::wrong_type().into_step())
+            }
             Err(_) => Err(Stop::TooLarge),
         }
     }

@@ -319,12 +319,7 @@ impl<'a> TransactionStep<'a> {
             | Family::Lease
             | Family::EtcdTxn
             | Family::Compact
-            | Family::RemoveDue
-            | Family::Eviction
-            | Family::Functions
-            | Family::Queues
-            | Family::Settings
-            | Family::Load => Err(REFUSED),
+            | Family::Other(_) => Err(REFUSED),
         }
     }
 }

@@ -15,8 +15,8 @@ use super::log_time::LeaderTime;
 use super::snapshot::entry_at;
 use super::{Feature, Node};
 use crate::kv::{
-    Command, EXPIRED_PER_ENTRY_MAX, Envelope, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue, Request,
-    TimeShift, TimedOp, Times, UsedKey, WriteOp,
+    Command, EXPIRED_PER_ENTRY_MAX, EntryKind, Envelope, NEVER_MS, READ_KEYS_MAX, ReadOp,
+    RemoveDue, Request, TimeShift, TimedOp, Times, UsedKey, WriteOp,
 };
 use crate::raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
@@ -141,7 +141,8 @@ impl Node {
             })
         };
         self.expirations.upcoming.extend(last_that(Command::may_set_times).map(|index| (index, 0)));
-        self.expirations.shift = last_that(TimeShift::is_one).unwrap_or(0);
+        self.expirations.shift =
+            last_that(|it| EntryKind::of(it) == EntryKind::TimeShift).unwrap_or(0);
     }
 
     /// This leader has proposed an entry with a stamp, or one that may set expiry times.

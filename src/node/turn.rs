@@ -7,8 +7,9 @@ use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, NodeMessage, Origin, TurnOutput, Unreadable};
 use crate::kv::{
-    Command, Envelope, Eviction, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
-    LOOK_AHEAD_KEYS, Load, LoggedMessage, Outcome, Progress, SettingChange, check_members,
+    Command, EntryKind, Envelope, Eviction, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget,
+    KeyEvent, LOOK_AHEAD_KEYS, Load, LoggedMessage, Outcome, Progress, SettingChange,
+    check_members,
 };
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
@@ -202,15 +203,16 @@ impl Node {
             };
             bytes += cost_bytes;
             let command = Envelope::command_in(&entry.payload);
+            let kind = EntryKind::of(command);
             if let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed {
                 self.tally.expired += u64::from(Command::removes_expired(command)) * keys as u64;
-                self.evictions.count += u64::from(Eviction::is_one(command)) * keys as u64;
+                self.evictions.count += u64::from(kind == EntryKind::Eviction) * keys as u64;
             }
             self.newer.applied(index, level_of_entry(&entry.payload, level));
             has_members |= matches!(entry.payload, Payload::Members(_));
             // The caller follows new settings between two turns, and they hold from the next entry on.
-            upto = if SettingChange::is_entry(command) { index } else { upto };
-            let changes_leases = Command::changes_leases(command) || Load::is_one(command);
+            upto = if kind == EntryKind::Settings { index } else { upto };
+            let changes_leases = Command::changes_leases(command) || kind == EntryKind::Load;
             let is_long = executed
                 .as_ref()
                 .is_some_and(|it| long_outcomes::is_left_out(&entry.payload, &it.outcome, level));
@@ -273,7 +275,9 @@ impl Node {
             return match (payload, executed) {
                 _ if !self.pipelines.has_in_flight() => {}
                 (Payload::Command(command), Some(executed))
-                    if is_long && !Envelope::is_one(command) && !self.recovery.awaits(index) =>
+                    if is_long
+                        && EntryKind::of(command) != EntryKind::Envelope
+                        && !self.recovery.awaits(index) =>
                 {
                     self.keep_long_outcome(command, executed);
                 }

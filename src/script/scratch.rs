@@ -11,8 +11,8 @@ use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
-    Budget, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome, ReadOp,
-    Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
+    ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -406,7 +406,7 @@ impl<'a> Scratch<'a> {
         if let Ok(found) = &found {
             self.clock.take_memory(found.bytes())?;
         }
-        found.or_else(|failure: Failure| match failure.is_wrong_type() {
+        found.or_else(|failure: Failure| match failure.cause() == Some(Cause::WrongType) {
             true => Ok(Found::reply(error_reply(&failure.message))),
             false => Err(format!("ERR {}", failure.message)),
         })

@@ -6,7 +6,7 @@
 
 use crate::kv::op::{Op, Step};
 use crate::kv::redis::signature::Flag;
-use crate::kv::{Command, Envelope, QueuesChange, Request, UsedKey};
+use crate::kv::{Command, EntryKind, Envelope, QueuesChange, Request, UsedKey};
 use crate::raft::{Entry, Index, Payload};
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
@@ -56,7 +56,7 @@ impl Unexecuted {
         if command.is_empty() || Command::removes_expired(command) {
             return !matches!(entry.payload, Payload::Members(_));
         }
-        if QueuesChange::is_one(command) {
+        if EntryKind::of(command) == EntryKind::Queues {
             return match QueuesChange::decode(command) {
                 Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
                 Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),

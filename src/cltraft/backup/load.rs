@@ -7,7 +7,7 @@ use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded, is_about_access};
 use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
-use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+use crate::kv::{Cause, ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -85,7 +85,7 @@ pub(crate) fn abort(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliErr
     let was_incomplete = match client.load(step.to_bytes()) {
         Ok(loaded) => loaded != Loaded::Refused,
         Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. })
-            if !is_about_access(&why) && !why.contains(READ_ONLY_REPLICA) =>
+            if !is_about_access(&why) && !Cause::ReadOnly.is_quoted_in(&why) =>
         {
             return Err(nothing_done(format!(
                 "--abort needs feature level 10: run the restore again, or remove all keys ({why})"

@@ -10,7 +10,7 @@ use crate::cltraft::{Exit, table};
 use crate::json::Object;
 use crate::kv::intents::IntentKind;
 use crate::kv::redis::Db;
-use crate::kv::{AddPolicy, Envelope, FunctionsChange, Load, Machine, Stored};
+use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, Load, Machine, Stored};
 use crate::raft::{Entry, Index};
 use std::collections::BTreeMap;
 
@@ -219,13 +219,14 @@ fn name_of(command: &[u8], change: &EntryChange, removed: &Destruction) -> Optio
     let flush = flushes.into_iter().find(|(name, _)| change.flushed.values().any(|it| it == name));
     let mut intents = change.keys.values().flat_map(|it| &it.intents);
     let is_of_etcd = removed.keys > 1 && intents.any(|it| it.command == "etcd delete");
-    let flushes_functions = FunctionsChange::is_one(command)
+    let flushes_functions = EntryKind::of(command) == EntryKind::Functions
         && matches!(
             FunctionsChange::decode(command),
             Ok(FunctionsChange::Add(AddPolicy::Flush, _))
         );
     let is_large = removed.keys >= LISTED_KEYS_MIN || removed.bytes >= LISTED_BYTES_MIN;
-    let large = if Load::is_one(command) { "restore or import" } else { "removal" };
+    let large =
+        if EntryKind::of(command) == EntryKind::Load { "restore or import" } else { "removal" };
     flush
         .map(|(_, shown)| shown)
         .or(is_of_etcd.then_some("etcd delete"))

@@ -27,8 +27,8 @@ use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
-    AddPolicy, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId, Leases,
-    Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,
+    AddPolicy, Cause, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId,
+    Leases, Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,
     SavedState,
 };
 use crate::raft::Index;
@@ -208,7 +208,7 @@ fn begin(
         Ok(false) => raise_revision(client, above)?,
         Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => {
             // The keys may be the only copy of a Redis, so no message suggests removing them.
-            if why.contains(READ_ONLY_REPLICA) {
+            if Cause::ReadOnly.is_quoted_in(&why) {
                 return Err(CliError::Input(why));
             }
             if keys > 0 && old == OldKeys::Refuse {

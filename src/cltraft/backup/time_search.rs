@@ -31,7 +31,7 @@ impl TimeSearch {
 
     pub fn note(&mut self, entry: &Entry) {
         let command = Envelope::command_in(&entry.payload);
-        let shift = TimeShift::is_one(command).then(|| TimeShift::decode(command).ok()).flatten();
+        let shift = TimeShift::of(command);
         let Some(ms) = shift.map(|it| it.to_ms).or(Envelope::time_of(&entry.payload)) else {
             return;
         };

@@ -9,6 +9,7 @@ use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
 use crate::json::Object;
+use crate::kv::Cause;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use survey::Survey;
 
@@ -141,9 +142,9 @@ pub(super) fn login_advice(reason: &str) -> Option<&'static str> {
 /// What to call a server that has not told its status for this reason.
 pub(super) fn without_status(reason: &str) -> &'static str {
     match reason {
-        _ if reason.contains("NOAUTH") => "needs a login",
-        _ if reason.contains("WRONGPASS") => "refuses the login",
-        _ if reason.contains("NOPERM") => "refuses this user",
+        _ if Cause::NoLogin.is_quoted_in(reason) => "needs a login",
+        _ if Cause::WrongPassword.is_quoted_in(reason) => "refuses the login",
+        _ if Cause::NoPermission.is_quoted_in(reason) => "refuses this user",
         _ => "unreachable",
     }
 }

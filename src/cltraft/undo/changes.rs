@@ -5,7 +5,7 @@ use crate::cltraft::backup::history::apply;
 use crate::kv::collections::{Collection, Type};
 use crate::kv::intents::{Intent, IntentKind, visit_intents};
 use crate::kv::redis::Db;
-use crate::kv::{Envelope, Key, Machine, Outcome, Store, Stored};
+use crate::kv::{Cause, Envelope, Key, Machine, Outcome, Store, Stored};
 use crate::raft::{Entry, Index};
 use std::collections::BTreeMap;
 
@@ -113,7 +113,7 @@ impl EntryChange {
         ) || outcome
             .as_ref()
             .and_then(Outcome::as_reply)
-            .is_some_and(|it| it.starts_with(b"-READONLY"));
+            .is_some_and(|it| Cause::of_reply(it) == Some(Cause::ReadOnly));
         for (key, change) in &mut self.keys {
             change.end_entry(machine.store(), key);
         }

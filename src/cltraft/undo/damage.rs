@@ -163,7 +163,7 @@ impl Damage {
 
     /// After clocks that were ahead, the log reaches some times twice, and the second pass counts.
     fn note_time(&mut self, entry: &Entry, command: &[u8]) {
-        let shift = TimeShift::is_one(command).then(|| TimeShift::decode(command).ok()).flatten();
+        let shift = TimeShift::of(command);
         self.time_ms = match shift {
             Some(shift) => shift.to_ms,
             None => Envelope::time_of(&entry.payload).unwrap_or(0).max(self.time_ms),

@@ -7,7 +7,7 @@ use crate::kv::etcd::{Touch, touched, touched_by_range};
 use crate::kv::op::Op;
 use crate::kv::opcode::{Family, Opcode};
 use crate::kv::redis::Reading;
-use crate::kv::{Command, Load, LoadStep, ReadOp, Record, Request, WriteOp};
+use crate::kv::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request, WriteOp};
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Later than every expiry time.
@@ -21,11 +21,6 @@ pub(crate) struct RemoveDue<'a> {
 }
 
 impl<'a> RemoveDue<'a> {
-    #[inline]
-    pub fn is_one(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::RemoveDue as u8))
-    }
-
     pub fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::new();
         put_u8(&mut out, Opcode::RemoveDue as u8);
@@ -60,7 +55,9 @@ impl Request {
         match self {
             Request::Get { key } => visit(UsedKey::Named(key)),
             Request::Read(op) => op.step().op.visit_keys(visit),
-            Request::Write { command } if Load::is_one(command) => visit(UsedKey::Any),
+            Request::Write { command } if EntryKind::of(command) == EntryKind::Load => {
+                visit(UsedKey::Any)
+            }
             Request::Write { command } => match Command::decode(command) {
                 Ok(Command::Write { op, .. }) => {
                     op.ops().for_each_step(|it| it.op.visit_keys(visit))
@@ -163,7 +160,11 @@ impl Command<'_> {
     /// Whether commands of this kind can advance the log's time, or set expiry times.
     pub(crate) fn may_set_times(command: &[u8]) -> bool {
         let family = Opcode::of(command).map(|opcode| opcode.traits().family);
-        matches!(family, Some(Family::TimedWrite | Family::Load | Family::RemoveDue))
+        matches!(family, Some(Family::TimedWrite))
+            || matches!(
+                EntryKind::of(command),
+                EntryKind::Load | EntryKind::RemoveDue | EntryKind::TimeShift
+            )
             || !crate::kv::QueuesChange::returned_deliveries(command).is_empty()
     }
 }

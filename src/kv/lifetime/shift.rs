@@ -10,7 +10,7 @@ use crate::kv::collections::Type;
 use crate::kv::opcode::Opcode;
 use crate::kv::store::{Data, Store, Stored};
 use crate::kv::units::OP_WORK;
-use crate::kv::{Key, Machine};
+use crate::kv::{EntryKind, Key, Machine};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
 use std::ops::RangeInclusive;
@@ -29,9 +29,9 @@ pub(crate) struct TimeShift {
 }
 
 impl TimeShift {
-    #[inline]
-    pub fn is_one(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::ShiftTime as u8))
+    /// The shift that a command of the log makes, if any.
+    pub fn of(command: &[u8]) -> Option<Self> {
+        (EntryKind::of(command) == EntryKind::TimeShift).then(|| TimeShift::decode(command).ok())?
     }
 
     pub fn to_bytes(self) -> Vec<u8> {

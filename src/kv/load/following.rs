@@ -18,7 +18,7 @@ use crate::kv::etcd::{TouchKind, touched};
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::session::Sessions;
 use crate::kv::{
-    Answer, Command, Failure, FailureCode, FunctionsChange, LeaseChange, Outcome, Store,
+    Answer, Cause, Command, Failure, FailureCode, FunctionsChange, LeaseChange, Outcome, Store,
 };
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
@@ -375,19 +375,11 @@ impl Failure {
     /// Every protocol can report a failure, so an outcome of [`Loads::refusal_of`] becomes one.
     #[inline]
     pub(crate) fn of_refusal(outcome: &Outcome) -> Option<Failure> {
-        match outcome.as_reply()?.strip_prefix(b"-")? {
-            error if error.starts_with(b"READONLY ") => Some(Failure::read_only()),
-            error if error.starts_with(LOADING.as_bytes()) => Some(Failure::loading()),
+        match Cause::of_reply(outcome.as_reply()?)? {
+            Cause::ReadOnly => Some(Failure::read_only()),
+            Cause::Loading => Some(Failure::loading()),
             _ => None,
         }
-    }
-
-    pub(crate) fn is_loading(&self) -> bool {
-        self.code == FailureCode::Overloaded && self.message.starts_with("LOADING ")
-    }
-
-    pub(crate) fn is_read_only(&self) -> bool {
-        self.code == FailureCode::NotPossible && self.message.starts_with("READONLY ")
     }
 }
 

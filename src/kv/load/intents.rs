@@ -9,7 +9,7 @@ use crate::kv::etcd::{TouchKind, is_single_write, touched};
 use crate::kv::following::FollowStep;
 use crate::kv::op::{Op, Report, Step};
 use crate::kv::redis::{DATABASES, Db, Invocation, Reading, database};
-use crate::kv::{Command, parse_integer};
+use crate::kv::{Command, EntryKind, parse_integer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IntentKind {
@@ -53,7 +53,7 @@ type Visit<'v> = &'v mut dyn FnMut(Intent<'_>);
 
 /// Leaves out expiry, eviction, the end of leases, the return of jobs, and the steps of an undo.
 pub(crate) fn visit_intents(command: &[u8], visit: Visit<'_>) {
-    if Load::is_one(command) {
+    if EntryKind::of(command) == EntryKind::Load {
         if let Ok(load) = Load::decode(command) {
             visit_load(&load, visit);
         }

@@ -21,7 +21,7 @@ use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::redis::{DATABASES, Db, add_floats};
 use crate::kv::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
 use crate::kv::{
-    Data, EventClass, ITEM_BYTES, NEVER_MS, Outcome, Stay, Store, Stored, parse_integer,
+    Data, EntryKind, EventClass, ITEM_BYTES, NEVER_MS, Outcome, Stay, Store, Stored, parse_integer,
 };
 use crate::raft::Index;
 use crate::util::codec::{
@@ -214,8 +214,8 @@ impl<'a> Undo<'a> {
     /// The step that a command is, if it is one.
     #[inline]
     pub fn of(command: &'a [u8]) -> Option<Self> {
-        let is_one =
-            Load::is_one(command) && command.get(1 + size_of::<u64>()) == Some(&super::UNDO);
+        let is_one = EntryKind::of(command) == EntryKind::Load
+            && command.get(1 + size_of::<u64>()) == Some(&super::UNDO);
         match is_one.then(|| Load::decode(command)) {
             Some(Ok(Load { step: LoadStep::Undo(undo), .. })) => Some(undo),
             _ => None,

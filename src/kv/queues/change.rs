@@ -33,16 +33,6 @@ impl QueuesChange {
     /// One entry settles the deliveries of so many pops.
     pub const SETTLED_POPS_MAX: usize = 2048;
 
-    /// Whether a command is such a change. [`crate::kv::Command`] decodes all others.
-    #[inline]
-    pub fn is_one(command: &[u8]) -> bool {
-        use Opcode::{
-            ProtectQueues, ReleaseHolds, ReturnPop, SettleDeliveries, SettleHolds, Unpark,
-        };
-        let kinds = [ProtectQueues, SettleHolds, ReturnPop, ReleaseHolds, Unpark, SettleDeliveries];
-        command.first().is_some_and(|first| kinds.map(|it| it as u8).contains(first))
-    }
-
     pub fn is_for_clients(command: &[u8]) -> bool {
         QueuesChange::changes_patterns(command) || command.first() == Some(&(Opcode::Unpark as u8))
     }

@@ -22,6 +22,7 @@ pub(crate) mod parts;
 mod read;
 mod row;
 mod run;
+pub(crate) mod set_options;
 pub(crate) mod signature;
 mod streamed;
 #[cfg(test)]
@@ -31,7 +32,7 @@ mod write;
 
 #[cfg(feature = "server")]
 pub(super) use commands::rdb;
-pub(crate) use commands::{FAMILIES, dump_libraries, dumped_libraries, row_named};
+pub(crate) use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
@@ -47,6 +48,7 @@ pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};
 
 use super::{Answer, Failure, FailureCode, Found, Outcome, StepOutcome};
+use crate::kv::Cause;
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 use std::mem::take;
@@ -97,7 +99,7 @@ impl Outcome {
 
     /// No answer of etcd's begins as an error of RESP does.
     pub(crate) fn is_wrong_type(&self) -> bool {
-        self.as_reply().is_some_and(|reply| reply.starts_with(b"-WRONGTYPE "))
+        self.as_reply().and_then(Cause::of_reply) == Some(Cause::WrongType)
     }
 }
 
@@ -147,9 +149,5 @@ impl Answer {
 impl Failure {
     pub(crate) fn wrong_type() -> Failure {
         Failure { code: FailureCode::NotPossible, message: WRONG_TYPE.to_owned(), leader: None }
-    }
-
-    pub(crate) fn is_wrong_type(&self) -> bool {
-        self.code == FailureCode::NotPossible && self.message == WRONG_TYPE
     }
 }

@@ -3,8 +3,8 @@
 use super::queue::{Attempt, Slot, State, Trace};
 use super::{Leadership, not_read};
 use crate::kv::{
-    Answer, Command, Executed, Failure, FailureCode, FeatureLevel, QueuesChange, Request,
-    SettingChange,
+    Answer, Command, EntryKind, Executed, Failure, FailureCode, FeatureLevel, QueuesChange,
+    Request, SettingChange,
 };
 use crate::node::requests::long_outcomes::{LEFT_OUT, LongOutcomes};
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
@@ -38,7 +38,7 @@ fn awaits_apply(submission: &Submission, answer: &Answer) -> bool {
     (is_left_out(answer) && (request.needs_collections() || !Command::needs_versions(command)))
         || Command::changes_users(command)
         || Command::changes_leases(command)
-        || SettingChange::is_entry(command)
+        || EntryKind::of(command) == EntryKind::Settings
         || QueuesChange::changes_patterns(command)
 }
 

@@ -3,7 +3,8 @@
 //! and so it makes the same outcome itself. The long reply of a script is in that entry.
 
 use crate::kv::{
-    Answer, COLLECTIONS_LEVEL, Command, Envelope, Executed, FeatureLevel, Outcome, Refusal, Request,
+    Answer, COLLECTIONS_LEVEL, Command, EntryKind, Envelope, Executed, FeatureLevel, Outcome,
+    Refusal, Request,
 };
 use crate::node::Feature;
 use crate::raft::{Index, Payload};
@@ -26,7 +27,7 @@ pub(in crate::node) fn is_left_out(
     outcome: &Outcome,
     level: FeatureLevel,
 ) -> bool {
-    let is_traced = || matches!(payload, Payload::Command(bytes) if Envelope::is_one(bytes));
+    let is_traced = || matches!(payload, Payload::Command(bytes) if EntryKind::of(bytes) == EntryKind::Envelope);
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
         && (is_long(Envelope::command_in(payload), outcome)
             || (Feature::LoggedReplies.is_in(level) && outcome.as_reply().is_none() && is_traced()))

@@ -14,7 +14,7 @@ mod undo;
 pub(in crate::node) mod waiters;
 
 use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
+    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
     FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
     MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
     SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
@@ -337,22 +337,27 @@ impl Node {
     #[inline]
     fn check_write(&self, command: &[u8]) -> Result<Checked, Failure> {
         let mut checked = Checked::default();
-        match command {
-            _ if Load::is_one(command) => checked = self.check_load(command)?,
-            _ if FunctionsChange::is_one(command) => self.check_functions(command)?,
-            _ if QueuesChange::is_one(command) => {
+        match EntryKind::of(command) {
+            EntryKind::Load => checked = self.check_load(command)?,
+            EntryKind::Functions => self.check_functions(command)?,
+            EntryKind::Queues => {
                 self.check_agreed_level(Command::level(command))?;
                 self.config.limits.check_queues(command)?;
                 // A key that a delivery brings back may be due at once.
                 checked.earliest_expiry_ms = Command::may_set_times(command).then_some(0);
             }
-            _ if SettingChange::is_entry(command) => {
+            EntryKind::Settings => {
                 self.check_agreed_level(Command::level(command))?;
                 SettingChange::of_entry(command).map_err(|it| {
                     failure(FailureCode::Malformed, format!("{it}; nothing was done"))
                 })?;
             }
-            _ => return self.check_command(command),
+            // Only a leader makes the other kinds, and decoding refuses them.
+            EntryKind::Command
+            | EntryKind::Envelope
+            | EntryKind::Eviction
+            | EntryKind::RemoveDue
+            | EntryKind::TimeShift => return self.check_command(command),
         }
         let heavy_work = if Command::may_be_heavy(command) { checked.needs.work } else { 0 };
         Ok(Checked { level: Command::level(command), heavy_work, ..checked })

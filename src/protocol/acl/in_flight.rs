@@ -50,9 +50,6 @@ fn readmit_request(user: &User, request: &Request) -> bool {
     let admit = || check_sets(user, |rules| admit_request(rules, request)).is_ok();
     match request {
         Request::Read(op) => readmit_step(user, &op.step()),
-        Request::Write { command } if SettingChange::is_entry(command) => {
-            check_sets(user, |rules| check_subcommand(rules, "config", "set")).is_ok()
-        }
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Write { op, .. }) => readmit_ops(user, &op.ops()),
             _ => admit(),

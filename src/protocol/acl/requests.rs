@@ -6,8 +6,8 @@ use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_ran
 use crate::kv::following::FollowStep;
 use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
-    BackupRequest, Command, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest, Load,
-    LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
+    BackupRequest, Command, EntryKind, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest,
+    Load, LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 use crate::protocol::redis::shard_channels::{channel_name, shard_name};
@@ -16,10 +16,9 @@ use crate::protocol::redis::shard_channels::{channel_name, shard_name};
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
 pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
-        Request::Write { command } if Load::is_one(command) || FunctionsChange::is_one(command) => {
-            check_request(user, request)
+        Request::Write { command } if EntryKind::of(command) != EntryKind::Command => {
+            check_entry(user, command)
         }
-        Request::Write { command } if QueuesChange::is_one(command) => check_request(user, request),
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
             // Put, DeleteRange and Lock of etcd's API come as transactions, and need no `EXEC`.
@@ -58,11 +57,11 @@ pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial>
     })
 }
 
-/// Whether the user may send the request, whatever keys leases have.
-pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
-    match request {
-        Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
-        Request::Write { command } if Load::is_one(command) => {
+fn check_entry(user: &User, command: &[u8]) -> Result<(), Denial> {
+    match EntryKind::of(command) {
+        // What cannot be read is refused for that.
+        EntryKind::Command => Command::decode(command).map_or(Ok(()), |it| check_write(user, it)),
+        EntryKind::Load => {
             if let Ok(Load { step: LoadStep::Follow(_), .. }) = Load::decode(command) {
                 check_name(user, "replicaof")?;
                 check_subcommand(user, "function", "restore")?;
@@ -72,23 +71,31 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
             check_subcommand(user, "lease", "grant").and(check_all_keys(user))
         }
         // It can do whatever the other subcommands can.
-        Request::Write { command } if FunctionsChange::is_one(command) => {
-            check_subcommand(user, "function", "restore")
-        }
-        Request::Write { command }
+        EntryKind::Functions => check_subcommand(user, "function", "restore"),
+        EntryKind::Queues
             if QueuesChange::is_for_clients(command)
                 && !QueuesChange::changes_patterns(command) =>
         {
             check_subcommand(user, "queues", "unpark")
         }
-        Request::Write { command } if QueuesChange::is_one(command) => check_subcommand(
-            user, "queues", "protect",
-        )
-        .and(check_subcommand(user, "queues", "unprotect")),
-        // What cannot be read is refused for that.
-        Request::Write { command } => {
-            Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
+        EntryKind::Queues => check_subcommand(user, "queues", "protect").and(check_subcommand(
+            user,
+            "queues",
+            "unprotect",
+        )),
+        EntryKind::Settings => check_subcommand(user, "config", "set"),
+        // Only a leader makes these, and a node refuses them as malformed.
+        EntryKind::Envelope | EntryKind::Eviction | EntryKind::RemoveDue | EntryKind::TimeShift => {
+            Ok(())
         }
+    }
+}
+
+/// Whether the user may send the request, whatever keys leases have.
+pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
+    match request {
+        Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
+        Request::Write { command } => check_entry(user, command),
         Request::Digest => check_name(user, "digest"),
         // A hash of a value can give that value away.
         Request::Read(_) if request.reads_digests() => {
@@ -131,7 +138,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
     let (name, subcommand, key) = match request {
         Request::Member(request) => ("raft", member_subcommand(request), None),
         Request::Backup(BackupRequest::Begin) => return BACKUP.audited(None),
-        Request::Write { command } if Load::is_one(command) => {
+        Request::Write { command } if EntryKind::of(command) == EntryKind::Load => {
             match Load::decode(command).ok()?.step {
                 LoadStep::Begin { .. } => ("flushall", "", None),
                 LoadStep::Leases(_) => ("lease", "grant", None),
@@ -148,10 +155,10 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 | LoadStep::Close => return None,
             }
         }
-        Request::Write { command } if FunctionsChange::is_one(command) => {
+        Request::Write { command } if EntryKind::of(command) == EntryKind::Functions => {
             ("function", "restore", None)
         }
-        Request::Write { command } if QueuesChange::is_one(command) => {
+        Request::Write { command } if EntryKind::of(command) == EntryKind::Queues => {
             match QueuesChange::decode(command) {
                 Ok(QueuesChange::Unprotect(_)) => ("queues", "unprotect", None),
                 Ok(QueuesChange::Unpark(_)) => ("queues", "unpark", None),

@@ -6,7 +6,7 @@
 use super::MessageKind;
 use super::changes::{self, Streamed};
 use crate::kv::{
-    Answer, BackupPart, BackupRequest, Command, Failure, FailureCode, Found, LeaderHint,
+    Answer, BackupPart, BackupRequest, Command, EntryKind, Failure, FailureCode, Found, LeaderHint,
     LeaseRequest, MemberRequest, Outcome, QueuesChange, ReadOp, Request, USER_NAME_BYTES_MAX,
     read_lease_id,
 };
@@ -114,7 +114,7 @@ impl RequestFrame {
         };
         reader.finish("request: bytes after its end")?;
         if let RequestBody::Ask(Request::Write { command }) = &body
-            && QueuesChange::is_one(command)
+            && EntryKind::of(command) == EntryKind::Queues
             && !QueuesChange::is_for_clients(command)
         {
             return Err(Malformed("command kind: only nodes end holds and return pops"));

@@ -13,7 +13,7 @@
 //! has passed: the client's own clock may be a little behind.
 
 use crate::json::Object;
-use crate::kv::{EtcdError, Failure, FailureCode, UserError};
+use crate::kv::{Cause, EtcdError, Failure, FailureCode, UserError};
 use crate::raft::ChangeError;
 use crate::util::codec::Malformed;
 use std::borrow::Cow;
@@ -248,18 +248,21 @@ pub fn status_of_users(error: UserError) -> RpcStatus {
 /// The request did not reach the store, or its answer did not come back.
 pub fn status_of_failure(failure: &Failure) -> RpcStatus {
     let described = |code| RpcStatus { code, message: failure.message.clone().into() };
+    match failure.cause() {
+        Some(Cause::StoreFull) => return RpcStatus::NO_SPACE,
+        // This node hears of the change in a moment.
+        Some(Cause::UsersChanged) => return RpcStatus::NOT_DONE,
+        Some(Cause::Loading) => return described(Code::Unavailable),
+        Some(Cause::NoPermission) => return RpcStatus::PERMISSION_DENIED,
+        Some(Cause::NoLogin) => return RpcStatus::NO_USER,
+        _ => {}
+    }
     match failure.code {
         FailureCode::NotLeader | FailureCode::NoLeader => RpcStatus::NO_LEADER,
         FailureCode::TooLarge => RpcStatus::TOO_LARGE,
         FailureCode::Malformed => described(Code::InvalidArgument),
-        FailureCode::Overloaded if failure.is_store_full() => RpcStatus::NO_SPACE,
-        // This node hears of the change in a moment.
-        FailureCode::Overloaded if failure.is_about_users() => RpcStatus::NOT_DONE,
-        FailureCode::Overloaded if failure.is_loading() => described(Code::Unavailable),
         FailureCode::Overloaded => RpcStatus::TOO_MANY_REQUESTS,
         FailureCode::ShuttingDown => RpcStatus::STOPPED,
-        FailureCode::NotPossible if failure.is_denial() => RpcStatus::PERMISSION_DENIED,
-        FailureCode::NotPossible if failure.needs_login() => RpcStatus::NO_USER,
         FailureCode::NotPossible => described(Code::FailedPrecondition),
         FailureCode::Compacted => RpcStatus::COMPACTED,
         FailureCode::OutcomeUnknown | FailureCode::TimedOut => RpcStatus::TIMED_OUT,
@@ -268,14 +271,12 @@ pub fn status_of_failure(failure: &Failure) -> RpcStatus {
 
 /// The same for a change of the members. Programs know these errors by their words.
 pub fn status_of_member_failure(failure: &Failure) -> RpcStatus {
-    let known = [
-        (ChangeError::WouldLoseQuorum, RpcStatus::TOO_FEW_MEMBERS),
-        (ChangeError::AlreadyVoter, RpcStatus::NO_LEARNER),
-        (ChangeError::NotCaughtUp, RpcStatus::LEARNER_NOT_READY),
-    ];
-    let is_it = |error: &ChangeError| failure.message.contains(&error.to_string());
-    let found = known.into_iter().find(|(error, _)| is_it(error));
-    found.map_or_else(|| status_of_failure(failure), |(_, status)| status)
+    match failure.cause() {
+        Some(Cause::Members(ChangeError::WouldLoseQuorum)) => RpcStatus::TOO_FEW_MEMBERS,
+        Some(Cause::Members(ChangeError::AlreadyVoter)) => RpcStatus::NO_LEARNER,
+        Some(Cause::Members(ChangeError::NotCaughtUp)) => RpcStatus::LEARNER_NOT_READY,
+        _ => status_of_failure(failure),
+    }
 }
 
 #[cfg(test)]

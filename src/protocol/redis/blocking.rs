@@ -7,8 +7,8 @@ use crate::kv::collections::EntryId;
 use crate::kv::redis::waiting::{Awaited, Source, Supply, Wait, XREAD_OR_IDS, is_null};
 use crate::kv::redis::{Invocation, Row, WOULD_WRITE, row_named};
 use crate::kv::{
-    Answer, Blobs, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request, RequestId,
-    StepBuffer, Store, TimedOp, Transaction, WatchedBuffer, WriteOp,
+    Answer, Blobs, Cause, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request,
+    RequestId, StepBuffer, Store, TimedOp, Transaction, WatchedBuffer, WriteOp,
 };
 use crate::raft::Index;
 use std::rc::Rc;
@@ -149,9 +149,7 @@ impl BlockingCommand {
                     self.resolve_ids(&String::from_utf8_lossy(ids));
                     Tried::Nothing(index)
                 }
-                [b'-', error @ ..] if error.starts_with(WOULD_WRITE.as_bytes()) => {
-                    Tried::WouldWrite
-                }
+                _ if Cause::of_reply(&reply) == Some(Cause::WouldWrite) => Tried::WouldWrite,
                 _ => Tried::Reply(reply),
             };
         }

@@ -9,8 +9,9 @@ use super::action::{Action, Parsed, write_request};
 use super::args::Args;
 use crate::kv::redis::{Bounds, Invocation, Keyspace, ReadOnly, Row, Run, WOULD_WRITE, Writable};
 use crate::kv::{
-    Blobs, Command, Condition, EntryMoment, Expiry, Found, Limits, ReadOp, Request, RequestId,
-    StepBuffer, StepOutcome, Store, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
+    Blobs, Cause, Command, Condition, EntryMoment, Expiry, Found, Limits, ReadOp, Request,
+    RequestId, StepBuffer, StepOutcome, Store, TimedOp, Transaction, TransactionStep,
+    WatchedBuffer, WriteOp,
 };
 use crate::raft::Index;
 use std::rc::Rc;
@@ -47,7 +48,7 @@ pub(super) fn edit(args: &mut Args<'_>) -> Parsed {
     };
     let reply = edit.run(&mut ReadOnly(None), args.limits);
     match String::from_utf8_lossy(&reply).trim_end().strip_prefix('-') {
-        Some(error) if error != WOULD_WRITE => Err(error.to_owned()),
+        Some(error) if Cause::of_reply(&reply) != Some(Cause::WouldWrite) => Err(error.to_owned()),
         _ => Ok(Action::Edit(edit)),
     }
 }

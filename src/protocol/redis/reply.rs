@@ -6,8 +6,8 @@ use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, 
 use super::lcs::{LCS_PAIRS_MAX, Lcs, PAIRS_PER_STEP};
 use crate::kv::redis::parts::Part;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request, Stay,
-    StepOutcome, UserError, Value,
+    Answer, Cause, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request,
+    Stay, StepOutcome, UserError, Value,
 };
 use crate::protocol::redis::resp::{
     CRLF, Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
@@ -176,7 +176,8 @@ pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
         // No text command asks for a backup, so another node has made a mistake.
         Answer::Backup { .. } => put_error(out, "ERR a part of a backup came instead of an answer"),
         Answer::Failed(failure)
-            if matches!(reply.shape, Shape::Lcs(_)) && failure.is_wrong_type() =>
+            if matches!(reply.shape, Shape::Lcs(_))
+                && failure.cause() == Some(Cause::WrongType) =>
         {
             put_error(out, LCS_NEEDS_STRINGS);
         }
@@ -457,19 +458,21 @@ pub(crate) fn user_error(error: UserError) -> &'static str {
 }
 
 fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
-    if failure.is_store_full() {
-        // Libraries know this text from Redis.
-        let error =
-            format!("OOM command not allowed when used memory > 'maxmemory'. {}", failure.message);
-        return put_error(out, &error);
-    }
-    if failure.is_denial()
-        || failure.needs_login()
-        || failure.is_wrong_type()
-        || failure.is_read_only()
-        || failure.is_loading()
-    {
-        return put_error(out, &failure.message);
+    match failure.cause() {
+        Some(Cause::StoreFull) => {
+            // Libraries know this text from Redis.
+            let known = "OOM command not allowed when used memory > 'maxmemory'.";
+            return put_error(out, &format!("{known} {}", failure.message));
+        }
+        Some(
+            Cause::Loading
+            | Cause::ReadOnly
+            | Cause::NoLogin
+            | Cause::WrongPassword
+            | Cause::NoPermission
+            | Cause::WrongType,
+        ) => return put_error(out, &failure.message),
+        Some(Cause::UsersChanged | Cause::WouldWrite | Cause::Members(_)) | None => {}
     }
     let word = match failure.code {
         FailureCode::OutcomeUnknown | FailureCode::TimedOut => "INDETERMINATE",

@@ -143,7 +143,11 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
     }
     if count > limits.arguments_max {
         let error = format!("ERR {count} arguments, the limit is {}", limits.arguments_max);
-        return Ok(TextStep::Oversized { error, consumed: at, skip: SkipCommand::new(count, 0) });
+        return Ok(TextStep::Oversized {
+            error,
+            consumed: at,
+            skip: SkipCommand::new(count, 0, Excess::Arguments),
+        });
     }
     let mut args = Vec::with_capacity(count.min(ROOM_FOR_ARGUMENTS));
     while args.len() < count {
@@ -152,8 +156,8 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
         };
         let start = at + header;
         let end = start + length + CRLF.len();
-        if let Err(error) = check_argument(length, end, limits) {
-            let skip = SkipCommand::new(count - args.len() - 1, length + CRLF.len());
+        if let Err((excess, error)) = check_argument(length, end, limits) {
+            let skip = SkipCommand::new(count - args.len() - 1, length + CRLF.len(), excess);
             return Ok(TextStep::Oversized { error, consumed: start, skip });
         }
         let Some(bulk) = inbox.get(start..end) else {
@@ -212,18 +216,17 @@ impl Arrived {
     }
 }
 
-fn check_argument(length: usize, end: usize, limits: &TextLimits) -> Result<(), String> {
+fn check_argument(length: usize, end: usize, limits: &TextLimits) -> Result<(), (Excess, String)> {
     if length > limits.argument_bytes_max {
-        return Err(format!(
-            "ERR argument of {length} bytes, the limit is {} bytes (--value-bytes-max)",
-            limits.argument_bytes_max
-        ));
+        let max = limits.argument_bytes_max;
+        let error =
+            format!("ERR argument of {length} bytes, the limit is {max} bytes (--value-bytes-max)");
+        return Err((Excess::ArgumentBytes, error));
     }
     if end > limits.command_bytes_max {
-        return Err(format!(
-            "ERR command of {end} bytes or more, the limit is {} bytes",
-            limits.command_bytes_max
-        ));
+        let max = limits.command_bytes_max;
+        let error = format!("ERR command of {end} bytes or more, the limit is {max} bytes");
+        return Err((Excess::CommandBytes, error));
     }
     Ok(())
 }
@@ -314,11 +317,20 @@ pub struct SkipCommand {
     /// Arguments whose `$` line has not arrived yet.
     arguments_left: usize,
     argument: Skip,
+    pub(crate) excess: Excess,
+}
+
+/// Which of the [`TextLimits`] a command has passed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Excess {
+    Arguments,
+    ArgumentBytes,
+    CommandBytes,
 }
 
 impl SkipCommand {
-    fn new(arguments_left: usize, bytes: usize) -> Self {
-        SkipCommand { arguments_left, argument: Skip::new(bytes) }
+    fn new(arguments_left: usize, bytes: usize, excess: Excess) -> Self {
+        SkipCommand { arguments_left, excess, argument: Skip::new(bytes) }
     }
 
     pub fn is_done(&self) -> bool {

@@ -4,6 +4,7 @@ use super::hash_expiry::TimeForm;
 use super::prelude::*;
 use super::strings::string;
 use crate::kv::redis::context::Change;
+use crate::kv::redis::set_options::{Comparison, Lifetime, SetOptions};
 use crate::kv::store::EventClass;
 use crate::kv::{KeyAccess, Stay};
 use xxhash_rust::xxh3::xxh3_64;
@@ -47,25 +48,7 @@ async fn digest(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(cx.bulk(digest_of(&value).as_bytes()))
 }
 
-/// How an argument is compared with the value of a key.
-#[derive(Clone, Copy, PartialEq)]
-struct Comparison {
-    is_of_digest: bool,
-    wants_equal: bool,
-}
-
 impl Comparison {
-    fn of_option(option: &[u8]) -> Option<Comparison> {
-        let (is_of_digest, wants_equal) = match option {
-            b"ifeq" => (false, true),
-            b"ifne" => (false, false),
-            b"ifdeq" => (true, true),
-            b"ifdne" => (true, false),
-            _ => return None,
-        };
-        Some(Comparison { is_of_digest, wants_equal })
-    }
-
     /// As in Redis, a digest is only checked if there is a value to compare it with.
     fn holds(self, cx: &Context, value: Option<&[u8]>, argument: &[u8]) -> Result<bool, String> {
         cx.add_work(value.map_or(0, <[u8]>::len) as u64);
@@ -83,52 +66,20 @@ impl Comparison {
     }
 }
 
-#[derive(Default)]
-struct Options<'a> {
-    /// `NX` or `XX`: whether the keys must exist.
-    must_exist: Option<bool>,
-    comparison: Option<(Comparison, &'a [u8])>,
-    wants_old: bool,
-    keeps_stay: bool,
-    /// In milliseconds of Unix time.
-    expires_at: Option<u64>,
-}
-
-/// An option may be repeated, and then its last value counts. Only `SET` has comparisons and `GET`.
-fn options<'a>(cx: &Context, args: &mut Args<'a>, is_set: bool) -> Result<Options<'a>, String> {
-    let (mut options, mut time) = (Options::default(), None);
-    while let Some(option) = args.option() {
-        let Options { must_exist, comparison, wants_old, keeps_stay, .. } = &mut options;
-        match (&*option, Comparison::of_option(&option), TimeForm::of_option(&option)) {
-            (b"nx", ..) if comparison.is_none() && *must_exist != Some(true) => {
-                *must_exist = Some(false);
-            }
-            (b"xx", ..) if comparison.is_none() && *must_exist != Some(false) => {
-                *must_exist = Some(true);
-            }
-            (b"get", ..) if is_set => *wants_old = true,
-            (b"keepttl", ..) if time.is_none() => *keeps_stay = true,
-            (_, Some(new), _)
-                if is_set
-                    && must_exist.is_none()
-                    && comparison.is_none_or(|(old, _)| old == new) =>
-            {
-                *comparison = Some((new, args.value()?));
-            }
-            (.., Some(new)) if !*keeps_stay && time.is_none_or(|(old, _)| old == new) => {
-                time = Some((new, args.value()?));
-            }
-            _ => return Err(syntax_error()),
-        }
-    }
-    if let Some((form, number)) = time {
-        let is_positive = integer(number)? > 0;
-        let at_ms =
-            form.of_word(number, cx.now_ms).filter(|at| is_positive && *at <= i64::MAX as u64);
-        let invalid = || format!("ERR invalid expire time in '{}' command", args.name);
-        options.expires_at = Some(at_ms.ok_or_else(invalid)?);
-    }
-    Ok(options)
+/// The expiry time that the options give, in milliseconds of Unix time. Only the typed `SET` has leases.
+fn expires_at(
+    cx: &Context,
+    options: &SetOptions<'_>,
+    command: &str,
+) -> Result<Option<u64>, String> {
+    let (form, number) = match options.lifetime {
+        None | Some(Lifetime::Keep) => return Ok(None),
+        Some(Lifetime::Lease(_)) => return Err(syntax_error()),
+        Some(Lifetime::Time(form, number)) => (form, number),
+    };
+    let is_positive = integer(number)? > 0;
+    let at_ms = form.of_word(number, cx.now_ms).filter(|at| is_positive && *at <= i64::MAX as u64);
+    at_ms.map(Some).ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
 }
 
 fn delete(cx: &Context, key: &[u8]) {
@@ -137,21 +88,29 @@ fn delete(cx: &Context, key: &[u8]) {
 }
 
 /// `old` is the stay of the key, if it exists.
-fn write(cx: &Context, (key, value): (&[u8], &[u8]), old: Option<Stay>, options: &Options<'_>) {
-    let stay = match options.expires_at {
+fn write(
+    cx: &Context,
+    (key, value): (&[u8], &[u8]),
+    old: Option<Stay>,
+    options: &SetOptions<'_>,
+    expires_at: Option<u64>,
+) {
+    let keeps_stay = matches!(options.lifetime, Some(Lifetime::Keep));
+    let stay = match expires_at {
         Some(at_ms) if at_ms <= cx.now_ms => return old.into_iter().for_each(|_| delete(cx, key)),
         Some(at_ms) => Stay::until(at_ms),
-        None => old.filter(|_| options.keeps_stay).unwrap_or(Stay::FOREVER),
+        None => old.filter(|_| keeps_stay).unwrap_or(Stay::FOREVER),
     };
     super::strings::set(cx, key, (value, stay), "set");
-    if options.expires_at.is_some() {
+    if expires_at.is_some() {
         cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "expire"));
     }
 }
 
 async fn set(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, value] = args.take()?;
-    let options = options(cx, &mut args, true)?;
+    let options = SetOptions::parse(&mut args)?;
+    let expires_at = expires_at(cx, &options, args.name)?;
     let (comparison, argument) = options.comparison.ok_or_else(syntax_error)?;
     let (old, stay) = string(cx, key).await?;
     let holds = comparison.holds(cx, old.as_deref(), argument)?;
@@ -162,7 +121,7 @@ async fn set(cx: &Context, mut args: Args<'_>) -> Done {
         false => cx.null(),
     };
     if holds {
-        write(cx, (key, value), old.map(|_| stay), &options);
+        write(cx, (key, value), old.map(|_| stay), &options, expires_at);
     }
     Ok(Replied)
 }
@@ -173,7 +132,11 @@ async fn msetex(cx: &Context, mut args: Args<'_>) -> Done {
     let count = integer_at_least(count, 1, NOT_A_COUNT)?;
     i32::try_from(count).map_err(|_| NOT_A_COUNT)?;
     let words = args.several(2 * count).ok_or("ERR wrong number of key-value pairs")?;
-    let (options, (pairs, _)) = (options(cx, &mut args, false)?, words.as_chunks());
+    let (options, (pairs, _)) = (SetOptions::parse(&mut args)?, words.as_chunks());
+    if options.wants_old || options.comparison.is_some() {
+        return Err(syntax_error());
+    }
+    let expires_at = expires_at(cx, &options, args.name)?;
     if let Some(must_exist) = options.must_exist {
         for [key, _] in pairs {
             if cx.look(key).await.is_some() != must_exist {
@@ -184,7 +147,7 @@ async fn msetex(cx: &Context, mut args: Args<'_>) -> Done {
     }
     for [key, value] in pairs {
         let old = cx.look(key).await.map(|stored| stored.stay);
-        write(cx, (key, value), old, &options);
+        write(cx, (key, value), old, &options, expires_at);
         cx.search(key.len()).await;
     }
     Ok(cx.flag(true))

@@ -90,8 +90,8 @@ const DELETED: i64 = 2;
 
 #[derive(Clone, Copy, PartialEq)]
 pub struct TimeForm {
-    unit_ms: u64,
-    is_absolute: bool,
+    pub unit_ms: u64,
+    pub is_absolute: bool,
 }
 
 impl TimeForm {
@@ -114,7 +114,12 @@ impl TimeForm {
     }
 
     pub fn of_option(option: &[u8]) -> Option<TimeForm> {
-        match &*Keyword::new(option) {
+        TimeForm::of_keyword(&Keyword::new(option))
+    }
+
+    #[inline]
+    pub fn of_keyword(option: &Keyword) -> Option<TimeForm> {
+        match &**option {
             b"ex" => Some(TimeForm::SECONDS),
             b"px" => Some(TimeForm::MILLISECONDS),
             b"exat" => Some(TimeForm::UNIX_SECONDS),

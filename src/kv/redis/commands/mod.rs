@@ -34,6 +34,7 @@ mod swap;
 
 #[cfg(feature = "server")]
 pub(in crate::kv) use dump::file as rdb;
+pub(crate) use hash_expiry::TimeForm;
 
 use super::args::Args;
 use super::context::{Context, Done};

@@ -12,7 +12,7 @@
 use super::super::outcomes::is_behind_fence;
 use super::super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{ParkedCommand, WaiterId};
-use crate::kv::{Answer, Executed, FailureCode, QueuesChange, Request};
+use crate::kv::{Answer, EntryKind, Executed, FailureCode, QueuesChange, Request};
 use crate::node::pipeline::Leadership;
 use crate::node::requests::long_outcomes::LEFT_OUT;
 use crate::node::{ForwardBody, Node, NodeMessage, Origin};
@@ -197,7 +197,7 @@ impl Node {
         let registration =
             self.waiters.registrations.by_id.get(&id).filter(|it| it.to.term == term);
         let (Some(it), Some(executed)) = (registration, executed) else { return };
-        if QueuesChange::is_one(envelope.command) {
+        if EntryKind::of(envelope.command) == EntryKind::Queues {
             return self.end_registration(id, self.release_answer());
         }
         let (awaited, is_confirmed) =

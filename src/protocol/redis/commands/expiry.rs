@@ -1,6 +1,7 @@
 //! Commands that set or read expiry times.
 
 use super::prelude::*;
+use crate::kv::redis::TimeForm;
 use crate::kv::{Expiry, Found, ReadOp, Request, StepOutcome, TimeCondition, TimedOp};
 use crate::protocol::redis::Format;
 use crate::protocol::redis::resp::{put_error, put_null};
@@ -10,32 +11,32 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     command("expire", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
-        |args| expire(args, Unit::SECONDS))
+        |args| expire(args, TimeForm::SECONDS))
         .doc("EXPIRE key seconds [NX|XX|GT|LT]", "let a key expire after some time: 1 if so, else 0"),
     command("pexpire", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
-        |args| expire(args, Unit::MILLISECONDS))
+        |args| expire(args, TimeForm::MILLISECONDS))
         .doc("PEXPIRE key milliseconds [NX|XX|GT|LT]", "the same in milliseconds"),
     command("expireat", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
-        |args| expire(args, Unit::UNIX_SECONDS))
+        |args| expire(args, TimeForm::UNIX_SECONDS))
         .doc("EXPIREAT key unix-seconds [NX|XX|GT|LT]", "let a key expire at a time: 1 if so, else 0"),
     command("pexpireat", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
-        |args| expire(args, Unit::UNIX_MILLISECONDS))
+        |args| expire(args, TimeForm::UNIX_MILLISECONDS))
         .doc("PEXPIREAT key unix-milliseconds [NX|XX|GT|LT]", "the same in milliseconds"),
     command("persist", exactly(1), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
         persist)
         .doc("PERSIST key", "remove the expiry time: 1 if there was one, else 0")
         .differs("Takes the key away from its lease, too."),
     command("ttl", exactly(1), Anywhere, "readonly short_reply no_touch @keyspace @read @fast",
-        &[key(0, Read)], |args| ttl(args, Unit::SECONDS))
+        &[key(0, Read)], |args| ttl(args, TimeForm::SECONDS))
         .doc("TTL key", "the seconds until a key expires; -1: never, -2: no such key"),
     command("pttl", exactly(1), Anywhere, "readonly short_reply no_touch @keyspace @read @fast",
-        &[key(0, Read)], |args| ttl(args, Unit::MILLISECONDS))
+        &[key(0, Read)], |args| ttl(args, TimeForm::MILLISECONDS))
         .doc("PTTL key", "the same in milliseconds"),
     command("expiretime", exactly(1), Anywhere, "readonly no_touch @keyspace @read @fast",
-        &[key(0, Read)], |args| ttl(args, Unit::UNIX_SECONDS))
+        &[key(0, Read)], |args| ttl(args, TimeForm::UNIX_SECONDS))
         .doc("EXPIRETIME key", "the time at which a key expires; -1: never, -2: no such key"),
     command("pexpiretime", exactly(1), Anywhere, "readonly no_touch @keyspace @read @fast",
-        &[key(0, Read)], |args| ttl(args, Unit::UNIX_MILLISECONDS))
+        &[key(0, Read)], |args| ttl(args, TimeForm::UNIX_MILLISECONDS))
         .doc("PEXPIRETIME key", "the same in milliseconds"),
 ];
 
@@ -65,34 +66,8 @@ impl Time {
     }
 }
 
-/// How to read a number as a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Unit {
-    pub in_seconds: bool,
-    /// Unix time, not a time from now on.
-    pub is_absolute: bool,
-}
-
-impl Unit {
-    pub const SECONDS: Unit = Unit { in_seconds: true, is_absolute: false };
-    pub const MILLISECONDS: Unit = Unit { in_seconds: false, is_absolute: false };
-    const UNIX_SECONDS: Unit = Unit { in_seconds: true, is_absolute: true };
-    const UNIX_MILLISECONDS: Unit = Unit { in_seconds: false, is_absolute: true };
-
-    /// The unit of the number that follows this option.
-    pub fn of_option(option: &Keyword) -> Option<Unit> {
-        match &**option {
-            b"ex" => Some(Unit::SECONDS),
-            b"px" => Some(Unit::MILLISECONDS),
-            b"exat" => Some(Unit::UNIX_SECONDS),
-            b"pxat" => Some(Unit::UNIX_MILLISECONDS),
-            _ => None,
-        }
-    }
-}
-
 /// An expiry time for a write or `GETEX`. It must be above 0, and after 1970.
-pub(super) fn positive(number: &[u8], unit: Unit, command: &str) -> Result<Expiry, String> {
+pub(super) fn positive(number: &[u8], unit: TimeForm, command: &str) -> Result<Expiry, String> {
     let number = integer(number)?;
     if number <= 0 {
         return Err(invalid_time(command));
@@ -101,8 +76,8 @@ pub(super) fn positive(number: &[u8], unit: Unit, command: &str) -> Result<Expir
 }
 
 /// Times in the past are allowed.
-fn any_expiry(number: i64, unit: Unit, command: &str) -> Result<Expiry, String> {
-    let factor = if unit.in_seconds { 1000 } else { 1 };
+fn any_expiry(number: i64, unit: TimeForm, command: &str) -> Result<Expiry, String> {
+    let factor = unit.unit_ms as i64;
     let ms = number.checked_mul(factor).ok_or_else(|| invalid_time(command))?;
     match unit.is_absolute {
         true => Ok(Expiry::At(ms)),
@@ -116,7 +91,7 @@ fn invalid_time(command: &str) -> String {
 }
 
 /// As in Redis, options are checked before the number.
-fn expire(args: &mut Args<'_>, unit: Unit) -> Parsed {
+fn expire(args: &mut Args<'_>, unit: TimeForm) -> Parsed {
     let [key, number] = args.take()?;
     let condition = time_condition(args.rest())?;
     let expiry = any_expiry(integer(number)?, unit, args.name)?;
@@ -161,9 +136,9 @@ fn persist(args: &mut Args<'_>) -> Parsed {
     write_timed(TimedOp::Expire { key, expiry, condition, get: false }, Shape::Flag)
 }
 
-fn ttl(args: &mut Args<'_>, unit: Unit) -> Parsed {
+fn ttl(args: &mut Args<'_>, unit: TimeForm) -> Parsed {
     let [key] = args.take()?;
-    let time = Time { is_left: !unit.is_absolute, in_seconds: unit.in_seconds };
+    let time = Time { is_left: !unit.is_absolute, in_seconds: unit.unit_ms == 1000 };
     read(ReadOp::Expiry(key.into()), Shape::Time(time))
 }
 
@@ -182,7 +157,7 @@ fn fail_if_exists(key: &[u8], error: String) -> Parsed {
 pub(super) fn getex(args: &mut Args<'_>) -> Parsed {
     let [key] = args.take()?;
     let options = args.rest();
-    let unit = |option: &[u8]| Unit::of_option(&Keyword::new(option));
+    let unit = |option: &[u8]| TimeForm::of_keyword(&Keyword::new(option));
     let expiry = match options {
         [] => return ask(Request::Get { key: key.into() }, Shape::Plain),
         _ if options.iter().all(|option| option.eq_ignore_ascii_case(b"persist")) => Expiry::Never,

@@ -1,9 +1,11 @@
 //! Commands on strings and their bits. Each write is one log entry, however many keys it has.
 
-use super::expiry::{self, Unit};
+use super::expiry;
 use super::leases::lease_id;
 use super::prelude::*;
+use crate::kv::redis::TimeForm;
 use crate::kv::redis::parts::{self, Part};
+use crate::kv::redis::set_options::{Comparison, Lifetime, SetOptions};
 use crate::kv::{Blobs, Condition, Expiry, KeyAccess, LEVEL_9, ReadOp, Request, TimedOp, WriteOp};
 use crate::protocol::redis::{edits, lcs};
 
@@ -19,10 +21,10 @@ const ROWS: &[Row] = &[
         .differs("`IFNE`, `IFDEQ` and `IFDNE` need feature level 8, and do not go with `LEASE`.")
         .also_logged(),
     command("setex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
-        |args| set_expiring(args, Unit::SECONDS))
+        |args| set_expiring(args, TimeForm::SECONDS))
         .doc("SETEX key seconds value", "store a value for some seconds"),
     command("psetex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
-        |args| set_expiring(args, Unit::MILLISECONDS))
+        |args| set_expiring(args, TimeForm::MILLISECONDS))
         .doc("PSETEX key milliseconds value", "store a value for some milliseconds"),
     command("setnx", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)], setnx)
         .doc("SETNX key value", "store a value if the key does not exist: 1 if so, else 0"),
@@ -86,67 +88,26 @@ fn set(args: &mut Args<'_>) -> Parsed {
     if args.is_empty() {
         return write(WriteOp::Put { key, value }, Shape::Plain);
     }
-    let Some(SetOptions { condition, get, keep_ttl, time, lease }) = set_options(args)? else {
-        return invoke(args);
+    let SetOptions { must_exist, comparison, wants_old: get, lifetime } = SetOptions::parse(args)?;
+    let condition = match (comparison, must_exist) {
+        (Some((Comparison::EQUAL, expected)), _) => Condition::Equals(expected),
+        // No typed operation has the other comparisons.
+        (Some(_), _) => return invoke(args),
+        (None, Some(true)) => Condition::Present,
+        (None, Some(false)) => Condition::Absent,
+        (None, None) => Condition::Always,
     };
-    let condition = condition.unwrap_or(Condition::Always);
-    let expiry = match (time, lease) {
-        (Some((unit, number)), _) => expiry::positive(number, unit, args.name)?,
-        (None, Some(id)) => Expiry::Lease(lease_id(id)?),
-        (None, None) if keep_ttl => Expiry::Keep,
-        (None, None) => Expiry::Never,
+    let expiry = match lifetime {
+        Some(Lifetime::Time(form, number)) => expiry::positive(number, form, args.name)?,
+        Some(Lifetime::Lease(id)) => Expiry::Lease(lease_id(id)?),
+        Some(Lifetime::Keep) => Expiry::Keep,
+        None => Expiry::Never,
     };
     let shape = if get { Shape::Old } else { Shape::OkOrNull };
     match expiry == Expiry::Never {
         true => write(WriteOp::Set { key, value, condition, get }, shape),
         false => write_timed(TimedOp::Set { key, value, condition, get, expiry }, shape),
     }
-}
-
-/// The arguments of `SET` after key and value.
-#[derive(Default)]
-struct SetOptions<'a> {
-    condition: Option<Condition<'a>>,
-    get: bool,
-    keep_ttl: bool,
-    /// As in Redis, the number is only read when all options are known.
-    time: Option<(Unit, &'a [u8])>,
-    lease: Option<&'a [u8]>,
-}
-
-/// Two conditions or two times contradict each other, and are an error. `None`: no typed operation has
-/// the condition.
-fn set_options<'a>(args: &mut Args<'a>) -> Result<Option<SetOptions<'a>>, String> {
-    let mut options = SetOptions::default();
-    while let Some(option) = args.option() {
-        let SetOptions { condition, get, keep_ttl, time, lease } = &mut options;
-        match (&*option, Unit::of_option(&option)) {
-            (b"get", _) => *get = true,
-            (b"nx", _) if matches!(condition, None | Some(Condition::Absent)) => {
-                *condition = Some(Condition::Absent);
-            }
-            (b"xx", _) if matches!(condition, None | Some(Condition::Present)) => {
-                *condition = Some(Condition::Present);
-            }
-            (b"ifeq", _) if condition.is_none() => {
-                *condition = Some(Condition::Equals(args.value()?));
-            }
-            (b"ifne" | b"ifdeq" | b"ifdne", _) if condition.is_none() => return Ok(None),
-            (b"keepttl", _) if time.is_none() && lease.is_none() => *keep_ttl = true,
-            (b"lease", _) if time.is_none() && !*keep_ttl && lease.is_none() => {
-                *lease = Some(args.value()?);
-            }
-            (_, Some(unit))
-                if !*keep_ttl
-                    && lease.is_none()
-                    && time.as_ref().is_none_or(|(known, _)| *known == unit) =>
-            {
-                *time = Some((unit, args.value()?));
-            }
-            _ => return Err(syntax_error()),
-        }
-    }
-    Ok(Some(options))
 }
 
 /// With `GET` or a comparison, the reply says something about the old value.
@@ -157,7 +118,7 @@ fn set_access(args: &[&[u8]]) -> KeyAccess {
     if args.iter().skip(2).any(reveals) { KeyAccess::BOTH } else { KeyAccess::WRITE }
 }
 
-fn set_expiring(args: &mut Args<'_>, unit: Unit) -> Parsed {
+fn set_expiring(args: &mut Args<'_>, unit: TimeForm) -> Parsed {
     let [key, time, value] = args.take()?;
     let expiry = expiry::positive(time, unit, args.name)?;
     let op = TimedOp::Set { key, value, condition: Condition::Always, get: false, expiry };

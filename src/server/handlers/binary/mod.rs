@@ -8,7 +8,7 @@ use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
-use super::users::{Login, NotAllowed, USERS_IN_DOUBT, WRONG_PASSWORD};
+use super::users::{Login, LoginError, NotAllowed, USERS_IN_DOUBT};
 use crate::kv::redis::flush_all;
 use crate::kv::{Answer, Command, Failure, FailureCode, Machine, Opcode, Request, WriteOp};
 use crate::node::{RequestKind, Routing, Sequence};
@@ -260,13 +260,13 @@ impl BinaryClient {
         let Err(error) = self.login.log_in(context.node.users(), wanted) else {
             return reply(context, id, ReplyBody::LoggedIn);
         };
-        if error == WRONG_PASSWORD {
+        if error == LoginError::WrongPassword {
             context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         }
         let (code, message) = if context.may_lack_password(wanted) {
             (FailureCode::Overloaded, context.refusal_of_login(USERS_IN_DOUBT).to_owned())
         } else {
-            (FailureCode::NotPossible, format!("{error}; nothing was done"))
+            (FailureCode::NotPossible, format!("{}; nothing was done", error.text()))
         };
         reply_failed(context, id, Failure { code, message, leader: None })
     }

@@ -5,8 +5,8 @@
 //! users are still the cluster's succeeds as before.
 
 use crate::kv::{
-    AuthAction, AuthChange, Command, DEFAULT_USER, Failure, FailureCode, Load, Request, Users,
-    UsersChange,
+    AuthAction, AuthChange, Command, DEFAULT_USER, EntryKind, Failure, FailureCode, Load, Request,
+    Users, UsersChange,
 };
 use crate::node::Feature;
 
@@ -26,7 +26,7 @@ impl OlderRestore {
 
     pub fn check(&mut self, request: &Request, users: &Users) -> Result<(), Failure> {
         let Request::Write { command } = request else { return Ok(()) };
-        if Load::is_one(command) {
+        if EntryKind::of(command) == EntryKind::Load {
             self.keeps_logins = has_logins(users);
         } else if self.keeps_logins && changes_users(command, users) {
             let (code, message) = (FailureCode::NotPossible, LOGINS_STAY.to_owned());

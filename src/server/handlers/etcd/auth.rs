@@ -13,7 +13,7 @@ use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens};
+use crate::server::handlers::users::{Login, LoginError, NotAllowed, uses_legacy_tokens};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -141,7 +141,7 @@ impl EtcdCalls<'_> {
         let (user, password) = requests::login(message)?;
         let wanted = Credentials::new(Some(user.as_bytes()), password.as_bytes());
         if let Err(error) = Login::of_password(users, &wanted) {
-            if error == WRONG_PASSWORD {
+            if error == LoginError::WrongPassword {
                 let asker = Asker { user, client: None, remote, at };
                 self.access.note_wrong_password(conn, asker, self.counts);
             }

@@ -20,7 +20,7 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::ReplyTo;
 use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{Access, Login, NotAllowed, WRONG_PASSWORD};
+use crate::server::handlers::users::{Access, Login, LoginError, NotAllowed};
 
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
 const MS_PER_SECOND: u64 = 1000;
@@ -37,7 +37,7 @@ impl EtcdClient {
                 return RpcStatus::NOT_DONE;
             }
             let Some(wanted) = credentials else { return RpcStatus::INVALID_TOKEN };
-            if error == WRONG_PASSWORD {
+            if error == LoginError::WrongPassword {
                 context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
             }
             if context.may_lack_password(wanted) {
@@ -53,12 +53,12 @@ impl EtcdClient {
         node: &Node,
         token: Option<&str>,
         credentials: Option<&Credentials>,
-    ) -> Result<Option<Login>, &'static str> {
+    ) -> Result<Option<Login>, LoginError> {
         if let Some(wanted) = credentials {
             return Login::of_password(node.users(), wanted).map(Some);
         }
         match token.map(|token| Login::of_token(token, node)) {
-            Some(None) if !node.users().are_open() => Err(WRONG_PASSWORD),
+            Some(None) if !node.users().are_open() => Err(LoginError::WrongPassword),
             login => Ok(login.flatten()),
         }
     }

@@ -101,10 +101,10 @@ impl RedisHandler {
                     return context.last_words(self, error);
                 }
                 context.consume(consumed);
+                let lacks_memory = skip.excess == resp::Excess::Arguments
+                    || (affordable < configured && skip.excess == resp::Excess::CommandBytes);
                 self.skip = Some(skip);
                 self.collected.fail();
-                let lacks_memory = error.contains(" arguments, ")
-                    || (affordable < configured && error.starts_with("ERR command of"));
                 context.say_error(self, if lacks_memory { NO_MEMORY } else { &error })
             }
             TextStep::Error(resp::ProtocolError(error)) => context.last_words(self, &error),

@@ -91,6 +91,22 @@ impl NamedUser {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoginError {
+    WrongPassword,
+    /// The client has sent a password for `default`, which has none.
+    NoPasswordSet,
+}
+
+impl LoginError {
+    pub fn text(self) -> &'static str {
+        match self {
+            LoginError::WrongPassword => WRONG_PASSWORD,
+            LoginError::NoPasswordSet => NO_PASSWORD,
+        }
+    }
+}
+
 impl Login {
     pub fn of_operator() -> Self {
         Login { is_operator: true, ..Login::default() }
@@ -113,7 +129,7 @@ impl Login {
     }
 
     /// For one call.
-    pub fn of_password(users: &Users, wanted: &Credentials) -> Result<Self, &'static str> {
+    pub fn of_password(users: &Users, wanted: &Credentials) -> Result<Self, LoginError> {
         let mut login = Login::default();
         login.log_in(users, wanted).map(|()| login)
     }
@@ -243,7 +259,7 @@ impl Login {
     }
 
     /// Becomes another user, if the password is right. Otherwise it stays the same.
-    pub fn log_in(&mut self, users: &Users, wanted: &Credentials) -> Result<(), &'static str> {
+    pub fn log_in(&mut self, users: &Users, wanted: &Credentials) -> Result<(), LoginError> {
         let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
         let user = match users.get(name) {
             // Libraries for sentinels need a name, and nothing is gained by it.
@@ -252,16 +268,16 @@ impl Login {
             }
             user => user,
         };
-        let user = user.filter(|user| user.is_on()).ok_or(WRONG_PASSWORD)?;
+        let user = user.filter(|user| user.is_on()).ok_or(LoginError::WrongPassword)?;
         if wanted.name.is_none() && user.needs_no_password() {
             // Some libraries only warn of this error, and go on.
             if self.named.is_none() {
                 self.set_user(name, user, wanted);
             }
-            return Err(NO_PASSWORD);
+            return Err(LoginError::NoPasswordSet);
         }
         if !user.needs_no_password() && !user.has_password(&wanted.password) {
-            return Err(WRONG_PASSWORD);
+            return Err(LoginError::WrongPassword);
         }
         *self = Login { certified: self.certified.take(), ..Login::default() };
         self.set_user(if users.get(name).is_some() { name } else { DEFAULT_USER }, user, wanted);
@@ -386,15 +402,15 @@ impl RedisHandler {
         let result = info.login.log_in(context.node.users(), wanted);
         match result {
             Ok(()) => info.asks_sentinel |= wanted.name.as_deref() == Some(SENTINEL_USER),
-            Err(WRONG_PASSWORD) => {
+            Err(LoginError::WrongPassword) => {
                 let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
                 context.note_wrong_password(name, Some(self.info.id));
             }
             Err(_) => {}
         }
-        result.map_err(|error| match context.refusal_of_login(error) {
-            WRONG_PASSWORD if self.may_lack_users => USERS_IN_DOUBT,
-            error => error,
+        result.map_err(|error| {
+            let is_in_doubt = error == LoginError::WrongPassword && self.may_lack_users;
+            context.refusal_of_login(if is_in_doubt { USERS_IN_DOUBT } else { error.text() })
         })
     }
 }
@@ -433,6 +449,6 @@ mod tests {
         assert!(login.user(users).is_some_and(|user| !user.may_do_everything()));
         assert_eq!(Login::of_certificate("nobody", users).name(), DEFAULT_USER);
         let guess = Credentials::new(Some(b"shop"), b"");
-        assert_eq!(Login::default().log_in(users, &guess), Err(WRONG_PASSWORD));
+        assert_eq!(Login::default().log_in(users, &guess), Err(LoginError::WrongPassword));
     }
 }

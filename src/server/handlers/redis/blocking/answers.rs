@@ -3,7 +3,7 @@
 use super::settling::{self, Dispatch};
 use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::is_null;
-use crate::kv::{Answer, Failure, FailureCode};
+use crate::kv::{Answer, Cause, Failure, FailureCode};
 use crate::net::Net;
 use crate::node::{Feature, Node};
 use crate::protocol::redis::{Tried, Try};
@@ -97,7 +97,7 @@ impl Waking<'_> {
                 let is_leaderless = failure.code == FailureCode::NotLeader;
                 let code = if is_leaderless { FailureCode::NoLeader } else { failure.code };
                 client.note_failure(code, self.held_pops);
-                if failure.is_loading() {
+                if failure.cause() == Some(Cause::Loading) {
                     client.leave();
                 }
                 waiter.command.reply_to(&Answer::Failed(failure))

@@ -14,7 +14,7 @@ pub use settling::SETTLE_TICKET;
 use super::RedisHandler;
 use crate::host;
 use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
+use crate::kv::{Answer, Cause, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::redis::{Action, Call, ScriptCall};
@@ -228,7 +228,7 @@ impl RedisHandler {
         if let Answer::Failed(failure) = answer {
             self.note_failure(failure.code, held);
             // `gate.rs` says why no later command may run.
-            if failure.is_loading() {
+            if failure.cause() == Some(Cause::Loading) {
                 self.leave();
             }
         }

@@ -24,8 +24,8 @@ use super::notes::{NodeAnswers, NodeQuestion};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
-    WATCHED_KEYS_MAX,
+    Answer, Cause, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    UsedKey, WATCHED_KEYS_MAX,
 };
 use crate::node::{
     DueKeys, FORWARDED_OUTCOME_BYTES_MAX, Feature, LEFT_OUT, Node, RequestSource, ScriptRequest,
@@ -559,7 +559,9 @@ impl ScriptRunner {
         };
         let end = match (awaits, &answer) {
             // Running it again would meet the same restore.
-            (Awaited::Read { .. }, Answer::Failed(failure)) if failure.is_loading() => {
+            (Awaited::Read { .. }, Answer::Failed(failure))
+                if failure.cause() == Some(Cause::Loading) =>
+            {
                 node.answer_script(job.request, answer);
                 return Vec::new();
             }
