@@ -19,8 +19,6 @@
 //! The other modules are public for the programs and the tests, and hidden from this documentation.
 //! ARCHITECTURE.md is their map.
 
-#[doc(hidden)]
-pub mod address;
 pub mod client;
 #[cfg(feature = "server")]
 #[doc(hidden)]
@@ -34,8 +32,6 @@ pub mod config;
 pub mod host;
 #[cfg(not(feature = "simulation"))]
 mod host;
-#[doc(hidden)]
-pub mod json;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod kubernetes;
@@ -45,16 +41,11 @@ pub mod kv;
 #[doc(hidden)]
 pub mod linearizable;
 #[doc(hidden)]
-pub mod lines;
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod load;
+pub mod logging;
 #[doc(hidden)]
 pub mod net;
 #[doc(hidden)]
 pub mod node;
-#[doc(hidden)]
-pub mod payload;
 #[doc(hidden)]
 pub mod protocol;
 #[doc(hidden)]
@@ -78,6 +69,9 @@ pub mod takeover;
 pub mod version;
 #[doc(hidden)]
 pub mod wal;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod workload;
 
 /// Small pieces that several subsystems share: encodings, units, and files that people edit. None of
 /// them has state of its own or uses a module but `host`. They are declared here, so that the released
@@ -89,6 +83,7 @@ pub mod util {
     pub mod codec;
     pub mod duration;
     pub mod environment;
+    pub mod json;
     pub mod protobuf;
     pub(crate) mod resp;
     pub(crate) mod sorting;
@@ -104,5 +99,10 @@ pub mod util {
 // Paths of earlier releases.
 #[doc(hidden)]
 pub use util::{
-    base64, characters, codec, duration, environment, protobuf, stamp, suggest, watched_files,
+    base64, characters, codec, duration, environment, json, protobuf, stamp, suggest, watched_files,
 };
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use workload as load;
+#[doc(hidden)]
+pub use {logging as lines, net::address, raft::payload};

@@ -1,9 +1,9 @@
-//! The product's load generator ([`raftkv::load`]), with marks at the ends of what is measured.
+//! The product's load generator ([`raftkv::workload`]), with marks at the ends of what is measured.
 
-pub use raftkv::load::{Measured, Timed, Work, fill};
+pub use raftkv::workload::{Measured, Timed, Work, fill};
 
 use crate::wire::Wire;
-use raftkv::load::{self, Watcher};
+use raftkv::workload::{self, Watcher};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -55,5 +55,5 @@ pub fn drive(
     work: &Work,
     mark: &mut dyn FnMut(Mark),
 ) -> Result<Measured, String> {
-    load::drive(&[target], new_wire, work, &mut Marks(mark))
+    workload::drive(&[target], new_wire, work, &mut Marks(mark))
 }

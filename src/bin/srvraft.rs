@@ -5,7 +5,7 @@
 use log::{Log, Metadata, Record};
 use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, Tuning, UsageError};
 use raftkv::kubernetes::{Api, leave_if_scaled_down};
-use raftkv::lines::{self, clean, clean_line, count_note};
+use raftkv::logging::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
 use raftkv::node;
 use raftkv::raft::node_id;
@@ -263,8 +263,8 @@ fn start_logger(config: &Config) {
         Some(level) => logger.with_level(level),
         None => logger.with_level(log::LevelFilter::Info).env(),
     };
-    lines::stderr().set_note(|count, why| dressed(WARN, &count_note("log line", count, why)));
-    lines::set_panic_hook(|line| dressed(PANIC, line));
+    logging::stderr().set_note(|count, why| dressed(WARN, &count_note("log line", count, why)));
+    logging::set_panic_hook(|line| dressed(PANIC, line));
     log::set_max_level(logger.max_level());
     // From here on the global level alone filters, so that `CONFIG SET loglevel` can raise it.
     let logger = logger.with_level(log::LevelFilter::Trace);
@@ -285,13 +285,13 @@ impl Log for Harmless {
         if self.enabled(record.metadata()) {
             let head = format!("{:<5} [{}]", record.level(), record.target());
             let line = dressed(&head, &record.args().to_string());
-            lines::stderr().say(&line);
+            logging::stderr().say(&line);
         }
     }
 
     /// Lines that could not be written are tried again.
     fn flush(&self) {
-        lines::stderr().retry();
+        logging::stderr().retry();
     }
 }
 

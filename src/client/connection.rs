@@ -6,7 +6,7 @@
 use super::ClientConfig;
 use super::login::UserPassword;
 use super::patience::Patience;
-use crate::address::parse_address;
+use crate::net::address::parse_address;
 use crate::net::tls::{HANDSHAKE_FAILED, TlsCredentials};
 use crate::net::transport::{Transport, set_client_options};
 use crate::net::{ResolverConfig, resolve_unless};

@@ -47,8 +47,6 @@ mod session;
 mod status;
 mod users;
 
-#[doc(inline)]
-pub use crate::address::parse_address;
 #[doc(hidden)]
 #[doc(inline)]
 pub use crate::kv::{
@@ -58,6 +56,8 @@ pub use crate::kv::{
 };
 #[doc(inline)]
 pub use crate::net::ResolverConfig;
+#[doc(inline)]
+pub use crate::net::address::parse_address;
 #[doc(inline)]
 pub use crate::net::tls::{Pem, TlsCredentials};
 #[doc(inline)]

@@ -8,11 +8,11 @@ use super::{Exit, complain};
 use crate::client::{Client, UserPassword, parse_address};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::plans::BenchPlan;
-use crate::json::Object;
-use crate::load::resp::Resp;
-use crate::load::{self, LoadTls, Measured, Recent, Watcher, Work};
 use crate::net::tls::TlsCredentials;
 use crate::net::{ResolverConfig, resolve_blocking};
+use crate::util::json::Object;
+use crate::workload::resp::Resp;
+use crate::workload::{self, LoadTls, Measured, Recent, Watcher, Work};
 use hdrhistogram::Histogram;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -54,7 +54,7 @@ impl Bench<'_> {
         let tls = self.tls.clone().map(|credentials| LoadTls { credentials, names });
         let mut progress = Shown::new(signals);
         let wire = || Box::new(Resp::of_user(self.user.clone())) as _;
-        let measured = load::drive(&addresses, &wire, &self.work(tls), &mut progress);
+        let measured = workload::drive(&addresses, &wire, &self.work(tls), &mut progress);
         progress.line.end();
         let measured = measured.map_err(CliError::Input)?;
         match self.output {

@@ -5,9 +5,9 @@ use super::{Exit, colour, complain, locks, members, scan, streams, why};
 use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
 use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
 use crate::cltraft::command_line::plans::Scan;
-use crate::json::Object;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
 use crate::protocol::binary::frame::SKIP_BYTES_MAX;
+use crate::util::json::Object;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 

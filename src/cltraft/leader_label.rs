@@ -10,8 +10,8 @@
 use super::{complain, members};
 use crate::client::{Client, parse_address};
 use crate::config::split_name;
-use crate::json::Json;
 use crate::kubernetes::{Api, leader_according_to};
+use crate::util::json::Json;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 

@@ -35,7 +35,7 @@ mod why;
 
 use crate::client::{Client, ClientConfig, ClientError, LeaderChange, is_store_full, joined};
 use crate::kubernetes::Api;
-use crate::lines::{self, clean};
+use crate::logging::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
 use crate::util::environment;
 use crate::util::watched_files::read_file;
@@ -89,9 +89,9 @@ impl From<Exit> for ExitCode {
 /// Runs the program with the arguments and the environment of the process.
 pub fn main() -> ExitCode {
     signals::let_long_files_fail();
-    lines::set_panic_hook(clean);
+    logging::set_panic_hook(clean);
     // Like other tools, it waits until its messages are read.
-    lines::stderr().set_patience(Duration::MAX);
+    logging::stderr().set_patience(Duration::MAX);
     if let Some(exit) = locks::guard::main().or_else(import::takeover::main) {
         return exit;
     }
@@ -119,14 +119,14 @@ fn run_action(options: Options, action: Action, config: ClientConfig) -> ExitCod
     match action {
         Action::Command(command) => run(&options, &command, config),
         Action::Import(plan) => {
-            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
             let mut client = Client::new(config.clone()).on_change(tell_no_leader(options.lang));
             let imported =
                 import::import(&mut client, &config, &plan, options.output, &mut io::stdout());
             exit_of(imported, true).into()
         }
         Action::Export(plan) => {
-            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
             let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };
             exit_of(backup::export(&mut client, &plan, &mut to), false).into()
@@ -142,7 +142,7 @@ fn run_action(options: Options, action: Action, config: ClientConfig) -> ExitCod
             with_client(&options, config, false, |client, to| undo::key_history(client, &plan, to))
         }
         Action::Archive(plan) => {
-            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
             let signals = Signals::install().map(Arc::new).map_err(no_signals);
             let run = |signals| archive::run(&plan, config, &|| client_config(&options), &signals);
             exit_of(signals.and_then(run), false).into()
@@ -179,7 +179,7 @@ fn with_client(
 
 fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCode {
     if goes_on_for_long(command) {
-        lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+        logging::stderr().set_patience(SLOW_READER_TIMEOUT);
     }
     let exit = match *command {
         CliCommand::Help(topic) => print(&topic.map_or_else(help::overview, help::of)),
@@ -375,8 +375,8 @@ fn run_demo_client(config: ClientConfig, mut job: Job, listen: Option<Listen>) -
             }
         });
     let mut run = demo_client::JobRun::new(&job, &mut client, &signals, &leader_changed, &health);
-    lines::stdout().set_patience(SLOW_READER_TIMEOUT);
-    lines::stdout().set_note(job.lang.dropped());
+    logging::stdout().set_patience(SLOW_READER_TIMEOUT);
+    logging::stdout().set_note(job.lang.dropped());
     let end = run.until_the_end();
     let tally = run.tally();
     let exit = match end {
@@ -389,8 +389,8 @@ fn run_demo_client(config: ClientConfig, mut job: Job, listen: Option<Listen>) -
         JobEnd::Output(error) if error.kind() == ErrorKind::BrokenPipe => return Exit::Done,
         JobEnd::Output(error) => output_failed(&error, true),
     };
-    lines::stdout().retry();
-    let untold = lines::stdout().untold_note();
+    logging::stdout().retry();
+    let untold = logging::stdout().untold_note();
     if let Some(note) = untold {
         complain(&note);
     }
@@ -435,7 +435,7 @@ fn announce(
 /// Prints a message for people. If nobody can read it, that is no error. Text from servers cannot move
 /// the cursor.
 fn complain(message: &str) {
-    let mut stderr = lines::stderr();
+    let mut stderr = logging::stderr();
     message.lines().for_each(|line| stderr.say(&clean(line)));
 }
 

@@ -1,6 +1,6 @@
 //! Progress on standard error: one line that is always replaced, and only on a terminal.
 
-use crate::lines;
+use crate::logging;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ impl ProgressLine {
     /// Replaces the line.
     pub fn say(&mut self, line: &str) {
         if self.is_terminal {
-            lines::stderr().draw(&format!("\r\x1b[K{line}"));
+            logging::stderr().draw(&format!("\r\x1b[K{line}"));
             self.has_line = true;
         }
     }
@@ -38,7 +38,7 @@ impl ProgressLine {
         if self.is_terminal {
             return self.say(line);
         }
-        lines::stderr().say(line);
+        logging::stderr().say(line);
     }
 
     /// Shows how much of `total` is done. `amount` writes a number with its unit.
@@ -60,7 +60,7 @@ impl ProgressLine {
         }
         if self.drawn_at.unwrap_or(self.begun).elapsed() >= LOG_INTERVAL {
             self.drawn_at = Some(Instant::now());
-            lines::stderr().say(&logged(done, total, amount));
+            logging::stderr().say(&logged(done, total, amount));
         }
     }
 
@@ -76,7 +76,7 @@ impl ProgressLine {
     /// Removes the line.
     pub fn end(&mut self) {
         if std::mem::take(&mut self.has_line) {
-            lines::stderr().draw("\r\x1b[K");
+            logging::stderr().draw("\r\x1b[K");
         }
     }
 }

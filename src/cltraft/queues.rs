@@ -3,8 +3,8 @@
 use super::Exit;
 use super::commands::{CliError, To, nothing_done};
 use crate::client::Client;
-use crate::json::Object;
 use crate::kv::{Protected, QueuesChange};
+use crate::util::json::Object;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QueuesCommand(Option<QueuesChange>);

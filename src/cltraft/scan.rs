@@ -8,8 +8,8 @@ use super::commands::CliError;
 use crate::client::Client;
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::plans::Scan;
-use crate::json::Object;
 use crate::kv::Range;
+use crate::util::json::Object;
 use std::io::Write;
 use std::rc::Rc;
 

@@ -5,11 +5,11 @@ use super::commands::{CliError, To, no};
 use super::table::{aligned, cell, line};
 use super::{Exit, complain, password};
 use crate::client::{Client, ErrorCause};
-use crate::json::Object;
 use crate::kv::{AuthAction, AuthChange, DEFAULT_USER, Refusal, UserError, hex, rule_words};
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::protocol::acl::hash_password;
 use crate::protocol::redis::user_error;
+use crate::util::json::Object;
 
 pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Result<Exit, CliError> {
     let change = match command {

@@ -1,8 +1,8 @@
 //! The members that bootstrap the cluster, and the address at which others find this node.
 
 use super::{Config, PORT, UsageError};
-use crate::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use crate::raft;
+use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use crate::util::characters::is_harmful;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

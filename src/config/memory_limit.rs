@@ -1,7 +1,7 @@
 //! What follows from `--memory-limit` for the settings that no flag has set.
 //!
 //! Each queue has its default size from [`FULL_SIZE_BYTES`] on, and its smallest at
-//! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. `node/memory.rs` has the budget itself.
+//! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. `node/memory/mod.rs` has the budget itself.
 
 use super::Config;
 use crate::kv::{ENTRY_COPIES_BYTES_MAX, Limits};

@@ -1,7 +1,7 @@
 //! Single values: turns a text into a number, time, size, address or path, or says what is wrong.
 
 use super::PORT;
-use crate::address::{parse_address, parse_socket_address};
+use crate::net::address::{parse_address, parse_socket_address};
 use crate::net::tls::TlsMode;
 use crate::util::duration;
 use std::net::SocketAddr;

@@ -21,7 +21,7 @@
 //! where they begin.
 
 use super::Api;
-use crate::json::Json;
+use crate::util::json::Json;
 use crate::wal::LEAVE_FILE;
 use std::fs;
 use std::path::Path;

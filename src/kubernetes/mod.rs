@@ -9,9 +9,9 @@ mod leave;
 pub(crate) use leader::leader_according_to;
 pub use leave::leave_if_scaled_down;
 
-use crate::json::Json;
 use crate::net::tls::{Pem, TlsCredentials, TlsStream};
 use crate::net::{ResolverConfig, resolve_blocking};
+use crate::util::json::Json;
 use crate::util::text_file::plain_string;
 use crate::util::watched_files::read_file;
 use std::io::{self, ErrorKind, Read, Write};

@@ -13,103 +13,87 @@
 //! # The way of a write
 //!
 //! 1. A client's node encodes a [`Command`]. The request, the log and the followers all use these bytes.
-//! 2. The leader decodes them and decides whether to propose them. `limits.rs` checks lengths, `work.rs`
-//!    estimates time and memory, `growth.rs` what the store gains, and `level.rs` has the feature
-//!    levels. These checks may differ between nodes and releases, because they come before the log.
+//! 2. The leader decodes them and decides whether to propose them. `costs/limits.rs` checks lengths,
+//!    `costs/work.rs` estimates time and memory, `costs/growth.rs` what the store gains, and
+//!    `entry/level.rs` has the feature levels. These checks may differ between nodes and releases,
+//!    because they come before the log.
 //! 3. Every node gives the committed entry to [`Machine::apply`], which returns an [`Outcome`]. From
 //!    here on, any change of a result needs a new feature level.
 //!
-//! A *typed operation*, such as that of `SET`, has an opcode of its own, and `execute.rs` executes it. A
-//! *logged command*, such as `LPUSH`, carries its words, and its function is in `redis/commands/`.
-//! `steps.rs` runs those, and transactions of both. etcd's transactions carry their protobuf (`etcd/`).
-//! An entry that is too much work for one turn pauses, and continues in the next (`resumed.rs`).
+//! A *typed operation*, such as that of `SET`, has an opcode of its own, and `machine/execute.rs`
+//! executes it. A *logged command*, such as `LPUSH`, carries its words, and its function is in
+//! `redis/commands/`. `machine/steps/` runs those, and transactions of both. etcd's transactions carry
+//! their protobuf (`etcd/`). An entry that is too much work for one turn pauses, and continues in the
+//! next (`machine/resumed.rs`).
 //!
-//! A [`ReadOp`] needs no entry. `read.rs` executes it, once the node knows that its state is new enough.
+//! A [`ReadOp`] needs no entry. `request/read.rs` executes it, once the node knows that its state is new
+//! enough.
 //!
 //! # Two forms of an operation
 //!
 //! [`WriteOp`], [`TimedOp`] and [`TransactionStep`] are released, both as bytes and as Rust types, so
 //! they cannot change. Use them to build, encode and decode an operation. To look at one, use the flat
-//! form of `op.rs`.
+//! form of `entry/op.rs`.
 //!
 //! # What is deliberately missing
 //!
-//! - I/O: `snapshot.rs` only produces and consumes bytes, a bounded piece at a time.
+//! - I/O: `snapshot/` only produces and consumes bytes, a bounded piece at a time.
 //! - Waiting: a blocking command that finds nothing replies null, and is executed again later.
-//! - Lua: the log has only the writes of a script, and the code of functions (`functions.rs`).
+//! - Lua: the log has only the writes of a script, and the code of functions (`machine/functions.rs`).
 
-mod blobs;
-mod cause;
+mod bulk_load;
 pub(crate) mod collections;
-mod command;
-mod envelope;
+mod costs;
+pub(crate) mod entry;
 pub mod etcd;
-mod evacuation;
-mod eviction;
-mod execute;
-mod functions;
-pub mod glob;
-mod growth;
 mod history;
-mod integer;
-mod key;
-mod kind;
-mod level;
 mod lifetime;
-mod limits;
-mod load;
 mod machine;
-pub(crate) mod op;
-mod opcode;
-mod ordered;
-mod outcome;
 mod queues;
-mod read;
-mod read_codec;
 pub(crate) mod redis;
 mod request;
-mod resumed;
-mod rope;
-mod scan_hash;
-mod session;
-mod settings;
 mod snapshot;
-mod stamp;
-mod steps;
 mod store;
+mod strings;
 mod table;
-mod transaction;
-mod units;
 mod users;
-mod value;
-mod work;
 
-pub use blobs::Blobs;
-pub(crate) use cause::Cause;
-pub use command::{Command, Condition, RequestId, WriteOp};
-pub(crate) use envelope::Envelope;
-pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
-pub(crate) use evacuation::STRIPES;
-pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction, EvictionPolicy};
-pub(crate) use functions::{
-    AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
-    Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,
-    is_function_name, too_many_functions,
+pub(crate) use bulk_load::{
+    Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
+    LoadedLease, OnExisting, Record,
 };
+pub(crate) use bulk_load::{following, intents, undo};
+pub(crate) use costs::limits::Counts;
+pub use costs::limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
+#[cfg(feature = "server")]
+pub(crate) use costs::units::EXPIRY_BYTES;
+pub use costs::units::{FreeBudget, ITEM_BYTES};
+pub use costs::work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
+pub use entry::blobs::Blobs;
+pub use entry::command::{Command, Condition, RequestId, WriteOp};
+pub(crate) use entry::envelope::Envelope;
+pub(crate) use entry::kind::EntryKind;
+pub(crate) use entry::level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVELS};
+pub use entry::level::{
+    FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
+    check_members,
+};
+pub(crate) use entry::opcode::Opcode;
+pub use entry::outcome::{Outcome, Refusal, StepOutcome};
+pub(crate) use entry::stamp::Stamp;
+pub(crate) use entry::transaction::StepMark;
+pub use entry::transaction::{
+    STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
+    WATCHED_KEYS_MAX, Watched, WatchedBuffer,
+};
+pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
 pub use history::{
     Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,
 };
 pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
-pub use integer::parse_integer;
-pub use key::Key;
-pub(crate) use kind::EntryKind;
-pub(crate) use level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVELS};
-pub use level::{
-    FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
-    check_members,
-};
 pub(crate) use lifetime::due::{NEVER_MS, RemoveDue, Times, UsedKey};
+pub(crate) use lifetime::eviction::{Candidate, Candidates, Evictable, Eviction, EvictionPolicy};
 pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,
     LeaseId, Leases, read_lease_id,
@@ -117,67 +101,58 @@ pub use lifetime::leases::{
 pub(crate) use lifetime::shift::TimeShift;
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use lifetime::{EntryMoment, Stay};
-pub(crate) use limits::Counts;
-pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
-pub(crate) use load::{
-    Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
-    LoadedLease, OnExisting, Record,
-};
-pub(crate) use load::{following, intents, undo};
 pub use machine::Machine;
 pub(crate) use machine::Progress;
-pub(crate) use opcode::Opcode;
-pub(crate) use ordered::merged;
-pub use outcome::{Outcome, Refusal, StepOutcome};
+pub(crate) use machine::functions::{
+    AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
+    Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,
+    is_function_name, too_many_functions,
+};
+pub(crate) use machine::resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
+pub use machine::session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
+pub(crate) use machine::settings::{ClusterSetting, Override, SettingChange, Settings};
+pub(crate) use machine::steps::moment_of;
 pub(crate) use queues::{
     Confirmation, HeldPop, Holder, PARKED_PREFIX, PROTECTED_PATTERNS_MAX, Protected, Queues,
     QueuesChange, Recorder, is_pop, parked_elements, parked_queues,
 };
-pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 #[cfg(feature = "server")]
 pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
 pub(crate) use redis::rdb::{
     DetachedStore, RdbFormat, RdbItem, RdbReader, RdbRole, RdbStream, RdbWriter,
 };
+pub(crate) use request::cause::Cause;
+pub use request::read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 pub use request::{
     Answer, BackupPart, BackupRequest, Failure, FailureCode, Found, FoundLease, KeyStat,
     LeaderHint, LeaseRequest, MemberRequest, Range, ReadOp, Request, STORE_IS_FULL,
     USERS_HAVE_CHANGED,
 };
-pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
-pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
-pub(crate) use settings::{ClusterSetting, Override, SettingChange, Settings};
 pub(crate) use snapshot::Downgrade;
 #[cfg(feature = "server")]
 pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};
 #[cfg(feature = "server")]
 pub(crate) use snapshot::members_of_snapshot;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
-pub(crate) use stamp::Stamp;
-pub(crate) use steps::moment_of;
 pub(crate) use store::CollectionSize;
 #[cfg(feature = "server")]
 pub(crate) use store::Flush;
 pub use store::Store;
+pub(crate) use store::evacuation::STRIPES;
+pub(crate) use store::ordered::merged;
 pub(crate) use store::{CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored};
+pub use strings::glob;
+pub use strings::integer::parse_integer;
+pub use strings::key::Key;
+pub use strings::value::{BUFFER_BYTES_MIN, Value};
 pub(crate) use table::{Data, KeyRecord};
 pub use table::{Item, LOOK_AHEAD_KEYS};
-pub(crate) use transaction::StepMark;
-pub use transaction::{
-    STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
-    WATCHED_KEYS_MAX, Watched, WatchedBuffer,
-};
-#[cfg(feature = "server")]
-pub(crate) use units::EXPIRY_BYTES;
-pub use units::{FreeBudget, ITEM_BYTES};
 pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
 pub(crate) use users::{Grant, USERS_MAX, rule_words, selector_rules};
-pub use value::{BUFFER_BYTES_MIN, Value};
-pub use work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
 
 // Names and paths of earlier releases.
 pub use self::{EntryChanges as Batch, EntryMoment as Moment, TransactionStep as Step};

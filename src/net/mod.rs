@@ -14,6 +14,7 @@
 //! - Every buffer has a limit. Nothing is read into a full inbox until the caller consumes something. An
 //!   outbox that grows to twice its limit closes its connection; the caller should prevent that.
 
+pub mod address;
 mod buffer;
 mod connection;
 mod counts;
@@ -43,7 +44,7 @@ pub use signals::{
 };
 pub(crate) use unix::UnixSocket;
 
-use crate::lines::system_error;
+use crate::logging::system_error;
 use connection::{BufferLimits, Connection, Phase};
 use dialer::Dialer;
 use intake::Intake;

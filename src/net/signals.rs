@@ -12,7 +12,7 @@
 //! SIGALRM ends a process that was started with a time limit, as `alarm` survives `exec`. SIGXCPU
 //! warns of `ulimit -t` before the end. With SIGPWR a power supply or a container's host says that
 //! the machine goes down. SIGTTOU cannot be caught usefully: it comes back with every write. So
-//! lines of the log that would cause it are dropped ([`crate::lines`]).
+//! lines of the log that would cause it are dropped ([`crate::logging`]).
 
 use crate::host::return_if_simulated;
 use rustix::fs::{Mode, OFlags, open};

@@ -11,10 +11,10 @@
 //! writes into the log only that an archive begins, stops, advances again or ends. So every node shows a
 //! stopped archive, and every later leader expects the reports.
 
-use super::requests::overloaded;
+use super::answers::overloaded;
 use super::{BackupTicket, Feature, Node, Origin};
 use crate::kv::{Answer, BackupPart, ClusterSetting, Command, LEVEL_10, Override, SettingChange};
-use crate::payload::put_payload;
+use crate::raft::payload::put_payload;
 use crate::raft::{Entry, Index, Payload, Term, number};
 use crate::util::codec::{put_sized, put_u64};
 use std::ops::RangeInclusive;

@@ -12,7 +12,7 @@
 //! receives the older of the two. Otherwise a series of backups would make the follower start over again
 //! and again.
 
-use super::requests::{failure, overloaded};
+use super::answers::{failure, overloaded};
 use super::{LOG_TERM, Node, Origin};
 use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode};
 use crate::raft::{Index, Position, number};

@@ -1,8 +1,8 @@
 //! Nodes whose state differs from that of a majority: how nodes report their digests, and how a node
 //! that differs discards its state and fetches it again. `audit.rs` compares the digests.
 
+use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::audit::Point;
-use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{Node, NodeMessage, Peer, PresumedUntil, TurnOutput};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};

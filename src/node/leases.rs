@@ -12,7 +12,7 @@
 //!   leader answers its first renewal.
 //! - A renewal that meets an entry that ends the lease waits for that entry.
 
-use super::requests::{failure, incomplete};
+use super::answers::{failure, incomplete};
 use super::{Node, Origin};
 use crate::kv::following::FollowStep;
 use crate::kv::{

@@ -17,7 +17,7 @@
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
-use super::requests::{failure, overloaded};
+use super::answers::{failure, overloaded};
 use crate::kv::redis::level_not_agreed;
 use crate::kv::{
     COLLECTIONS_LEVEL, FIRST_LEVEL, Failure, FailureCode, FeatureLevel, LEVELS, NEWEST_LEVEL,

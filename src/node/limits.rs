@@ -4,7 +4,7 @@
 
 use super::peers::Peers;
 use super::{Feature, Node, Peer};
-use crate::kv::op::Op;
+use crate::kv::entry::op::Op;
 use crate::kv::{Command, Counts, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::put_u32;

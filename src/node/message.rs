@@ -1,6 +1,6 @@
 //! The messages that a node sends to other nodes. Only `protocol/binary/` knows their bytes.
 
-use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
+use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{Applicant, DiskSpace, Standing, Submission, Ticket};
 use crate::kv::{Answer, FailureCode, Grant, Request};
 use crate::raft::{self, Bytes, Index, Membership, NodeId, Term};

@@ -5,39 +5,42 @@
 //! Each request gets exactly one answer. A write that reached this leader's log is answered when its
 //! entry (index *and* term) is applied. A read is answered when it is confirmed and the state has
 //! caught up. If the leader steps down first, the client's node finds out what has become of the
-//! request, and repeats it if it had no effect (`requests/outcomes.rs`). Where it cannot, the answer is
+//! request, and repeats it if it had no effect (`pipeline/recovery.rs`). Where it cannot, the answer is
 //! "outcome unknown" or "not done".
 //!
 //! Where to read:
 //!
 //! - The inputs are in this file, and `turn.rs` is the flush: it applies entries and answers.
-//! - `requests/` checks a request, and proposes it, reads, or forwards it to the leader.
+//! - `checks.rs` checks a request, and `pipeline/` keeps it in its client's queue until it is answered.
+//! - `leader/` proposes writes, `reads/` executes reads, and `waiters/` serves blocking commands.
+//! - `message.rs` has what nodes send each other, and `features.rs` what their versions allow.
 //! - `service.rs` says whether this node can serve clients.
 //! - `members/` bootstraps a cluster, changes its members and transfers leadership.
 //! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
 //! - `cluster_time.rs` compares the voters' clocks, and `log_time.rs` corrects the log's time by them.
-//! - `eviction.rs` proposes those that remove the keys of a cache when the store is nearly full.
-//! - `level.rs`, `limits.rs` and `growth.rs` refuse what some member could not apply or store.
+//! - `memory/` refuses growth, evicts and defragments.
+//! - `level.rs` and `limits.rs` refuse what some member could not apply.
 //! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
 
 mod aging;
+mod answers;
 mod archiving;
 mod audit;
 mod backups;
-mod cache;
+mod checks;
 mod clock;
 mod cluster_time;
-mod defragmentation;
 mod divergence;
-mod eviction;
 mod expiry;
 mod features;
-mod growth;
+mod in_order;
+mod leader;
 mod leases;
 mod level;
 mod limits;
 mod log_growth;
 mod log_time;
+mod long_outcomes;
 mod long_turns;
 mod members;
 mod memory;
@@ -45,44 +48,42 @@ mod message;
 mod peers;
 mod pipeline;
 mod read_lease;
-mod recency;
-mod requests;
+mod reads;
 mod service;
 mod snapshot;
 mod submission;
 #[cfg(test)]
 pub(crate) mod testing;
-mod throttling;
 mod turn;
-mod undo_copies;
 mod users;
+mod waiters;
 
+pub(crate) use answers::incomplete;
 #[cfg(feature = "server")]
 pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX, OLDER_ARCHIVER};
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub(crate) use backups::{PAST_LOG_TERM, PAST_TERM_FLAG};
-pub(crate) use cache::{CacheReport, CacheSettings, Configured};
 pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
 pub(crate) use features::Feature;
-pub use growth::{DiskSpace, NoGrowth};
+pub(crate) use leader::scripts::{RequestSource, ScriptRequest, ScriptSite};
 pub use limits::ClusterLimits;
+pub(crate) use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use members::{Applicant, Standing};
+pub(crate) use memory::cache::{CacheReport, CacheSettings, Configured};
+pub use memory::growth::{DiskSpace, NoGrowth};
+pub(crate) use memory::recency::LfuSettings;
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub(crate) use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
 pub use peers::{Peer, STANDING_VERSION};
 pub use pipeline::{RequestKind, Sequence};
-pub(crate) use recency::LfuSettings;
-pub(crate) use requests::incomplete;
-pub(crate) use requests::long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
-pub(crate) use requests::scripts::{RequestSource, ScriptRequest, ScriptSite};
-pub(crate) use requests::waiters::{ParkedCommand, WaitQueues, WaiterId};
 pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 pub use submission::request_bytes;
 pub(crate) use submission::{ScriptCall, Submission};
+pub(crate) use waiters::{ParkedCommand, WaitQueues, WaiterId};
 
 use crate::kv::{Answer, Limits, Machine, Request};
 use crate::raft::{self, Distrust, Entry, Index, NodeId, Position, Raft, Restored, Term};
@@ -90,26 +91,25 @@ use crate::util::codec::Malformed;
 use aging::Aging;
 use audit::{Audit, Point};
 use backups::Backups;
-use cache::Cache;
-use eviction::Evictions;
 use expiry::Expirations;
-use growth::Capacity;
+pub use leader::pending_writes::PENDING_WORK_MAX;
+use leader::pending_writes::{PendingWrite, PendingWrites};
+use leader::scripts::ScriptRouting;
 use leases::LeaseTimers;
 use level::NewerEntries;
 use limits::AnnouncedLimits;
 use log_growth::LogGrowth;
 use members::Members;
+use memory::cache::Cache;
+use memory::eviction::Evictions;
+use memory::growth::Capacity;
 use peers::{PeerStatus, Peers};
 use pipeline::{ForwardedAnswers, LeaderWait, Pipelines, ReadIndexes, Recovery};
-use requests::RequestIds;
-pub use requests::pending_writes::PENDING_WORK_MAX;
-use requests::pending_writes::{PendingWrite, PendingWrites};
-use requests::reads::Reads;
-use requests::scripts::ScriptRouting;
-use requests::waiters::Waiters;
+use reads::Reads;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use submission::{Origin, Submitted};
+use submission::{Origin, RequestIds, Submitted};
+use waiters::Waiters;
 
 // Names and paths of earlier releases.
 pub use self::NodeConfig as Config;
@@ -410,6 +410,10 @@ impl Node {
     /// knows.
     pub fn request(&mut self, ticket: Ticket, request: Request, routing: Routing) -> usize {
         self.request_as(self.machine.users().version(), ticket, request, routing)
+    }
+
+    fn next_id(&mut self) -> u64 {
+        self.ids.next()
     }
 
     fn client_origin(&mut self, ticket: Ticket) -> Origin {

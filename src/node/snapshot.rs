@@ -1,8 +1,8 @@
 //! Snapshots, and the log that they replace: when the node wants one, and what changes when one was
 //! taken or received. `Replica` moves their bytes.
 
+use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::backups::PINNED_LOG_TIMES;
-use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::turn::APPLY_ENTRIES_PER_TURN;
 use super::{Node, NodeConfig, NodeMessage};
 use crate::kv::{Answer, FailureCode, FreeBudget, Machine};

@@ -133,3 +133,25 @@ pub fn request_bytes(request: &Request) -> usize {
     };
     REQUEST_BYTES + own
 }
+
+/// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of
+/// an earlier process of this node does not match one of this process.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RequestIds {
+    last: u64,
+}
+
+impl RequestIds {
+    pub fn new(rng: &mut fastrand::Rng) -> Self {
+        RequestIds { last: rng.u64(..) / 2 }
+    }
+
+    pub fn last(&self) -> u64 {
+        self.last
+    }
+
+    pub fn next(&mut self) -> u64 {
+        self.last += 1;
+        self.last
+    }
+}

@@ -3,7 +3,7 @@
 //! the messages that waited for that, applies what is committed, and answers requests. Work that may be
 //! long is spread over several turns.
 
-use super::requests::long_outcomes::{self, LEFT_OUT};
+use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, NodeMessage, Origin, TurnOutput, Unreadable};
 use crate::kv::{

@@ -8,7 +8,7 @@
 //! Older nodes know no grants. Their requests carry the version of the users, and the leader refuses an
 //! older one than its own.
 
-use super::requests::{failure, users_have_changed};
+use super::answers::{failure, users_have_changed};
 use super::snapshot::entry_at;
 use super::{Feature, Node, Origin, Routing, Submission, Submitted, Ticket};
 use crate::kv::{Command, Envelope, Failure, FailureCode, FeatureLevel, Grant, User};

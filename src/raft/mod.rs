@@ -38,6 +38,7 @@ mod handover;
 mod log;
 mod membership;
 mod message;
+pub mod payload;
 mod progress;
 pub mod quorum;
 mod read;

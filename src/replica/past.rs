@@ -3,7 +3,7 @@
 
 use super::Replica;
 use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, PAST_LOG_TERM, PAST_TERM_FLAG};
-use crate::payload::put_payload;
+use crate::raft::payload::put_payload;
 use crate::raft::{Entry, Index, Position};
 use crate::util::codec::{put_bool, put_sized, put_u64};
 use crate::wal::Disk;

@@ -2,9 +2,9 @@
 //! <https://redis.io/docs/latest/develop/programmability/functions-intro/>
 //!
 //! The client's node runs a library for `FUNCTION LOAD`, to learn what it registers, and the state
-//! machine keeps that with the code (`kv/functions.rs`). `FCALL` then travels and runs as `EVALSHA`
-//! does. The leader runs a library again before its first call, and keeps the callbacks like compiled
-//! scripts.
+//! machine keeps that with the code (`kv/machine/functions.rs`). `FCALL` then travels and runs as
+//! `EVALSHA` does. The leader runs a library again before its first call, and keeps the callbacks like
+//! compiled scripts.
 
 use super::Scripts;
 use super::clock::Clock;

@@ -6,7 +6,7 @@
 
 use super::keys::Written;
 use super::scratch::Scratch;
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{Bounds, Reading};
 use crate::kv::{EntryMoment, StepOutcome, moment_of};
 

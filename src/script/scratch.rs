@@ -6,7 +6,7 @@ use super::clock::{Clock, Pulse};
 use super::keys::{Keys, KnownKeys, Seen, Written};
 use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
 };

@@ -4,7 +4,7 @@
 //! any other script, the leader executes all of them on the overlay (`replay.rs`). No script between
 //! them has used their keys, so they find the keys as they will when they are applied.
 
-use crate::kv::op::{Op, Step};
+use crate::kv::entry::op::{Op, Step};
 use crate::kv::redis::signature::Flag;
 use crate::kv::{Command, EntryKind, Envelope, QueuesChange, Request, UsedKey};
 use crate::raft::{Entry, Index, Payload};

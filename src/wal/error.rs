@@ -1,6 +1,6 @@
 //! Errors of the data folder. Each message is one line: what happened, to which file, and what to do.
 
-use crate::lines::system_error;
+use crate::logging::system_error;
 use crate::raft::Position;
 use std::fmt;
 use std::io;

@@ -2,7 +2,7 @@
 //! layouts.
 
 use super::MAX_BATCH_BYTES;
-use crate::payload::{put_payload, read_payload};
+use crate::raft::payload::{put_payload, read_payload};
 use crate::raft::{Entry, HardState, Position};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u32, put_u64};
 

@@ -4,8 +4,8 @@ mod etcd;
 mod zookeeper;
 
 pub use etcd::Etcd;
-pub use raftkv::load::resp::{Resp, command};
-pub use raftkv::load::{Received, Wire};
+pub use raftkv::workload::resp::{Resp, command};
+pub use raftkv::workload::{Received, Wire};
 pub use zookeeper::ZooKeeper;
 
 fn be32(bytes: &[u8]) -> u32 {

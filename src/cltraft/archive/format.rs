@@ -1,6 +1,6 @@
 //! The objects of an archive. wire-protocol.md has their names and their bytes.
 
-use crate::payload::read_payload;
+use crate::raft::payload::read_payload;
 use crate::raft::{Bytes, Entry, Index};
 use crate::util::codec::{Malformed, Reader, put_u64};
 use flate2::Compression;

@@ -12,7 +12,7 @@ use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
 use crate::kv::{Machine, check_members};
-use crate::payload::take_level_mark;
+use crate::raft::payload::take_level_mark;
 use crate::raft::{Entry, Index, Membership, Position};
 use std::cell::{Ref, RefCell};
 use std::io::{self, Cursor, Read};

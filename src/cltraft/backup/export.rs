@@ -9,8 +9,8 @@ use super::{fetch, name_of, nonsense, refuse_existing, write_whole};
 use crate::client::Client;
 use crate::cltraft::command_line::backups::{ExportPlan, FileName};
 use crate::cltraft::command_line::units::format_bytes;
-use crate::json::Object;
 use crate::kv::{KeyStream, RdbFormat, RdbWriter};
+use crate::util::json::Object;
 use crate::util::stamp::unix_ms;
 use std::io::{self, Write};
 

@@ -1,14 +1,14 @@
 //! Loads keys and leases into a running cluster, with their revisions. `restore` and `import` share
-//! this, and `kv/load.rs` describes the entries.
+//! this, and `kv/bulk_load/mod.rs` describes the entries.
 
 use super::super::Exit;
 use super::super::commands::{CliError, To, nothing_done};
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded, is_about_access};
-use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{Cause, ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
+use crate::util::json::Object;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;

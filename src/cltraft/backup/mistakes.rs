@@ -7,11 +7,11 @@ use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::undo::changes::{DbKey, EntryChange, KeyChange, keys_in};
 use crate::cltraft::undo::report::{key_objects, shown_examples};
 use crate::cltraft::{Exit, table};
-use crate::json::Object;
 use crate::kv::intents::IntentKind;
 use crate::kv::redis::Db;
 use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, Load, Machine, Stored};
 use crate::raft::{Entry, Index};
+use crate::util::json::Object;
 use std::collections::BTreeMap;
 
 /// An entry that removes so many keys, or so many bytes, is listed whatever its command is. So is a

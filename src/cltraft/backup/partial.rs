@@ -11,8 +11,8 @@ use crate::cltraft::Exit;
 use crate::cltraft::command_line::args::Options;
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::json::Object;
 use crate::kv::{LEVEL_9, Leases};
+use crate::util::json::Object;
 use std::io::Write;
 
 pub(super) fn restore(

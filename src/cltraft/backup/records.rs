@@ -1,5 +1,5 @@
-//! Sends keys of every type and database to a running cluster, as the records that `kv/load/intake.rs`
-//! describes. One entry is in flight at a time, because their order matters.
+//! Sends keys of every type and database to a running cluster, as the records that
+//! `kv/bulk_load/intake.rs` describes. One entry is in flight at a time, because their order matters.
 
 use super::super::commands::CliError;
 use super::load::{Loading, SendStep};

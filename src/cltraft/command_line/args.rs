@@ -23,7 +23,7 @@ use crate::client::Place;
 use crate::cltraft::demo_client::lang::Lang;
 use crate::cltraft::queues::QueuesCommand;
 use crate::kv::{Expiry, MemberRequest};
-use crate::payload::NAME_BYTES_MAX;
+use crate::raft::payload::NAME_BYTES_MAX;
 use crate::util::duration::parse_duration;
 use std::ffi::OsString;
 use std::time::Duration;

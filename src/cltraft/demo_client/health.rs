@@ -4,7 +4,7 @@
 //! can set it.
 
 use crate::client::{Client, Counts};
-use crate::lines;
+use crate::logging;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
 use crate::protocol::http1::histogram::{Histogram, SECONDS};
 use std::sync::{Mutex, MutexGuard};
@@ -178,7 +178,7 @@ impl Health {
             out.info("raftkv_client_leader_info", "Who answered last as the leader.", &labels);
         }
         let dropped =
-            [("stderr", lines::stderr().dropped()), ("stdout", lines::stdout().dropped())];
+            [("stderr", logging::stderr().dropped()), ("stdout", logging::stdout().dropped())];
         let help = "Lines that were not written, because nothing could be written.";
         out.counters("raftkv_client_lines_dropped_total", help, "stream", dropped);
         out.gauge("raftkv_client_ready", "Whether the last verification is fresh.", is_fresh);

@@ -8,7 +8,7 @@ pub mod probe;
 use super::command_line::args::DEMO_PREFIX;
 use super::signals::Signals;
 use crate::client::{Client, ClientError, ErrorCause};
-use crate::lines;
+use crate::logging;
 use health::Health;
 use lang::Lang;
 use ledger::{Ledger, Mismatch};
@@ -231,7 +231,7 @@ impl Job {
     /// is dropped and counted. If the reader has exited (`cltraft | head`), the job ends, unless others
     /// may watch it.
     fn say(&self, line: &str) -> io::Result<()> {
-        match lines::stdout().try_say(line) {
+        match logging::stdout().try_say(line) {
             Err(error) if error.kind() == ErrorKind::BrokenPipe && !self.answers_probes => {
                 Err(error)
             }

@@ -10,7 +10,7 @@
 use super::descendants::{self, descendants};
 use crate::cltraft::signals::Signals;
 use crate::cltraft::{Exit, complain};
-use crate::lines;
+use crate::logging;
 use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -193,7 +193,7 @@ impl Guard {
         }
         greet(&socket, ttl, input.as_fd())?;
         // A reader of its messages must not delay a signal.
-        lines::stderr().set_patience(Duration::ZERO);
+        logging::stderr().set_patience(Duration::ZERO);
         Ok(Guard {
             signals,
             command: Pid::from_child(&child),

@@ -8,8 +8,8 @@ use super::colour;
 use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
-use crate::json::Object;
 use crate::kv::Cause;
+use crate::util::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use survey::Survey;
 

@@ -6,10 +6,10 @@ use crate::cltraft::backup::history::{self, History, shown};
 use crate::cltraft::command_line::undo::HistoryPlan;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
-use crate::json::Object;
 use crate::kv::undo::Undo;
 use crate::kv::{Envelope, EventClass, Machine};
 use crate::raft::{Entry, Index};
+use crate::util::json::Object;
 use std::collections::BTreeMap;
 
 /// Applies the entry. Returns the wanted keys that it has changed, each with the commands for that.

@@ -3,7 +3,7 @@
 //! It replays the log from a snapshot before the mistake (`source.rs`). `damage.rs` notes what the
 //! mistake destroys, as a `loss.rs` for each key, and follows the later entries for those keys.
 //! `patches.rs` compares each loss with the present key, and `steps.rs` sends the patches, which
-//! `kv/load/undo.rs` applies. `key_history.rs` is `cltraft history`.
+//! `kv/bulk_load/undo.rs` applies. `key_history.rs` is `cltraft history`.
 
 pub(super) mod changes;
 mod damage;
@@ -24,9 +24,9 @@ use super::command_line::undo::{HistoryPlan, UndoPlan, UndoRange};
 use super::commands::{CliError, To, nothing_done};
 use super::{Exit, complain};
 use crate::client::Client;
-use crate::json::Object;
 use crate::kv::{LEVEL_10, Machine};
 use crate::raft::Index;
+use crate::util::json::Object;
 use damage::{Damage, Mistake};
 use report::{Report, Verdict};
 use source::ClusterHistory;

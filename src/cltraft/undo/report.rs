@@ -2,7 +2,7 @@
 
 use super::changes::DbKey;
 use crate::cltraft::table;
-use crate::json::Object;
+use crate::util::json::Object;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

@@ -17,7 +17,7 @@ use super::order::OrderHash;
 use super::packed;
 use super::record::Encoded;
 use super::totals::{Footprint, RawPair, TREE_SHORT_PAIR_BYTES_MAX, Totals};
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;

@@ -13,7 +13,7 @@ use super::long::LongElement;
 use super::record::Encoded;
 use super::sums::LeafSums;
 use super::totals::{Footprint, RawPair, Totals};
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use std::ops::Range;
 
 /// A heavier leaf splits. The weight is the length of the block, plus a share for each long element.

@@ -9,8 +9,8 @@ use super::fields::{HASHED_BYTES, hashed_key};
 use super::leaf::shared_bytes;
 use super::sorted_set::{BY_MEMBER, BY_SCORE, SCORED_BYTES};
 use super::totals::{Footprint, RawPair};
-use crate::kv::evacuation::Evacuation;
-use crate::kv::ordered::head_of;
+use crate::kv::store::evacuation::Evacuation;
+use crate::kv::store::ordered::head_of;
 use std::cmp::Ordering;
 use std::rc::Rc;
 

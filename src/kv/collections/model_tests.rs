@@ -4,7 +4,7 @@ use super::block_tree::BlockRemains;
 use super::fields::hashed_key;
 use super::{Collection, EntryId, Layout, Pair, ordered};
 use crate::kv::FreeBudget;
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use fastrand::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 

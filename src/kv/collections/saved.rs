@@ -7,7 +7,7 @@
 //! ```
 
 use super::{Collection, Layout, Slot};
-use crate::kv::blobs::next_field;
+use crate::kv::entry::blobs::next_field;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Writes one key.

@@ -336,7 +336,7 @@ impl Collection {
     }
 }
 
-/// For an undo, which brings back single elements of a stream (`kv/load/undo.rs`).
+/// For an undo, which brings back single elements of a stream (`kv/bulk_load/undo.rs`).
 impl Collection {
     pub fn entry_key(id: EntryId) -> Vec<u8> {
         id.after(&[ENTRY])

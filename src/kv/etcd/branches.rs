@@ -6,7 +6,7 @@ use super::KeyValue;
 use super::request::{Compare, DeleteRequest, EtcdOp, PutRequest, RangeRequest, TxnRequest};
 use super::scan::{Cursor, Halt, ITEM_WORK, Slice, Source};
 use crate::kv::Store;
-use crate::kv::units::BYTES_PER_WORK;
+use crate::kv::costs::units::BYTES_PER_WORK;
 
 /// The operations of the chosen branches form one list.
 #[derive(Debug, Clone, Copy)]

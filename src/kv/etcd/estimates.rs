@@ -5,7 +5,7 @@
 use super::range::{ETCD_ANSWER_BYTES_MAX, PAIR_BYTES};
 use super::request::{Compare, EtcdOp, KeyRange, RangeRequest, TxnPart, TxnRequest};
 use super::{EtcdTxn, TXN_OPS_MAX};
-use crate::kv::units::{BYTES_PER_WORK, OP_WORK};
+use crate::kv::costs::units::{BYTES_PER_WORK, OP_WORK};
 use crate::kv::{ENTRY_WORK_MAX, RANGE_WORK_MAX, Range, SHORT_ANSWER_BYTES_MAX, Store};
 
 /// The length of an answer is estimated from this many keys.

@@ -6,7 +6,7 @@
 use super::KeyValue;
 use super::request::SortTarget;
 use super::scan::{Cursor, Halt, Passed, Slice};
-use crate::kv::units::BYTES_PER_WORK;
+use crate::kv::costs::units::BYTES_PER_WORK;
 use crate::kv::{Key, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use super::request::{
     Compare, DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnRequest,
 };
 use super::{EtcdError, EtcdResult, HEADER_BYTES_MAX, KeyValue, put_header};
-use crate::kv::units::OP_WORK;
+use crate::kv::costs::units::OP_WORK;
 use crate::kv::{Budget, Command, Key, Range, Refusal, Stay, Store};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u32};

@@ -10,7 +10,7 @@ use super::reply::{RESPONSE_DELETE, RESPONSE_PUT, RESPONSE_RANGE, Reply};
 use super::request::{DeleteRequest, KeyRange, PutRequest, RangeRequest, TxnRequest};
 use super::scan::{Halt, Slice, Source};
 use super::{EtcdError, EtcdTxn};
-use crate::kv::units::{BYTES_PER_WORK, OP_WORK};
+use crate::kv::costs::units::{BYTES_PER_WORK, OP_WORK};
 use crate::kv::{Key, Stay, Store};
 use crate::raft::Index;
 use std::ops::Bound;

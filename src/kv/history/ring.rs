@@ -8,7 +8,7 @@ use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
 use super::record::{Effect, KeptChange, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{BYTES_PER_ETCD_WRITE, HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::VecDeque;

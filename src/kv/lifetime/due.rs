@@ -3,9 +3,9 @@
 
 use super::Stay;
 use super::timed::ResolvedExpiry;
+use crate::kv::entry::op::Op;
+use crate::kv::entry::opcode::{Family, Opcode};
 use crate::kv::etcd::{Touch, touched, touched_by_range};
-use crate::kv::op::Op;
-use crate::kv::opcode::{Family, Opcode};
 use crate::kv::redis::Reading;
 use crate::kv::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request, WriteOp};
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};

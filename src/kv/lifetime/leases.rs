@@ -5,8 +5,8 @@
 //! was last renewed, because a renewal is no entry of the log. `node/leases.rs` ends those that nobody
 //! renews.
 
-use crate::kv::opcode::Opcode;
-use crate::kv::units::OP_WORK;
+use crate::kv::costs::units::OP_WORK;
+use crate::kv::entry::opcode::Opcode;
 use crate::kv::{LEVEL_10, Outcome, Refusal, Store};
 use crate::raft::{Index, Membership};
 use crate::util::codec::{Malformed, Reader, put_u32, put_u64};

@@ -1,6 +1,7 @@
 //! The lifetime of keys: for ever, until a time, or with a lease.
 
 pub(super) mod due;
+pub(super) mod eviction;
 pub mod leases;
 pub(super) mod shift;
 pub mod timed;

@@ -7,9 +7,9 @@
 
 use super::Stay;
 use crate::kv::collections::Type;
-use crate::kv::opcode::Opcode;
+use crate::kv::costs::units::OP_WORK;
+use crate::kv::entry::opcode::Opcode;
 use crate::kv::store::{Data, Store, Stored};
-use crate::kv::units::OP_WORK;
 use crate::kv::{EntryKind, Key, Machine};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u8, put_u64};

@@ -8,7 +8,7 @@
 use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
 use crate::kv::COLLECTIONS_LEVEL;
-use crate::kv::opcode::Opcode;
+use crate::kv::entry::opcode::Opcode;
 use crate::kv::redis::RedisOp;
 use crate::kv::{Condition, Transaction};
 use crate::util::codec::{

@@ -2,7 +2,7 @@
 
 use super::rules::PATTERN_BYTES_MAX;
 use super::{HeldPop, Holder, Protected};
-use crate::kv::opcode::Opcode;
+use crate::kv::entry::opcode::Opcode;
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, put_u64, read_list};
 

@@ -23,7 +23,7 @@ pub(crate) use jobs::Recorder;
 pub(crate) use parking::{PARKED_PREFIX, parked_elements, parked_queues};
 pub(crate) use rules::{Confirmation, Protected};
 
-use super::op::{Op, Ops, Report, Step};
+use super::entry::op::{Op, Ops, Report, Step};
 use super::redis::{Db, Invocation, row_named};
 use super::{EntryMoment, FeatureLevel, LEVEL_9, Outcome, Store, glob, parse_integer};
 use crate::raft::{Index, NodeId};

@@ -6,8 +6,8 @@
 use super::numbers::format_double;
 use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
+use crate::kv::costs::units::BYTES_PER_WORK;
 use crate::kv::store::{Data, EventClass, Stored};
-use crate::kv::units::BYTES_PER_WORK;
 use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, LEVEL_8, LEVEL_9, LEVEL_10, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};

@@ -6,7 +6,7 @@
 //! to see. That way an upgrade can still be undone.
 
 use super::{Reading, RedisOp, Sees, Writing};
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::{
     Command, FeatureLevel, Opcode, ReadOp, RequestId, StepBuffer, TimedOp, Transaction,
     TransactionStep, WriteOp,

@@ -5,7 +5,7 @@ use super::signature::Flag;
 use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
-use crate::kv::opcode::ReadOpcode;
+use crate::kv::entry::opcode::ReadOpcode;
 use crate::kv::{Budget, CollectionSize, Failure, Found, LEVEL_9, Limits, ReadOp, Store, Value};
 use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;

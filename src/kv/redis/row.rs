@@ -43,7 +43,7 @@ macro_rules! run {
 pub(super) use run;
 
 /// How many members a write removes from one of its keys without naming them, if they lie scattered in
-/// a list or an index. Only a leader below feature level 10 asks (`node/undo_copies.rs`).
+/// a list or an index. Only a leader below feature level 10 asks (`node/memory/undo_copies.rs`).
 pub(super) type Removal = fn(&Invocation<'_>, &Collection) -> Option<usize>;
 
 /// What a write can add to the store. The leader refuses a write that would overfill it.

@@ -1,12 +1,12 @@
 //! What a blocking command waits for, and what writes add to keys. The state machine never waits: it
 //! replies null, and the command is executed again when there may be something
-//! (`node/requests/waiters/`).
+//! (`node/waiters/`).
 
 use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
 use super::{Db, Invocation, RedisOp, Writing};
 use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::{
     Command, LEVEL_10, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer,
 };

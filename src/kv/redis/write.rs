@@ -2,7 +2,7 @@
 //! encoding.
 
 use super::{DATABASES, Db, Invocation};
-use crate::kv::opcode::Opcode;
+use crate::kv::entry::opcode::Opcode;
 use crate::kv::{TimedOp, TransactionStep, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};

@@ -15,12 +15,12 @@ use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
     VERSION_OF_USERS, next_field, read_head,
 };
+use crate::kv::entry::level::members_count_versions;
 use crate::kv::following::FollowState;
-use crate::kv::level::members_count_versions;
 use crate::kv::{
     COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, Sessions, USERS_LEVEL,
 };
-use crate::payload::{hide_level_above, put_membership};
+use crate::raft::payload::{hide_level_above, put_membership};
 use crate::raft::{Index, Membership};
 use crate::util::codec::{Reader, put_sized};
 

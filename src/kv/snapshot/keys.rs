@@ -5,10 +5,10 @@
 
 use super::returns::Returns;
 use super::{HEAD_BYTES_MAX, Head, Incomplete, NextItem, next_item, read_head};
-use crate::kv::blobs::next_field;
 use crate::kv::collections::{CollectionLoader, Digests, Slot};
+use crate::kv::entry::blobs::next_field;
+use crate::kv::entry::level::members_count_versions;
 use crate::kv::history::HistoryLoader;
-use crate::kv::level::members_count_versions;
 use crate::kv::redis::DATABASES;
 use crate::kv::store::databases::digests_of_database;
 use crate::kv::table::Meta;

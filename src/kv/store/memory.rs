@@ -1,7 +1,7 @@
 //! Gives memory back, a bounded amount in each turn.
 
 use super::{Store, TableKind};
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use crate::kv::table::{Pin, Table, TablePart};
 use crate::kv::{Data, FreeBudget};
 use std::fmt;

@@ -4,7 +4,7 @@
 
 use super::{Item, Meta, Store, Value, whole_bytes};
 use crate::kv::history::SharedAt;
-use crate::kv::rope::BLOCK_BYTES;
+use crate::kv::strings::rope::BLOCK_BYTES;
 use crate::kv::{BUFFER_BYTES_MIN, Stay};
 use crate::raft::Index;
 

@@ -7,8 +7,8 @@
 use super::Store;
 use crate::kv::Range;
 use crate::kv::collections::Type;
-use crate::kv::ordered::merged;
-use crate::kv::scan_hash::{ScanHash, scan_hash};
+use crate::kv::store::ordered::merged;
+use crate::kv::store::scan_hash::{ScanHash, scan_hash};
 
 /// So many keys of a range are hashed and sorted for each page, even for a short one. The alternative
 /// is to pass over the keys of other ranges.

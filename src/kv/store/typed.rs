@@ -3,8 +3,8 @@
 use super::{Data, EventClass, KeyRecord, Meta, Store, Table, Written};
 use crate::kv::collections::{Collection, Slot, Type};
 use crate::kv::history::CollectionEffect;
-use crate::kv::ordered::merged;
 use crate::kv::redis::Db;
+use crate::kv::store::ordered::merged;
 use crate::kv::{FeatureLevel, Found, LEVEL_10, Stay};
 use crate::raft::Index;
 use std::rc::Rc;

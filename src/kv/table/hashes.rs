@@ -6,8 +6,8 @@
 
 use super::segments::Place;
 use crate::kv::FreeBudget;
-use crate::kv::evacuation::Evacuation;
-use crate::kv::scan_hash::ScanHash;
+use crate::kv::store::evacuation::Evacuation;
+use crate::kv::store::scan_hash::ScanHash;
 
 /// The mean number of keys in a bucket stays between a third of this and this.
 const BUCKET_KEYS: usize = 48;

@@ -1,7 +1,7 @@
 //! What a key holds, outside a table.
 
 use crate::kv::collections::{Collection, Digests, Type};
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, LEVEL_10, Stay, Value};
 use crate::raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

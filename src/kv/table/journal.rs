@@ -6,7 +6,7 @@
 
 use super::record::{KeyRecord, OwnedRecord};
 use super::{Data, Garbage, KeyBounds, Table};
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use crate::kv::{FreeBudget, Key};
 use crate::raft::Index;
 use std::cell::RefCell;

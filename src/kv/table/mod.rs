@@ -30,9 +30,9 @@ pub(super) use journal::{Pin, PinKind};
 pub(crate) use record::KeyRecord;
 
 use super::collections::{Digests, Slot};
-use super::evacuation::Evacuation;
-use super::ordered::head_of;
-use super::scan_hash::{ScanHash, scan_hash};
+use super::store::evacuation::Evacuation;
+use super::store::ordered::head_of;
+use super::store::scan_hash::{ScanHash, scan_hash};
 use super::{BUFFER_BYTES_MIN, Key, LeaseId, Stay};
 use copies::Copies;
 use hashes::Hashes;

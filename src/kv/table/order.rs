@@ -5,7 +5,7 @@
 
 use super::segments::Place;
 use crate::kv::Key;
-use crate::kv::evacuation::Evacuation;
+use crate::kv::store::evacuation::Evacuation;
 use std::ops::Range;
 
 const LEAF_PLACES: usize = 128;

@@ -17,7 +17,7 @@
 
 use super::{Data, Item, Meta};
 use crate::kv::collections::{Collection, Digests, Slot, Type};
-use crate::kv::units::{EXPIRY_BYTES, ITEM_BYTES};
+use crate::kv::costs::units::{EXPIRY_BYTES, ITEM_BYTES};
 use crate::kv::{BUFFER_BYTES_MIN, KeyStat, Stay, Value};
 use crate::raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

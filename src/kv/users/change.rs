@@ -4,7 +4,7 @@ use super::{
     AuthAction, AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users,
     rule_words, selector_rules,
 };
-use crate::kv::opcode::Opcode;
+use crate::kv::entry::opcode::Opcode;
 use crate::kv::{Outcome, Refusal};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob};

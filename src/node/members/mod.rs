@@ -12,9 +12,10 @@ mod transfer;
 pub use applicants::Applicant;
 pub use bootstrap::Standing;
 
+use super::answers::failure;
 use super::peers::Peers;
 use super::pipeline::LeaderWait;
-use super::requests::{RequestIds, failure};
+use super::submission::RequestIds;
 use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
 use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
 use crate::raft::{

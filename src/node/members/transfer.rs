@@ -8,8 +8,8 @@
 
 use super::Cluster;
 use crate::kv::{Answer, FailureCode};
+use crate::node::answers::failure;
 use crate::node::peers::Peers;
-use crate::node::requests::failure;
 use crate::node::{DiskSpace, Origin};
 use crate::raft::{NodeId, Raft, Term, number};
 

@@ -2,7 +2,7 @@
 //! it would go to a leader. So it still gets exactly one answer, in its place.
 
 use crate::kv::{Answer, FailureCode};
-use crate::node::requests::failure;
+use crate::node::answers::failure;
 use crate::node::{Node, Origin, Ticket};
 
 impl Node {

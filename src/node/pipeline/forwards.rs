@@ -6,8 +6,8 @@ use crate::kv::{
     Answer, Command, EntryKind, Executed, Failure, FailureCode, FeatureLevel, QueuesChange,
     Request, SettingChange,
 };
-use crate::node::requests::long_outcomes::{LEFT_OUT, LongOutcomes};
-use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::node::long_outcomes::{LEFT_OUT, LongOutcomes};
 use crate::node::{
     Feature, Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag,
 };

@@ -31,7 +31,8 @@ pub(super) use route::{LeaderWait, Leadership};
 pub use sequence::{RequestKind, Sequence};
 pub(super) use table::Pipelines;
 
-use super::requests::{Checked, failure};
+use super::answers::failure;
+use super::checks::Checked;
 use super::{Feature, Node, Origin, Routing, Submission, Submitted};
 use crate::kv::{Answer, BackupRequest, Failure, FailureCode, Request};
 use crate::raft::number;

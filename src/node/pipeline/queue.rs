@@ -16,7 +16,7 @@
 
 use super::route::{Leadership, ReadMode, Route};
 use crate::kv::{Answer, Request};
-use crate::node::requests::in_order::InOrder;
+use crate::node::in_order::InOrder;
 use crate::node::{Origin, Submission, Ticket};
 use crate::raft::{Index, Term};
 use std::collections::VecDeque;

@@ -30,10 +30,11 @@ use super::queue::{Freshness, Slot, State};
 use super::route::{Leadership, ReadMode, Route};
 use super::table::Overdue;
 use crate::kv::{Answer, Failure, FailureCode, READ_KEYS_MAX, ReadOp, Request, UsedKey};
+use crate::node::answers::overloaded;
 use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
-use crate::node::requests::reads::Wanted;
-use crate::node::requests::{RequestIds, overloaded};
+use crate::node::reads::Wanted;
 use crate::node::snapshot::entry_at;
+use crate::node::submission::RequestIds;
 use crate::node::{
     DueKeys, Feature, Forward, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted,
 };
@@ -245,7 +246,8 @@ impl Node {
         let spare_ticks = self.config.forward_timeout_ticks.saturating_sub(election_ticks);
         let now_ticks = self.request_ticks();
         if overdue.stale_read_deadline_ticks.is_some_and(|it| it <= now_ticks + spare_ticks)
-            && matches!(self.pipelines.route(), Route::Leader { reads, .. } if reads != ReadMode::AtLeader)
+            && let Route::Leader { reads, .. } = self.pipelines.route()
+            && reads != ReadMode::AtLeader
         {
             let wanted = self.read_indexes.answered.back().map_or(0, |(_, index)| *index);
             self.read_indexes.behind_until = wanted.max(self.machine.applied() + 1);

@@ -15,7 +15,7 @@
 use super::queue::{Attempt, Slot, State, Trace};
 use super::{Leadership, client_of, not_read};
 use crate::kv::{Answer, Envelope, Executed, Outcome};
-use crate::node::requests::outcomes::is_behind_fence;
+use crate::node::leader::fences::is_behind_fence;
 use crate::node::{Feature, ForwardBody, Node, NodeMessage, Submitted};
 use crate::raft::{Index, NodeId, Payload, Term, number};
 use std::collections::BTreeSet;

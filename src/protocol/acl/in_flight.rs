@@ -7,7 +7,7 @@ use super::permissions::{Denial, Subject, admit_call, check_sets};
 use super::requests::{
     admit_request, check_keys, check_name, check_step, check_subcommand, name_of,
 };
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::waiting::XREAD_OR_IDS;
 use crate::kv::redis::{Invocation, Reading};
 use crate::kv::{Command, KeyAccess, ReadOp, Request, SettingChange, TransactionStep, User};

@@ -12,8 +12,8 @@
 
 use super::permissions::Denial;
 use super::requests::{check_subcommand, name_of};
+use crate::kv::entry::op::{Op, Step};
 use crate::kv::etcd::leased_puts;
-use crate::kv::op::{Op, Step};
 use crate::kv::{
     Command, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, User,
 };

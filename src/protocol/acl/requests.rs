@@ -2,9 +2,9 @@
 //! same.
 
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
+use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::following::FollowStep;
-use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
     BackupRequest, Command, EntryKind, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest,
     Load, LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,

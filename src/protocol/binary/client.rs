@@ -10,8 +10,8 @@ use crate::kv::{
     LeaseRequest, MemberRequest, Outcome, QueuesChange, ReadOp, Request, USER_NAME_BYTES_MAX,
     read_lease_id,
 };
-use crate::payload::{NAME_BYTES_MAX, read_text};
 use crate::raft::Index;
+use crate::raft::payload::{NAME_BYTES_MAX, read_text};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u32, put_u64,
     read_list,

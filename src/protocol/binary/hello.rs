@@ -9,8 +9,8 @@ use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
 use crate::kv::{FeatureLevel, Limits, USERS_LEVEL};
 use crate::node::Standing;
-use crate::payload::read_text;
-pub use crate::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
+use crate::raft::payload::read_text;
+pub use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use crate::raft::{Membership, NUMBER_MAX, node_id};
 use crate::util::characters::is_harmful;
 use crate::util::codec::{

@@ -8,11 +8,11 @@ use super::client::{answer_kind, put_answer_body, read_answer};
 use super::hello::{put_standing, read_standing};
 use super::{MessageKind, forward};
 use crate::node::{Applicant, DiskSpace, NodeMessage};
-use crate::payload::{
+use crate::protocol::redis::CHANNEL_BYTES_MAX;
+use crate::raft::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
 };
-use crate::protocol::redis::CHANNEL_BYTES_MAX;
 use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Payload, Term};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_sized, put_u8, put_u16, put_u32, put_u64,

@@ -5,9 +5,9 @@
 //! number of an enum. Unknown fields are skipped.
 
 use super::schema::{Schema, SchemaField, ValueKind};
-use crate::json::{Json, JsonValue};
 use crate::util::base64;
 use crate::util::codec::Malformed;
+use crate::util::json::{Json, JsonValue};
 use crate::util::protobuf::{FieldValue, Fields, put_message, put_varint};
 
 /// The deepest nesting of messages in a request. A transaction in a transaction is two levels deeper.

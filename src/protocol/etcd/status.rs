@@ -12,10 +12,10 @@
 //! So no write whose outcome is unknown may end with one of the first two, also when its `grpc-timeout`
 //! has passed: the client's own clock may be a little behind.
 
-use crate::json::Object;
 use crate::kv::{Cause, EtcdError, Failure, FailureCode, UserError};
 use crate::raft::ChangeError;
 use crate::util::codec::Malformed;
+use crate::util::json::Object;
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 

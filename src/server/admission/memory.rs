@@ -2,7 +2,7 @@
 //!
 //! There may be ten thousand connections, and each may take much: incomplete requests, unread
 //! answers, watched keys, a queued transaction. All of them together may have the memory that is free
-//! (`node/memory.rs`), or less if a flag says so:
+//! (`node/memory/mod.rs`), or less if a flag says so:
 //!
 //! - Near the limit (`NEAR_PART`) long requests take turns, and each client may have only little
 //!   unread. Commands for which the node would keep more are refused as not done.

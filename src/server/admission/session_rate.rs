@@ -1,8 +1,8 @@
 //! How fast clients at one address may open sessions.
 //!
 //! The cluster remembers a limited number of sessions, and forgets the least recently used one for the
-//! next (`kv/session.rs`). So a client that opens very many would end those of all others, and their
-//! retries would fail. With this limit that takes longer than any retry.
+//! next (`kv/machine/session.rs`). So a client that opens very many would end those of all others, and
+//! their retries would fail. With this limit that takes longer than any retry.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;

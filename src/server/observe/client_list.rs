@@ -1,7 +1,7 @@
 //! `CLIENT LIST` and `CLIENT INFO`: the fields of Redis's line that have a meaning here.
 
 use super::View;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::net::{ConnId, Entrance};
 use crate::protocol::redis::Clients;
 use crate::protocol::redis::resp::Version;

@@ -7,7 +7,7 @@
 
 use super::View;
 use crate::config::parse_host_port;
-use crate::lines::clean;
+use crate::logging::clean;
 use std::net::IpAddr;
 
 /// In `--http-hosts`: any name. For a node behind a proxy that checks them.

@@ -2,11 +2,11 @@
 //! for Prometheus.
 
 use super::{View, metrics, page};
-use crate::json::Object;
-use crate::lines::{clean, clean_quoted};
+use crate::logging::{clean, clean_quoted};
 use crate::protocol::http1::exposition;
 use crate::protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
 use crate::server::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::util::json::Object;
 use std::borrow::Cow;
 
 const NOT_FOUND: &str = "404 Not Found. There is:\n\n\

@@ -10,7 +10,7 @@ use super::problems::Problem;
 use super::{log_lines, process};
 use crate::kv::following::{FollowStage, FollowedRedis};
 use crate::kv::parked_elements;
-use crate::lines::{self, clean};
+use crate::logging::{self, clean};
 use crate::node::{DiskSpace, NoGrowth};
 use crate::protocol::etcd::Method;
 use crate::protocol::redis::REDIS_VERSION;
@@ -102,7 +102,7 @@ impl View<'_> {
             ("cluster", &self.config.cluster),
             ("cluster_id", &format_args!("{:016x}", identity.cluster_id)),
             ("incarnation", &format_args!("{:016x}", identity.incarnation)),
-            ("log_lines_dropped", &lines::stderr().dropped()),
+            ("log_lines_dropped", &logging::stderr().dropped()),
         ])
     }
 

@@ -2,7 +2,7 @@
 //! `RAFT`.
 
 use super::{View, why};
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_text,
 };

@@ -3,7 +3,7 @@
 
 use super::problems::ProblemKind;
 use super::{View, etcd_metrics, process, queue_metrics};
-use crate::lines;
+use crate::logging;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
 use crate::raft::{NodeId, Role};
@@ -49,7 +49,7 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
     let help = "Times that `cltraft archive` has asked for an entry that was gone.";
     out.counter("raftkv_archive_gaps_total", help, view.node.archive_gaps());
     let help = "Lines of the log that standard error did not take.";
-    out.counter("raftkv_log_lines_dropped_total", help, lines::stderr().dropped());
+    out.counter("raftkv_log_lines_dropped_total", help, logging::stderr().dropped());
     if let Some(bytes) = memory::resident_bytes() {
         out.gauge("process_resident_memory_bytes", "Resident memory size.", bytes);
     }

@@ -3,7 +3,7 @@
 
 use super::View;
 use crate::kv::{Store, parked_elements, parked_queues};
-use crate::lines;
+use crate::logging;
 use crate::net::seconds;
 use crate::node::{DiskSpace, NoGrowth};
 use crate::raft::{Index, NodeId};
@@ -276,7 +276,7 @@ impl View<'_> {
         if let Some(what) = late_expiry(self.log_time_ahead()) {
             add(ProblemKind::ClockBehind, what);
         }
-        if let Some(trouble) = lines::stderr().trouble() {
+        if let Some(trouble) = logging::stderr().trouble() {
             add(ProblemKind::LogLinesLost, format!("lines of its log are lost: {trouble}"));
         }
         let certificates = self.peers.certificates();

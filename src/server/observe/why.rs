@@ -3,7 +3,7 @@
 
 use super::View;
 use crate::config::Config;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::net::{Net, seconds};
 use crate::node::Node;
 use crate::raft::{NodeId, Raft, number, quorum};

@@ -9,7 +9,7 @@
 //! It begins with mutants that no run has judged, and judges missed ones again. Remove the folder to
 //! begin anew.
 //!
-//! The first argument is the time in seconds; further ones, such as `raft` or `kv/glob.rs`, limit the
+//! The first argument is the time in seconds; further ones, such as `raft` or `kv/strings/glob.rs`, limit the
 //! run to those parts of `src/`. A whole run takes several hours on two cores, and no file may change
 //! meanwhile. `tests.rs` has the settings that keep the tests fast. A mutant in a constant is first
 //! compared with `docs/reference/limits.md`.

@@ -3,7 +3,7 @@
 use super::http::{HttpAnswer, HttpClient, HttpRequest};
 use super::settings::{Profile, amazon_endpoint, variable};
 use super::xml;
-use crate::json::Json;
+use crate::util::json::Json;
 use crate::util::watched_files::read_file;
 use jiff::Timestamp;
 use std::process::{Command, Stdio};

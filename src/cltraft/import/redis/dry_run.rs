@@ -6,9 +6,9 @@ use super::snapshot::Counts;
 use crate::cltraft::Exit;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To};
-use crate::json::Object;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::protocol::acl::names_in;
+use crate::util::json::Object;
 use std::collections::BTreeSet;
 
 /// Replicas, Sentinels and operators send these commands. No application depends on them.

@@ -6,10 +6,10 @@ use super::budget::setting;
 use super::connection::RedisConnection;
 use super::info::Info;
 use crate::cltraft::command_line::import::{RedisSource, Source};
-use crate::json::Object;
 use crate::kv::DEFAULT_USER;
 use crate::kv::redis::DATABASES;
-use crate::lines::clean;
+use crate::logging::clean;
+use crate::util::json::Object;
 
 const EVICTION: &str = "set --maxmemory-policy, or --evictable for a part of the keys";
 const NOTIFICATIONS: &str = "set --notify-keyspace-events";

@@ -110,7 +110,7 @@ impl Large {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::evacuation::{Evacuation, STRIPES};
+    use crate::kv::store::evacuation::{Evacuation, STRIPES};
 
     fn summary(it: &Collection) -> (usize, u64, u64, usize, usize) {
         it.check();

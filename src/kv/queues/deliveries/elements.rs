@@ -7,7 +7,7 @@ use super::super::hold::Place;
 use super::super::{HeldPop, execute};
 use super::Taken;
 use crate::kv::collections::Type;
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::Db;
 use crate::kv::{EntryMoment, Expiry, Store, TimeCondition};
 

@@ -8,8 +8,8 @@
 use super::super::hold::WORD_BYTES;
 use super::{Deliveries, Delivery, Taken, key_hash};
 use crate::kv::collections::Type;
+use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::lifetime::timed::ResolvedExpiry;
-use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::redis::{Db, Invocation};
 use crate::kv::{Stay, Store, parse_integer};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::kv::redis::WRONG_TYPE;
-use crate::kv::rope::{BLOCK_BYTES, VERSION_BYTES};
+use crate::kv::strings::rope::{BLOCK_BYTES, VERSION_BYTES};
 use crate::kv::{LEVEL_9, ReadOp, Stay, Value, parse_integer};
 
 #[rustfmt::skip]

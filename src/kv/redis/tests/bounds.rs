@@ -179,7 +179,7 @@ fn a_snapshot_has_bounded_pieces_and_frees_slowly_what_only_it_has_kept() {
 
 #[test]
 fn a_script_whose_only_step_exceeds_its_bounds_is_refused_from_level_9_on() {
-    use crate::kv::steps::Execution;
+    use crate::kv::machine::steps::Execution;
     use crate::kv::{EntryMoment, LEVEL_8, LEVEL_9, Refusal, Store};
     let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
     with_words("setbit k 8000 1", |it| {

@@ -2,8 +2,8 @@
 
 use super::pinned::machine_at;
 use super::*;
+use crate::kv::machine::steps::Execution;
 use crate::kv::redis::Bounds;
-use crate::kv::steps::Execution;
 use crate::kv::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
 
 const MIB: usize = 1 << 20;

@@ -3,11 +3,11 @@
 use super::{Message, NewerKind};
 use crate::kv::{EvictionPolicy, FeatureLevel};
 use crate::node::{CacheReport, CacheSettings, ClockReading, Configured, NodeMessage};
-use crate::payload::read_text;
 use crate::protocol::binary::peer::NUMBER_MAX;
 use crate::protocol::redis::shard_channels::{is_too_long, shard_name};
 use crate::protocol::redis::{CHANNEL_BYTES_MAX, Notifications};
 use crate::raft::Index;
+use crate::raft::payload::read_text;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u32, put_u64,
 };

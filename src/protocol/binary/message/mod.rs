@@ -15,8 +15,8 @@ pub(crate) use bodies::{
 use super::{forward, peer};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 use crate::node::{CacheReport, NodeMessage};
-use crate::payload::{put_membership, read_membership};
 use crate::raft::Membership;
+use crate::raft::payload::{put_membership, read_membership};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u16, put_u32, put_u64,
 };

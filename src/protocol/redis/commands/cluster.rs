@@ -3,7 +3,7 @@
 
 use super::prelude::*;
 use crate::kv::{FeatureLevel, MemberRequest, Request};
-use crate::payload::NAME_BYTES_MAX;
+use crate::raft::payload::NAME_BYTES_MAX;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 

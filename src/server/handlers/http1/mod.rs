@@ -5,7 +5,7 @@ mod data;
 
 use super::context::{Context, Question};
 use crate::kv::User;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::protocol::acl;
 use crate::protocol::http1::{
     self, AfterAnswer, HttpRequest, HttpStep, PLAIN_TEXT, Response, Status, put_error, put_refusal,

@@ -23,7 +23,8 @@ const VALUE_PIECE_BYTES: usize = 128 * 1024;
 const PIECES_PER_TURN: usize = 64;
 /// A reply keeps an old version of its keys, so its client has to take a piece within this time.
 const STREAMED_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same while the log waits for that client, because no memory is free (`node/throttling.rs`).
+/// The same while the log waits for that client, because no memory is free
+/// (`node/memory/throttling.rs`).
 const AWAITED_SILENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

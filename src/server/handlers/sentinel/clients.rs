@@ -4,7 +4,7 @@
 use super::SentinelClient;
 use super::commands::{SentinelReply, not_at_sentinel};
 use crate::kv::DEFAULT_USER;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{CLIENT_HELP, Call, ClientCommand, Clients, Replies};
 use crate::server::handlers::context::Context;

@@ -2,15 +2,15 @@
 //! has names of keys, and no values and no passwords.
 //!
 //! A line never waits. One that cannot be written at once is dropped, and the next one is preceded by
-//! the count ([`crate::lines`]).
+//! the count ([`crate::logging`]).
 
 use super::Access;
 use crate::config::Config;
-use crate::json::Object;
-use crate::lines::{self, Lines, Stream};
+use crate::logging::{self, Lines, Stream};
 use crate::protocol::acl::Audited;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
+use crate::util::json::Object;
 use crate::util::stamp::unix_ms;
 use std::fs::File;
 use std::io;
@@ -46,7 +46,7 @@ impl AuditTrail {
     fn say(&mut self, line: &str) {
         match &mut self.file {
             Some(file) => file.say(line),
-            None => lines::stderr().say(line),
+            None => logging::stderr().say(line),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! nobody floods it.
 
 use super::Access;
-use crate::lines::clean;
+use crate::logging::clean;
 use crate::net::ConnId;
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};

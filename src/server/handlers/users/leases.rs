@@ -14,7 +14,7 @@ use crate::raft::Index;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::ReplyTo;
 
-/// The work of comparing one key with a user's rules, in the unit of `kv/work.rs`.
+/// The work of comparing one key with a user's rules, in the unit of `kv/costs/work.rs`.
 const KEY_CHECK_WORK: u64 = 128;
 
 /// A request that waits until this node has caught up.

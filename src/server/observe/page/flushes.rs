@@ -1,9 +1,9 @@
 //! The newest flushes that this node has applied. The dashboard shows them with the command that undoes
 //! each.
 
-use crate::json::Object;
 use crate::kv::{Envelope, Flush};
 use crate::node::Node;
+use crate::util::json::Object;
 use std::collections::VecDeque;
 
 /// The leader dates one entry in 100 ms, so a date is among so many entries up to a flush.

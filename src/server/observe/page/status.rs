@@ -2,12 +2,12 @@
 
 use super::samples::{SAMPLES_MAX, Sample};
 use crate::config::parse_host_port;
-use crate::json::{JsonValue, Object};
-use crate::lines::clean_quoted;
+use crate::logging::clean_quoted;
 use crate::protocol::binary::hello::VERSION_MAX;
 use crate::raft::{Entry, Payload};
 use crate::server::admission::memory;
 use crate::server::observe::View;
+use crate::util::json::{JsonValue, Object};
 use crate::util::stamp::unix_ms;
 
 /// Entries of the log's end that are listed.

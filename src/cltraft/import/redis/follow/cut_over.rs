@@ -24,8 +24,8 @@ use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::signals::Signals;
 use crate::cltraft::{Exit, complain, until};
-use crate::json::Object;
 use crate::kv::following::FollowStep;
+use crate::util::json::Object;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Meanwhile the cluster is read-only for all others, and nothing expires in it
-//! (`kv/load/following.rs`). That outlasts this process. `cut_over.rs` ends it with all writes of Redis,
-//! and `promote.rs` with those that have arrived.
+//! (`kv/bulk_load/following.rs`). That outlasts this process. `cut_over.rs` ends it with all writes of
+//! Redis, and `promote.rs` with those that have arrived.
 
 mod backlog;
 mod commit;
@@ -35,9 +35,9 @@ use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
-use crate::json::Object;
 use crate::kv::following::FollowStep;
 use crate::kv::{LEVEL_9, Load, LoadStep};
+use crate::util::json::Object;
 use backlog::{Backlog, Lag, StreamEnd};
 use link::{Link, OTHER_HISTORY};
 use state::{ImportPhase, ImportState, identify, propose};

@@ -9,8 +9,8 @@ use crate::client::{Client, ClientError};
 use crate::cltraft::command_line::import::RedisSource;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
-use crate::json::Object;
 use crate::kv::following::FollowStep;
+use crate::util::json::Object;
 use std::thread;
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Reads and changes what the cluster knows of an import that follows (`kv/load/following.rs`).
+//! Reads and changes what the cluster knows of an import that follows (`kv/bulk_load/following.rs`).
 
 use crate::client::{Client, ClientError, Loaded};
 use crate::cltraft::command_line::import::RedisSource;

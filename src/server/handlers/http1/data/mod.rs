@@ -11,11 +11,11 @@ mod libraries;
 mod queues;
 mod text;
 
-use crate::json::Object;
 use crate::kv::{Machine, Request, Store, User};
 use crate::node::WaitQueues;
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::Call;
+use crate::util::json::Object;
 use text::Query;
 
 /// The most rows in one answer.

@@ -7,13 +7,13 @@
 use super::libraries::{self, JobState, LibraryKey};
 use super::text::{self, Query};
 use super::{PAGE_LOOKED_KEYS_MAX, PAGE_ROWS_MAX, Refusal, Viewer};
-use crate::json::Object;
 use crate::kv::KeyRecord;
 use crate::kv::PARKED_PREFIX;
 use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
 use crate::kv::redis::{DATABASES, Db};
 use crate::util::base64;
+use crate::util::json::Object;
 use crate::util::sorting;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! Refuses writes as early as a replica of Redis does, while the cluster follows an import
-//! (`kv/load/following.rs`): before `MULTI` queues them, and before a pop blocks.
+//! (`kv/bulk_load/following.rs`): before `MULTI` queues them, and before a pop blocks.
 //!
 //! Only apply protects the keys. So it does no harm if this node is behind, or if a client falsely
 //! claims to be the import.

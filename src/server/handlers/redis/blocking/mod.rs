@@ -6,7 +6,7 @@
 //! 1. If a key has an element, the command goes to the log. Otherwise it runs as a linearizable read,
 //!    which finds its errors.
 //! 2. If there was nothing, it *settles*: it waits until this node has applied the state that said so.
-//! 3. Then it is *parked* in the node (`node/requests/waiters/`), which answers with its reply, or
+//! 3. Then it is *parked* in the node (`node/waiters/`), which answers with its reply, or
 //!    releases it. After a release it goes on with step 2.
 //!
 //! A parked waiter is withdrawn before it ends, because its pop may be in the log already. If its client

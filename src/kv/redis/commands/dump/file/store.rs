@@ -1,9 +1,9 @@
 //! A store outside any node, on which `cltraft import` replays an append-only file. It runs the state
 //! machine's own code, without bounds. No key expires in it.
 
-use crate::kv::functions::{Functions, Library};
-use crate::kv::load::Loads;
-use crate::kv::op::{Op, Ops, Step};
+use crate::kv::bulk_load::Loads;
+use crate::kv::entry::op::{Op, Ops, Step};
+use crate::kv::machine::functions::{Functions, Library};
 use crate::kv::redis::{Bounds, Db, Run, Writable};
 use crate::kv::{
     Data, EntryMoment, Found, FreeBudget, Machine, NEWEST_LEVEL, SavedKey, Sessions, Stay,

@@ -1,0 +1,43 @@
+//! Feature levels. Members agree on a level once all of them understand it, and until then no leader
+//! proposes an entry that needs it. That keeps a cluster of mixed versions in step.
+
+use crate::raft::Membership;
+use crate::util::codec::Malformed;
+
+/// A version of the protocol between nodes. Its nodes can apply all commands up to this level.
+pub type FeatureLevel = u16;
+/// All releases know these commands.
+pub const FIRST_LEVEL: FeatureLevel = 2;
+/// From this version on, there are users and leases.
+pub const USERS_LEVEL: FeatureLevel = 4;
+/// Members that have agreed on this level count the versions of keys, and serve etcd's API.
+pub const VERSIONS_LEVEL: FeatureLevel = 4;
+/// From this version on, there are the larger requests and the negative lease ids that etcd accepts.
+pub const LARGE_LEVEL: FeatureLevel = 6;
+/// From this version on, there are Redis's collections and databases.
+pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
+/// Members that have agreed on this level apply some entries with corrected results, the entry that
+/// removes due keys, and the Redis commands whose rows name it.
+/// Only [`Membership::level`] tells whether it is in force.
+pub(crate) const LEVEL_8: FeatureLevel = 8;
+/// The level of release 0.5.0. Like level 8, it is in force only by the members' agreement.
+pub(crate) const LEVEL_9: FeatureLevel = 9;
+/// The level of release 0.6.0, which also needs the members' agreement.
+pub(crate) const LEVEL_10: FeatureLevel = 10;
+/// This program knows them all.
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_10;
+/// The levels that members can agree on. Version 5 of the protocol only added messages.
+pub(crate) const LEVELS: [FeatureLevel; 8] =
+    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10];
+
+/// Whether this program knows the level on which the members have agreed.
+pub fn check_members(membership: &Membership) -> Result<(), Malformed> {
+    let is_known = membership.level <= NEWEST_LEVEL;
+    if is_known { Ok(()) } else { Err(Malformed("level of the members, which is too new")) }
+}
+
+/// Whether all members count the versions of keys. Those of version 0.1.0 do not. Snapshots have the
+/// versions only then.
+pub(in crate::kv) fn members_count_versions(membership: &Membership) -> bool {
+    membership.level >= VERSIONS_LEVEL
+}

@@ -1,0 +1,326 @@
+//! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
+
+use crate::kv::{
+    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
+    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
+    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
+    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+};
+use crate::node::answers::{failure, incomplete, overloaded};
+use crate::node::long_outcomes;
+use crate::node::memory::growth::counted_bytes;
+use crate::node::{
+    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
+    Submission, Submitted, TermTag,
+};
+use crate::raft::{
+    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
+};
+
+/// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
+/// comes from the keys that the write reads, and may be far too high.
+const CERTAIN_GROWTH_PER_BYTE: usize = 16;
+
+/// What the check of a request has found out. The check decodes the command, and nobody decodes it again
+/// until it is applied.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Checked {
+    /// The approximate length of the answer in bytes, without the value of a [`Request::Get`].
+    pub answer_bytes: usize,
+    /// The work of a write that may cost more than its bytes tell.
+    pub heavy_work: u64,
+    /// See [`Command::level`].
+    pub level: FeatureLevel,
+    /// The id of a write in a session, which must be carried out only once.
+    pub id: Option<RequestId>,
+    pub needs: Needs,
+    pub growth_bytes: usize,
+    /// See [`super::PendingWrite::doubtful_bytes`].
+    pub doubtful_bytes: usize,
+    /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
+    /// set.
+    pub earliest_expiry_ms: Option<u64>,
+    /// The write has the effects of a script.
+    pub is_of_script: bool,
+}
+
+impl Node {
+    /// The work of the writes that this node has accepted from its clients, and that may cost more than
+    /// their bytes tell. The sum wraps around.
+    #[inline]
+    pub(crate) fn checked_work(&self) -> u64 {
+        self.checked_work
+    }
+
+    /// The check of a request that does not count as pending yet.
+    #[inline]
+    pub(super) fn check_new(&self, request: &mut Submitted) -> Result<Checked, Failure> {
+        if self.requests_pending() >= REQUESTS_MAX {
+            return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
+        }
+        self.check_or_lower(request)
+    }
+
+    /// The limits may have fallen since the request was made.
+    #[inline]
+    pub(super) fn check_or_lower(&self, request: &mut Submitted) -> Result<Checked, Failure> {
+        // A peer finds an untraced write in the log by its bytes.
+        let is_fixed = request.is_of_binary_client()
+            || matches!(request.origin, Origin::Peer { term: None, .. });
+        let Submission::Store(store_request) = &mut request.submission else {
+            return self.check_script(request.submission.bytes());
+        };
+        let checked = self.check(store_request);
+        if checked.is_err() && !is_fixed && self.lower_limits(store_request) {
+            return self.check(store_request);
+        }
+        checked
+    }
+
+    fn check_script(&self, bytes: usize) -> Result<Checked, Failure> {
+        if !self.scripts.is_enabled {
+            let what = "this node runs no scripts; nothing was done".to_owned();
+            return Err(failure(FailureCode::Malformed, what));
+        }
+        self.check_memory_for_call(bytes)?;
+        self.check_membership().map(|()| Checked::default())
+    }
+
+    #[inline]
+    fn check_membership(&self) -> Result<(), Failure> {
+        if self.raft.is_removed() {
+            let message = format!("{} was removed from the cluster; ask another", self.config.name);
+            return Err(failure(FailureCode::ShuttingDown, message));
+        }
+        Ok(())
+    }
+
+    /// The approximate length of the answer to a read, in bytes. A thousand small requests for a large
+    /// value are a thousand large answers, so a value counts before it is copied. The estimate uses the
+    /// present value at this node. It is wrong only if the value changes meanwhile.
+    pub(super) fn answer_bytes(&self, request: &Request) -> usize {
+        let (store, limits) = (self.machine.store(), &self.config.limits);
+        match request {
+            Request::Read(op) => {
+                op.answer_bytes(store, &limits.ordinary()).min(op.answer_bytes_max(limits))
+            }
+            Request::Backup(BackupRequest::Piece { .. })
+            | Request::Lease(LeaseRequest::Find { with_keys: true, .. } | LeaseRequest::List) => {
+                limits.ordinary().answer_bytes_max()
+            }
+            _ => 0,
+        }
+    }
+
+    /// What [`Node::request`] would return for a request other than [`Request::Get`].
+    pub(crate) fn expected_answer_bytes(&self, request: &Request) -> usize {
+        self.check(request).map_or(0, |checked| checked.answer_bytes)
+    }
+
+    /// The length in bytes of the requested key's value, at this node and now.
+    pub(super) fn value_bytes(&self, request: &Request) -> usize {
+        match request {
+            Request::Get { key } => self.machine.store().value_bytes(key).unwrap_or(0),
+            _ => 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn value_bytes_of(&self, submission: &Submission) -> usize {
+        submission.request().map_or(0, |request| self.value_bytes(request))
+    }
+
+    /// Refuses requests that can be judged without any other node.
+    pub(super) fn check(&self, request: &Request) -> Result<Checked, Failure> {
+        self.check_membership()?;
+        match request {
+            Request::Write { command } => return self.check_write(command),
+            Request::Read(op) => self.check_agreed_level(op.redis_level())?,
+            Request::Lease(request) => self.check_level(request.level())?,
+            Request::Member(MemberRequest::Level { .. }) => self.check_level(USERS_LEVEL)?,
+            Request::Backup(BackupRequest::Begin) => self.check_complete()?,
+            _ => {}
+        }
+        if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = request {
+            self.check_versions()?;
+        }
+        self.config.limits.check_with(request, self.counts())?;
+        Ok(Checked { answer_bytes: self.answer_bytes(request), ..Checked::default() })
+    }
+
+    #[inline]
+    fn check_write(&self, command: &[u8]) -> Result<Checked, Failure> {
+        let mut checked = Checked::default();
+        match EntryKind::of(command) {
+            EntryKind::Load => checked = self.check_load(command)?,
+            EntryKind::Functions => self.check_functions(command)?,
+            EntryKind::Queues => {
+                self.check_agreed_level(Command::level(command))?;
+                self.config.limits.check_queues(command)?;
+                // A key that a delivery brings back may be due at once.
+                checked.earliest_expiry_ms = Command::may_set_times(command).then_some(0);
+            }
+            EntryKind::Settings => {
+                self.check_agreed_level(Command::level(command))?;
+                SettingChange::of_entry(command).map_err(|it| {
+                    failure(FailureCode::Malformed, format!("{it}; nothing was done"))
+                })?;
+            }
+            // Only a leader makes the other kinds, and decoding refuses them.
+            EntryKind::Command
+            | EntryKind::Envelope
+            | EntryKind::Eviction
+            | EntryKind::RemoveDue
+            | EntryKind::TimeShift => return self.check_command(command),
+        }
+        let heavy_work = if Command::may_be_heavy(command) { checked.needs.work } else { 0 };
+        Ok(Checked { level: Command::level(command), heavy_work, ..checked })
+    }
+
+    /// Refuses a write that needs space if this node's store is beyond its configured limit.
+    #[inline]
+    pub(crate) fn check_maxmemory(&self, request: &Request) -> Result<(), Failure> {
+        let is_full =
+            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        match request {
+            Request::Write { command } if is_full && !self.is_eviction_on() => {
+                Command::decode(command)
+                    .map_or(Ok(()), |command| self.capacity.check(&command, &self.machine, 0))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_functions(&self, command: &[u8]) -> Result<(), Failure> {
+        self.check_agreed_level(Command::level(command))?;
+        self.cluster_limits().limits.check_functions(command)?;
+        let adds = || match FunctionsChange::decode(command) {
+            Ok(FunctionsChange::Add(_, libraries)) => !libraries.is_empty(),
+            change => matches!(change, Ok(FunctionsChange::Load { .. })),
+        };
+        if self.judges_space() && adds() { self.check_space_for_library() } else { Ok(()) }
+    }
+
+    /// Libraries are small, so only the configured limit counts, which a follower can check too.
+    pub(crate) fn check_space_for_library(&self) -> Result<(), Failure> {
+        let is_full =
+            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        if is_full && !self.is_eviction_on() {
+            let what = format!("{STORE_IS_FULL}; nothing was done, delete keys");
+            return Err(failure(FailureCode::Overloaded, what));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {
+        self.check_measured_command(bytes, None)
+    }
+
+    /// The effects of a script come with their `measured_growth`, and nobody waits for their answer.
+    pub(super) fn check_measured_command(
+        &self,
+        bytes: &[u8],
+        measured_growth: Option<usize>,
+    ) -> Result<Checked, Failure> {
+        let (store, limits) = (self.machine.store(), &self.config.limits);
+        let command = limits.decode_with(bytes, self.counts())?;
+        // Apply would refuse it too. A node that is behind may have missed the cut-over.
+        if let Some(refusal) = self.machine.refusal_by_load(&command)
+            && let Some(failure) = Failure::of_refusal(&refusal)
+            && self.has_applied_all_answered()
+        {
+            return Err(failure);
+        }
+        self.check_memory_for(&command, bytes.len(), measured_growth.is_some())?;
+        self.limits.smallest().check(&command, bytes.len(), limits)?;
+        if self.judges_space() && !self.scripts.is_exempt {
+            self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
+        }
+        let level = Command::level(bytes);
+        let of_entry = self.level_of_entry(bytes, level);
+        self.check_agreed_level(of_entry)?;
+        self.check_level(of_entry)?;
+        if Command::needs_versions(bytes) {
+            self.check_versions()?;
+            self.check_complete()?;
+        }
+        // A follower needs them only to charge the client for its work.
+        let is_heavy = Command::may_be_heavy(bytes);
+        let needs =
+            if is_heavy || self.raft.is_leader() { command.needs(store) } else { Needs::default() };
+        let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
+        let heavy_work = if is_heavy { needs.work } else { 0 };
+        let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
+        Ok(match command {
+            Command::Write { request: id, op } => {
+                let answer_bytes = measured_growth
+                    .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
+                let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
+                let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
+                // Only a caller that runs scripts releases deferred writes.
+                let doubtful_bytes = match measured_growth {
+                    None if self.scripts.is_enabled => {
+                        growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE)
+                    }
+                    _ => 0,
+                };
+                let is_of_script = measured_growth.is_some();
+                Checked {
+                    answer_bytes,
+                    id,
+                    doubtful_bytes,
+                    earliest_expiry_ms,
+                    is_of_script,
+                    ..checked
+                }
+            }
+            Command::Txn(txn) => Checked { answer_bytes: txn.answer_bytes(store), ..checked },
+            Command::OpenSession
+            | Command::Users(_)
+            | Command::Lease(_)
+            | Command::Compact { .. } => checked,
+        })
+    }
+
+    fn check_load(&self, bytes: &[u8]) -> Result<Checked, Failure> {
+        let load = self.config.limits.decode_load(bytes)?;
+        if let Some(put) = load.longest_put() {
+            self.limits.smallest().check(&put, bytes.len(), &self.config.limits)?;
+            if self.judges_space() {
+                // A full store is one command beyond its limit, and its backup must fit in any order.
+                let beyond = self.config.limits.ordinary().command_bytes_max().max(bytes.len());
+                let pending = self.writes.growth_bytes();
+                self.capacity.check_within(beyond, &put, &self.machine, pending)?;
+            }
+        }
+        if let Some(change) = load.functions_change() {
+            self.cluster_limits().limits.check_functions(change)?;
+        }
+        self.check_agreed_level(Command::level(bytes))?;
+        self.check_level(Command::level(bytes))?;
+        self.check_versions()?;
+        let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
+        let earliest_expiry_ms = Some(load.earliest_expiry());
+        Ok(Checked { needs, growth_bytes, earliest_expiry_ms, ..Checked::default() })
+    }
+
+    /// Refuses what would take a part of a restore for the whole. A node that is behind cannot tell.
+    fn check_complete(&self) -> Result<(), Failure> {
+        match self.machine.is_incomplete() && self.has_applied_all_answered() {
+            true => Err(incomplete()),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether the store of this new leader is full, but entries of its predecessors may still empty it.
+    #[inline]
+    pub(super) fn may_inherit_space(&self) -> bool {
+        self.raft.first_own_index() > Some(self.machine.applied() + 1) && self.is_store_full()
+    }
+
+    /// Other nodes leave it to their leader whether there is space. A held request is checked again.
+    #[inline]
+    fn judges_space(&self) -> bool {
+        self.raft.is_leader() && !self.may_inherit_space()
+    }
+}

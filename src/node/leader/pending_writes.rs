@@ -1,0 +1,98 @@
+//! Writes in this leader's log that have no answer yet, and their estimated cost when they are applied.
+
+use super::fences::Retry;
+use crate::node::Origin;
+use crate::node::in_order::InOrder;
+use crate::raft::{Index, Term};
+
+/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, writes are
+/// refused as not done. Otherwise the last of them would be answered too late, and the log in memory
+/// would grow.
+pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
+
+#[derive(Debug)]
+pub(in crate::node) struct PendingWrite {
+    pub term: Term,
+    pub origin: Origin,
+    /// Its estimated cost.
+    pub work: u64,
+    /// The most bytes that it can add to the store.
+    pub growth_bytes: usize,
+    /// The part of that which is only a bound, such as the sources of an intersection.
+    pub doubtful_bytes: usize,
+    pub retry: Option<Retry>,
+}
+
+/// By index.
+#[derive(Debug, Default)]
+pub(in crate::node) struct PendingWrites {
+    writes: InOrder<Index, PendingWrite>,
+    /// Sums over all of them.
+    work: u64,
+    growth_bytes: usize,
+    doubtful_bytes: usize,
+    /// The greatest growth of a write since there were none.
+    largest_growth_bytes: usize,
+}
+
+impl PendingWrites {
+    pub fn len(&self) -> usize {
+        self.writes.len()
+    }
+
+    pub fn contains(&self, index: Index) -> bool {
+        self.writes.get(&index).is_some()
+    }
+
+    pub fn work(&self) -> u64 {
+        self.work
+    }
+
+    /// What they will add to the store, without [`PendingWrites::doubtful_bytes`].
+    pub fn growth_bytes(&self) -> usize {
+        self.growth_bytes - self.doubtful_bytes
+    }
+
+    pub fn doubtful_bytes(&self) -> usize {
+        self.doubtful_bytes
+    }
+
+    /// No key that these writes make is larger.
+    pub fn largest_growth_bytes(&self) -> usize {
+        if self.len() == 0 { 0 } else { self.largest_growth_bytes }
+    }
+
+    pub fn insert(&mut self, index: Index, write: PendingWrite) {
+        self.largest_growth_bytes = self.largest_growth_bytes().max(write.growth_bytes);
+        self.work += write.work;
+        self.growth_bytes += write.growth_bytes;
+        self.doubtful_bytes += write.doubtful_bytes;
+        self.writes.insert(index, write);
+    }
+
+    pub fn remove(&mut self, index: Index) -> Option<PendingWrite> {
+        let write = self.writes.remove(&index)?;
+        self.count_out(&write);
+        Some(write)
+    }
+
+    /// Removes the wanted writes and returns them, in order.
+    pub fn extract(
+        &mut self,
+        is_wanted: impl FnMut(&Index, &PendingWrite) -> bool,
+    ) -> Vec<(Index, PendingWrite)> {
+        let writes: Vec<_> = self.writes.extract(is_wanted);
+        writes.iter().for_each(|(_, write)| self.count_out(write));
+        writes
+    }
+
+    fn count_out(&mut self, write: &PendingWrite) {
+        self.work -= write.work;
+        self.growth_bytes -= write.growth_bytes;
+        self.doubtful_bytes -= write.doubtful_bytes;
+    }
+
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        self.writes.values().map(|write| write.origin)
+    }
+}

@@ -1,0 +1,193 @@
+//! Turns a checked write into an entry of the log.
+
+use super::fences::Retry;
+use super::pending_writes::PENDING_WORK_MAX;
+use super::scripts::ScriptRequest;
+use crate::kv::{
+    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
+    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
+    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
+    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+};
+use crate::node::answers::{failure, incomplete, overloaded};
+use crate::node::checks::Checked;
+use crate::node::long_outcomes;
+use crate::node::memory::growth::counted_bytes;
+use crate::node::{
+    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
+    Submission, Submitted, TermTag,
+};
+use crate::raft::{
+    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
+};
+
+/// Who learns the outcome of an entry from the log if this leader cannot answer
+/// (`pipeline/recovery.rs`).
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Caller<'a> {
+    Untraced,
+    Own {
+        client: u64,
+        script: Option<&'a ScriptRequest>,
+    },
+    /// `reply`: see [`Envelope::reply`].
+    Peer {
+        node: NodeId,
+        id: u64,
+        term: TermTag,
+        reply: &'a [u8],
+    },
+}
+
+impl Caller<'_> {
+    #[inline]
+    pub fn of(origin: Origin, routing: Routing) -> Self {
+        match (origin, routing) {
+            (Origin::Peer { node, id, term: Some(term), .. }, _) => {
+                Caller::Peer { node, id, term, reply: &[] }
+            }
+            (Origin::Client { .. }, Routing::Forward { client, .. }) => {
+                Caller::Own { client, script: None }
+            }
+            _ => Caller::Untraced,
+        }
+    }
+}
+
+impl Node {
+    /// At the leader: proposes a write, after the removal of the due keys that it would meet.
+    #[inline]
+    pub(in crate::node) fn take_write(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        routing: Routing,
+        checked: &Checked,
+    ) {
+        let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
+        match (removed, request) {
+            (Some(Err(error)), _) => self.fail_proposal(origin, error),
+            (_, Request::Write { command }) => {
+                self.propose(origin, command, checked, Caller::of(origin, routing));
+            }
+            (_, _) => unreachable!("it is a write"),
+        }
+    }
+
+    pub(super) fn propose(
+        &mut self,
+        origin: Origin,
+        mut command: Bytes,
+        checked: &Checked,
+        caller: Caller<'_>,
+    ) {
+        let Checked { id, needs, growth_bytes, doubtful_bytes, earliest_expiry_ms, .. } = *checked;
+        // A retry of a write that is already applied needs no second entry. The check at apply stays.
+        if let Some(id) = id
+            && let Seen::Before(executed) = self.machine.sessions().seen(id)
+        {
+            return self.answer_written(origin, executed);
+        }
+        if crate::kv::undo::Undo::of(&command).is_some_and(|undo| self.is_overtaken(&undo)) {
+            let (index, outcome) = (self.machine.applied(), crate::kv::Outcome::Swapped(false));
+            return self.answer_written(origin, Executed { index, outcome });
+        }
+        let mut level = checked.level;
+        if let Some(lowered) = self.lowered(&command, level) {
+            return match self.check_command(&lowered) {
+                Ok(checked) => self.propose(origin, lowered.into(), &checked, caller),
+                Err(failure) => self.answer(origin, Answer::Failed(failure)),
+            };
+        }
+        if let Err(failure) = self.check_needs(needs) {
+            return self.answer(origin, Answer::Failed(failure));
+        }
+        let allowance_bytes = if checked.is_of_script {
+            self.script_allowance_bytes()
+        } else {
+            self.allowance_bytes()
+        };
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes };
+        if let Caller::Peer { node, id, term, .. } = caller
+            && !self.may_append_for(node, id, term)
+        {
+            return self.fail_not_leader(origin);
+        }
+        let length = command.len();
+        level = level.max(self.seal(&mut command, stamp, origin, &caller));
+        let retry = match caller {
+            Caller::Own { client, script } => {
+                let command = script.map_or_else(|| command.suffix(length), |it| it.call.clone());
+                Some(Retry { client, command, script: script.map(ScriptRequest::caller) })
+            }
+            Caller::Peer { .. } | Caller::Untraced => None,
+        };
+        let bytes = command.len();
+        match self.raft.propose(Payload::Command(command)) {
+            Ok(position) => {
+                self.note_entry(position.index, bytes);
+                let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
+                let write =
+                    PendingWrite { term, origin, work, growth_bytes, doubtful_bytes, retry };
+                self.writes.insert(position.index, write);
+                self.newer.proposed(position.index, level);
+                if let Some(earliest_expiry_ms) = earliest_expiry_ms {
+                    self.note_times(position.index, self.now_ms(), earliest_expiry_ms);
+                }
+                self.tally.proposals += 1;
+                self.serve_pops_behind(position.index);
+            }
+            Err(error) => self.fail_proposal(origin, error),
+        }
+    }
+
+    /// Gives a command its stamp, and an envelope if it needs one. Returns the level of that envelope.
+    #[inline]
+    fn seal(
+        &mut self,
+        command: &mut Bytes,
+        stamp: Stamp,
+        origin: Origin,
+        caller: &Caller<'_>,
+    ) -> FeatureLevel {
+        // A peer finds an untraced write in the log by its bytes, so that one gets no date.
+        let takes_date =
+            matches!(caller, Caller::Peer { .. }) || matches!(origin, Origin::Client { .. });
+        let date_ms = if takes_date { self.date_for(command, stamp.now_ms) } else { None };
+        let envelope = match *caller {
+            Caller::Peer { node, id, reply, .. } => Envelope { node, id, reply, command },
+            _ if date_ms.is_some() => Envelope::anonymous(command),
+            _ => {
+                Command::stamp(command, stamp.encode());
+                return 0;
+            }
+        };
+        *command = envelope.seal_dated(stamp.encode(), date_ms);
+        if date_ms.is_some() { LEVEL_9 } else { LEVEL_8 }
+    }
+
+    pub(in crate::node) fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {
+        match error {
+            ProposeError::NotLeader | ProposeError::HandingOver => self.fail_not_leader(origin),
+            ProposeError::Overloaded => {
+                let limit = self.config.raft.uncommitted_bytes_max;
+                let what = format!("{limit} bytes of writes are not yet committed");
+                self.answer(origin, Answer::Failed(overloaded(what)));
+            }
+        }
+    }
+
+    /// Whether an entry with these needs may be proposed.
+    fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
+        if needs.work > ENTRY_WORK_MAX && !self.allows_large_requests() {
+            let message = "the command would keep all others waiting for too long: nothing was done, \
+                           send smaller ones";
+            return Err(failure(FailureCode::TooLarge, message.to_string()));
+        }
+        if self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX {
+            let what = "the writes before this one take too long already";
+            return Err(overloaded(what.to_string()));
+        }
+        Ok(())
+    }
+}

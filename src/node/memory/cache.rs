@@ -1,0 +1,233 @@
+//! What eviction depends on besides the state: its settings, and which keys clients read.
+//!
+//! Each node reports the reads to all members, because any of them may be the next leader. Below feature
+//! level 10 the log has no settings, so the report has those too. A report may be lost: settings are
+//! repeated, and a key that matters is read again.
+
+use super::recency::{LfuSettings, Recency, key_hash};
+use crate::kv::redis::Db;
+use crate::kv::{ClusterSetting, Evictable, EvictionPolicy};
+use crate::node::{Node, store_share};
+use crate::raft::Index;
+use std::time::Duration;
+
+/// A report waits for the next tick, unless it has so many reads, or so many entries were applied since
+/// the one before.
+const REPORT_READS: usize = 1024;
+const REPORT_ENTRIES: Index = 16;
+/// The further reads of one turn count only at their own node.
+const REPORT_READS_MAX: usize = 32 * 1024;
+/// How often the settings are repeated, for members that have restarted.
+const SETTINGS_TICKS: u64 = 16;
+
+/// A value from `CONFIG SET`. The greater one of two is the newer one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Configured<T> {
+    /// In milliseconds of Unix time.
+    pub at_ms: u64,
+    pub value: T,
+}
+
+impl<T> Configured<T> {
+    /// The result replaces `before`, even if that came from a clock that is ahead.
+    pub fn after(before: Option<Self>, value: T, now_ms: u64) -> Self {
+        let at_ms = before.map_or(now_ms, |it| now_ms.max(it.at_ms.saturating_add(1)));
+        Configured { at_ms, value }
+    }
+}
+
+/// Where a setting is `None`, each node's flag counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CacheSettings {
+    /// In bytes; 0: the store's limit follows from the memory limit.
+    pub maxmemory: Option<Configured<usize>>,
+    pub policy: Option<Configured<EvictionPolicy>>,
+    /// `busy-reply-threshold` only travels with them.
+    pub script_time_ms: Option<Configured<u64>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct CacheReport {
+    pub settings: CacheSettings,
+    /// The hashes of the keys that the sender's clients have read since its last report.
+    pub reads: Vec<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct Cache {
+    pub rules: Evictable,
+    policy_of_flag: EvictionPolicy,
+    settings: CacheSettings,
+    /// `None` while eviction is off.
+    pub recency: Option<Recency>,
+    unreported: Vec<u64>,
+    reported_at: Index,
+    is_report_due: bool,
+}
+
+impl Node {
+    /// Sets which keys this node evicts while it leads.
+    pub(crate) fn allow_eviction(&mut self, rules: Evictable, policy: EvictionPolicy) {
+        self.cache.rules = rules;
+        self.cache.policy_of_flag = policy;
+        self.switch_eviction();
+    }
+
+    fn switch_eviction(&mut self) {
+        let policy = self.eviction_policy();
+        if self.cache.rules.is_empty() && policy == EvictionPolicy::NoEviction {
+            self.cache.recency = None;
+            self.capacity.follow_eviction(false, 0);
+        } else {
+            self.cache.recency.get_or_insert_with(Recency::new).counts_reads =
+                matches!(policy, EvictionPolicy::VolatileLfu | EvictionPolicy::AllKeysLfu);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_eviction_on(&self) -> bool {
+        self.cache.recency.is_some()
+    }
+
+    pub(crate) fn eviction_policy(&self) -> EvictionPolicy {
+        let configured = self.configured(ClusterSetting::Policy);
+        configured.map_or(self.cache.policy_of_flag, |it| EvictionPolicy::ALL[it as usize].0)
+    }
+
+    pub(crate) fn set_lfu_settings(&mut self, settings: LfuSettings) {
+        if let Some(recency) = &mut self.cache.recency {
+            recency.lfu = settings;
+        }
+    }
+
+    pub(crate) fn evictable(&self) -> &Evictable {
+        &self.cache.rules
+    }
+
+    pub(crate) fn policy_of_flag(&self) -> EvictionPolicy {
+        self.cache.policy_of_flag
+    }
+
+    /// The value from `CONFIG SET`. One from the log is newer than any that was reported.
+    pub(crate) fn configured(&self, setting: ClusterSetting) -> Option<u64> {
+        let reported = &self.cache.settings;
+        self.machine.settings().get(setting).or(match setting {
+            ClusterSetting::MaxMemory => reported.maxmemory.map(|it| it.value as u64),
+            ClusterSetting::Policy => reported.policy.map(|it| it.value as u64),
+            ClusterSetting::ScriptTime => reported.script_time_ms.map(|it| it.value),
+            ClusterSetting::Notifications | ClusterSetting::Archive => None,
+        })
+    }
+
+    /// `--store-bytes-max`, until `CONFIG SET maxmemory` changes it.
+    pub(crate) fn maxmemory(&self) -> Option<usize> {
+        self.capacity.own_store_bytes_max()
+    }
+
+    pub(crate) fn cache_settings(&self) -> CacheSettings {
+        self.cache.settings
+    }
+
+    /// Takes each reported setting, unless a newer one is known. Returns whether any was new.
+    pub(crate) fn adopt_cache_settings(&mut self, settings: CacheSettings) -> bool {
+        let known = self.cache.settings;
+        let newest = CacheSettings {
+            maxmemory: known.maxmemory.max(settings.maxmemory),
+            policy: known.policy.max(settings.policy),
+            script_time_ms: known.script_time_ms.max(settings.script_time_ms),
+        };
+        self.cache.settings = newest;
+        self.cache.is_report_due |= newest != known;
+        newest != known
+    }
+
+    /// The configured values may have changed. The parameters are this node's flags.
+    pub(crate) fn follow_cache_settings(
+        &mut self,
+        store_bytes_max: Option<usize>,
+        memory_limit: Option<usize>,
+    ) {
+        // A reported value that the log has replaced must not come back when the logged one ends.
+        let (reported, logged) = (&mut self.cache.settings, self.machine.settings());
+        reported.maxmemory.take_if(|_| logged.get(ClusterSetting::MaxMemory).is_some());
+        reported.policy.take_if(|_| logged.get(ClusterSetting::Policy).is_some());
+        reported.script_time_ms.take_if(|_| logged.get(ClusterSetting::ScriptTime).is_some());
+        self.limit_store(match self.configured(ClusterSetting::MaxMemory) {
+            Some(0) => memory_limit.map(store_share),
+            Some(bytes) => Some(bytes as usize),
+            None => store_bytes_max,
+        });
+        self.switch_eviction();
+    }
+
+    /// A read is more recent than the writes that it has seen.
+    pub(in crate::node) fn recency_time(&self) -> Index {
+        self.machine.applied_revision() + 1
+    }
+
+    /// A client of this node, or a script, uses this key.
+    pub(crate) fn touch(&mut self, db: Db, key: &[u8]) {
+        let now = self.recency_time();
+        let cache = &mut self.cache;
+        let Some(recency) = &mut cache.recency else { return };
+        let hash = key_hash(db, key);
+        if recency.note(hash, now) && cache.unreported.len() < REPORT_READS_MAX {
+            cache.unreported.push(hash);
+            cache.is_report_due |=
+                cache.unreported.len() >= REPORT_READS || now >= cache.reported_at + REPORT_ENTRIES;
+        }
+    }
+
+    /// As in Redis, a write raises the frequency of a key, unless it makes the key.
+    pub(crate) fn count_write(&mut self, db: Db, key: &[u8]) {
+        if self.cache.recency.as_ref().is_some_and(|it| it.counts_reads) && self.has_key(db, key) {
+            self.touch(db, key);
+        }
+    }
+
+    /// As far as this node has applied the log, which is enough for statistics.
+    pub(crate) fn has_key(&self, db: Db, key: &[u8]) -> bool {
+        let store = self.machine.store().database(db);
+        store.is_some_and(|store| store.string(key).is_some() || store.is_collection(key))
+    }
+
+    /// `None`: the policy counts none.
+    pub(crate) fn frequency(&self, db: Db, key: &[u8]) -> Option<u8> {
+        let recency = self.cache.recency.as_ref().filter(|it| it.counts_reads)?;
+        Some(recency.frequency(key_hash(db, key)))
+    }
+
+    pub(crate) fn note_reported_reads(&mut self, hashes: &[u64]) {
+        let now = self.recency_time();
+        let Some(recency) = &mut self.cache.recency else { return };
+        for hash in hashes {
+            recency.note(*hash, now);
+        }
+    }
+
+    pub(in crate::node) fn tick_cache(&mut self) {
+        let cache = &mut self.cache;
+        if let Some(recency) = &mut cache.recency {
+            recency.fit(self.machine.store().total_keys());
+            if recency.lfu.decay_minutes > 0 {
+                let time = Duration::from_secs(recency.lfu.decay_minutes.saturating_mul(60));
+                let ticks = (time.div_duration_f64(self.config.tick) as u64).clamp(1, 1 << 32);
+                recency.decay(self.now_ticks % ticks, ticks);
+            }
+        }
+        let repeats_settings = cache.settings != CacheSettings::default()
+            && self.now_ticks.is_multiple_of(SETTINGS_TICKS);
+        cache.is_report_due |= repeats_settings || !cache.unreported.is_empty();
+    }
+
+    /// What the caller has to send to the other members now.
+    #[inline]
+    pub(crate) fn take_cache_report(&mut self) -> Option<CacheReport> {
+        if !std::mem::take(&mut self.cache.is_report_due) {
+            return None;
+        }
+        self.cache.reported_at = self.recency_time();
+        let reads = std::mem::take(&mut self.cache.unreported);
+        Some(CacheReport { settings: self.cache.settings, reads })
+    }
+}

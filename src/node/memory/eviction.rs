@@ -1,0 +1,266 @@
+//! A cache beside other data. Near the limit of the store, the leader removes keys that `--evictable`
+//! or `maxmemory-policy` marks. It does so through the log, so all nodes have the same keys.
+//!
+//! The leader takes the least recently or frequently used keys of a random sample. The store knows when
+//! a key was written, and the members report which keys are read (`cache.rs`).
+//!
+//! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
+//! writes and the evictions that are proposed.
+
+use super::recency::{Recency, key_hash};
+use crate::kv::redis::Db;
+use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
+use crate::node::{Feature, Node};
+use crate::raft::{Index, Payload, Term};
+use std::collections::{BTreeSet, VecDeque};
+
+/// The leader evicts this part of the store more than it has to, so that not every write needs an entry.
+const EXTRA_PART: usize = 128;
+const EXTRA_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The keys of one sample, and the part of them that is evicted.
+const SAMPLE_KEYS: usize = 64;
+const EVICTED_PART: usize = 4;
+/// The samples of one turn, how many of them may be empty, and the bytes of their keys.
+const SAMPLES_PER_TURN: usize = 512;
+const EMPTY_SAMPLES_MAX: usize = 16;
+const SAMPLED_BYTES_PER_TURN: usize = 2 * 1024 * 1024;
+/// An entry ends with the key that takes it beyond this. So it fits into a frame between any nodes.
+const ENTRY_BYTES: usize = 16 * 1024;
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct Evictions {
+    /// Keys that this process has seen evicted.
+    pub count: u64,
+    /// The entries that this leader has proposed in `term`, and not applied.
+    proposed: VecDeque<(Index, Vec<Candidate>)>,
+    term: Term,
+    /// The keys of those entries, and what they take in the store.
+    chosen: BTreeSet<(Db, Key)>,
+    chosen_bytes: usize,
+    /// After a search in vain, the next one waits for this tick.
+    rests_until: u64,
+}
+
+impl Evictions {
+    fn forget(&mut self, keys: Vec<Candidate>) {
+        for Candidate { db, key, bytes, .. } in keys {
+            self.chosen.remove(&(db, key));
+            self.chosen_bytes -= bytes;
+        }
+    }
+
+    fn forget_ended(&mut self, term: Term, applied: Index) {
+        let is_new_term = std::mem::replace(&mut self.term, term) != term;
+        while self.proposed.front().is_some_and(|(index, _)| is_new_term || *index <= applied) {
+            let (_, keys) = self.proposed.pop_front().expect("it was just seen");
+            self.forget(keys);
+        }
+    }
+}
+
+/// The keys with the lowest worth in a sample are evicted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Worth {
+    frequency: u8,
+    /// Decides among keys of the same frequency.
+    rank: u64,
+}
+
+fn worth(candidate: &Candidate, policy: EvictionPolicy, recency: &Recency, now: Index) -> Worth {
+    use EvictionPolicy::*;
+    let hash = key_hash(candidate.db, &candidate.key);
+    let rank = match policy {
+        VolatileTtl => candidate.expires_at,
+        VolatileRandom | AllKeysRandom => fastrand::Rng::with_seed(hash ^ now).u64(..),
+        VolatileLru | VolatileLfu | AllKeysLru | AllKeysLfu | NoEviction => {
+            candidate.modified.max(recency.last_read(hash, now))
+        }
+    };
+    Worth { frequency: if recency.counts_reads { recency.frequency(hash) } else { 0 }, rank }
+}
+
+/// Chooses keys that take about `wanted_bytes` and are not `chosen` yet, as far as one turn allows.
+fn choose(
+    candidates: &Candidates<'_>,
+    worth: impl Fn(&Candidate) -> Worth,
+    chosen: &mut BTreeSet<(Db, Key)>,
+    mut wanted_bytes: usize,
+    seed: u64,
+) -> Vec<Candidate> {
+    let (mut rng, count) = (fastrand::Rng::with_seed(seed), candidates.count);
+    let (mut keys, mut sampled_bytes, mut empty_samples) = (Vec::new(), 0, 0);
+    for _ in 0..SAMPLES_PER_TURN {
+        let numbers = (0..count.min(SAMPLE_KEYS))
+            .map(|next| if count <= SAMPLE_KEYS { next } else { rng.usize(..count) });
+        let sample = numbers.filter_map(|number| candidates.get(number, &mut sampled_bytes));
+        let mut sample: Vec<_> =
+            sample.filter(|it| !chosen.contains(&(it.db, it.key.clone()))).collect();
+        empty_samples += usize::from(sample.is_empty());
+        sample.sort_by_cached_key(&worth);
+        sample.truncate(sample.len().div_ceil(EVICTED_PART));
+        for candidate in sample {
+            if wanted_bytes > 0 && chosen.insert((candidate.db, candidate.key.clone())) {
+                wanted_bytes = wanted_bytes.saturating_sub(candidate.bytes);
+                keys.push(candidate);
+            }
+        }
+        if wanted_bytes == 0
+            || empty_samples == EMPTY_SAMPLES_MAX
+            || sampled_bytes >= SAMPLED_BYTES_PER_TURN
+        {
+            break;
+        }
+    }
+    keys
+}
+
+impl Node {
+    /// How many keys this process has seen evicted.
+    pub(crate) fn evicted_keys(&self) -> u64 {
+        self.evictions.count
+    }
+
+    /// Call this before the turn is written, and not while an entry is partly applied.
+    #[inline]
+    pub(in crate::node) fn evict_cache(&mut self) {
+        // A node that replays its log passes through settings that were replaced since.
+        if self.is_eviction_on() && self.has_caught_up_once() {
+            let has_cache = self.try_to_evict();
+            self.capacity.follow_eviction(has_cache, self.machine.store().stored_bytes());
+        }
+    }
+
+    /// Returns false if eviction is known to be no help now.
+    fn try_to_evict(&mut self) -> bool {
+        self.evictions.forget_ended(self.raft.term(), self.machine.applied());
+        // A restore compares the keys with its backup at the end.
+        if !self.has(Feature::Eviction)
+            || self.machine.is_incomplete()
+            || self.machine.is_following()
+        {
+            return false;
+        }
+        let Some(mark) = self.capacity.eviction_mark().filter(|_| self.raft.is_leader()) else {
+            return true;
+        };
+        let Some(recency) = &self.cache.recency else { return false };
+        let (policy, now) = (self.eviction_policy(), self.recency_time());
+        let (store, evictions) = (self.machine.store(), &mut self.evictions);
+        let expected_bytes = store.stored_bytes() + self.writes.growth_bytes();
+        let excess_bytes = expected_bytes.saturating_sub(mark + evictions.chosen_bytes);
+        if excess_bytes == 0 {
+            return true;
+        }
+        if self.now_ticks >= evictions.rests_until {
+            let wanted_bytes = excess_bytes + (mark / EXTRA_PART).min(EXTRA_BYTES_MAX);
+            let seed = self.raft.log().last().index.rotate_left(32) ^ self.now_ticks;
+            let keys = choose(
+                &self.cache.rules.candidates(store, policy),
+                |candidate| worth(candidate, policy, recency, now),
+                &mut evictions.chosen,
+                wanted_bytes,
+                seed,
+            );
+            evictions.chosen_bytes += keys.iter().map(|it| it.bytes).sum::<usize>();
+            if keys.is_empty() && evictions.proposed.is_empty() {
+                evictions.rests_until = self.now_ticks + 1;
+            }
+            self.propose_evictions(keys);
+        }
+        !self.evictions.proposed.is_empty()
+    }
+
+    fn propose_evictions(&mut self, keys: Vec<Candidate>) {
+        let mut keys = keys.into_iter().peekable();
+        while keys.peek().is_some() {
+            let (mut command, mut of_entry) = (Vec::new(), Vec::new());
+            while let Some(key) = keys.next_if(|_| command.len() < ENTRY_BYTES) {
+                Eviction::push(&mut command, &key);
+                of_entry.push(key);
+            }
+            match self.raft.propose(Payload::Command(command.into())) {
+                Ok(position) => {
+                    self.newer.proposed(position.index, LEVEL_8);
+                    self.evictions.proposed.push_back((position.index, of_entry));
+                }
+                // A later turn tries again.
+                Err(_) => self.evictions.forget(of_entry),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{EntryMoment, Evictable, Store, WriteOp};
+    use crate::node::memory::Memory;
+    use crate::node::memory::growth::Capacity;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn on_a_zipf_load_the_hit_rate_is_within_a_point_of_exact_lru() {
+        const KEYS: usize = 5000;
+        const READS: u64 = 100_000;
+        let (mut store, mut recency) = (Store::default(), Recency::new());
+        let (rules, policy) = (Evictable::default(), EvictionPolicy::AllKeysLru);
+        let (mut by_key, mut by_time) = (BTreeMap::new(), BTreeMap::new());
+        let (mut rng, mut misses, mut exact_misses) = (fastrand::Rng::with_seed(1), 0, 0);
+        for now in 1..=READS {
+            let key = (100_000_f64.powf(rng.f64()) as u32).to_be_bytes();
+            exact_misses +=
+                u64::from(by_key.insert(key, now).and_then(|at| by_time.remove(&at)).is_none());
+            by_time.insert(now, key);
+            if by_time.len() > KEYS {
+                by_time.pop_first();
+            }
+            let at = EntryMoment { index: now, now_ms: 0 };
+            recency.fit(store.total_keys());
+            recency.note(key_hash(0, &key), now);
+            if store.item(&key).is_none() {
+                misses += 1;
+                store.apply(WriteOp::Put { key: &key, value: b"v" }, at);
+            }
+            if store.total_keys() > KEYS {
+                let (candidates, bytes) =
+                    (rules.candidates(&store, policy), store.stored_bytes() / EXTRA_PART);
+                let worth = |it: &Candidate| worth(it, policy, &recency, now);
+                for evicted in choose(&candidates, worth, &mut BTreeSet::new(), bytes, now) {
+                    store.apply(WriteOp::Delete { key: &evicted.key }, at);
+                }
+            }
+        }
+        assert!(misses < exact_misses + READS / 100, "{misses} against {exact_misses}");
+    }
+
+    #[test]
+    fn a_falling_limit_refuses_no_write_while_eviction_follows_it() {
+        let mut capacity = Capacity::default();
+        let mut turn = |measured, has_cache, store_bytes| {
+            capacity.memory = Some(Memory::with_store_limit(measured));
+            capacity.follow_eviction(has_cache, store_bytes);
+            (capacity.eviction_mark(), capacity.store_bytes_max())
+        };
+        assert_eq!(turn(None, true, 1600), (None, None));
+        assert_eq!(turn(Some(160), true, 1600), (Some(160), Some(1700)));
+        assert_eq!(turn(Some(160), true, 1690), (Some(160), Some(1700)), "it does not creep up");
+        assert_eq!(turn(Some(160), true, 800), (Some(160), Some(850)));
+        assert_eq!(turn(Some(160), false, 800), (Some(160), Some(160)));
+    }
+
+    #[test]
+    fn a_lowered_maxmemory_refuses_no_write_until_eviction_has_reached_it() {
+        let mut capacity = Capacity::default();
+        capacity.follow_eviction(true, 1600);
+        capacity.limit_store(Some(800));
+        assert_eq!(capacity.store_bytes_max(), Some(1700));
+        let limits = [1690, 960, 700, 790].map(|store_bytes| {
+            capacity.follow_eviction(true, store_bytes);
+            capacity.store_bytes_max()
+        });
+        assert_eq!(limits, [1700, 1020, 800, 800].map(Some));
+        capacity.limit_store(Some(100));
+        capacity.follow_eviction(false, 790);
+        assert_eq!(capacity.store_bytes_max(), Some(100), "nothing is left to evict");
+    }
+}

@@ -1,0 +1,250 @@
+//! Decides when the leader refuses writes that make the state larger: the disk is nearly full, or the
+//! store has reached its limit. A leader decides that before it proposes anything. Reads, deletes and
+//! the removal of expired keys go on. Writes are accepted again as soon as there is space.
+
+use super::Memory;
+use crate::kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
+use crate::node::answers::failure;
+
+/// Eviction keeps this part of the configured limit free, for the writes that come until it takes
+/// effect.
+const EVICTION_MARGIN_PART: usize = 8;
+/// A limit that follows from resident memory comes without warning, and may fall quickly. So eviction
+/// begins at that limit, and meanwhile the store may exceed what eviction has reached by this part.
+const EVICTION_EXCESS_PART: usize = 16;
+
+/// The free space on a node's disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DiskSpace {
+    #[default]
+    Ok,
+    /// There is no space for the next snapshot, or the log's reserve is in use. A leader refuses writes
+    /// that make the state larger.
+    Low,
+    /// There is no space for the log. The node acknowledges nothing.
+    Full,
+}
+
+impl DiskSpace {
+    pub const ALL: [DiskSpace; 3] = [DiskSpace::Ok, DiskSpace::Low, DiskSpace::Full];
+
+    /// Its name in `INFO` and in the metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            DiskSpace::Ok => "ok",
+            DiskSpace::Low => "low",
+            DiskSpace::Full => "none",
+        }
+    }
+}
+
+/// Why a leader refuses writes that make the state larger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoGrowth {
+    /// There is no space for the log or the next snapshot.
+    Disk,
+    /// The store has reached `--store-bytes-max`.
+    Store,
+}
+
+impl NoGrowth {
+    pub const ALL: [NoGrowth; 2] = [NoGrowth::Disk, NoGrowth::Store];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            NoGrowth::Disk => "disk",
+            NoGrowth::Store => "store",
+        }
+    }
+
+    /// A message for operators, to follow the node's name and a colon.
+    pub fn in_words(self) -> &'static str {
+        match self {
+            NoGrowth::Disk => "its disk is nearly full: writes that need space are refused",
+            NoGrowth::Store => {
+                "its store is full: writes that would make it larger are refused; delete keys, or give \
+                 every node more memory (--memory-limit, and --store-bytes-max if that is set)"
+            }
+        }
+    }
+}
+
+/// How much more this node can store.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Capacity {
+    is_disk_low: bool,
+    store_bytes_max: Option<usize>,
+    /// While there are keys to evict: how far eviction has followed the measured limit down.
+    reached_bytes: Option<usize>,
+    /// The same for the configured limit, from its change until eviction has reached it.
+    draining_bytes: Option<usize>,
+    /// A lower limit than the usual one, for a node with little memory.
+    log_in_memory_bytes: Option<usize>,
+    /// `None`: nobody measures it, as in a simulation.
+    pub memory: Option<Memory>,
+}
+
+impl Capacity {
+    pub fn is_disk_low(&self) -> bool {
+        self.is_disk_low
+    }
+
+    pub fn set_disk_low(&mut self, is_low: bool) {
+        self.is_disk_low = is_low;
+    }
+
+    pub fn limit_store(&mut self, bytes_max: Option<usize>) {
+        self.store_bytes_max = bytes_max.map(|bytes| bytes.min(super::STORE_BYTES_MAX));
+        self.draining_bytes = self.draining_bytes.or(self.reached_bytes);
+    }
+
+    pub fn own_store_bytes_max(&self) -> Option<usize> {
+        self.store_bytes_max
+    }
+
+    pub fn limit_memory(&mut self, log_bytes: usize) {
+        self.log_in_memory_bytes = Some(log_bytes);
+    }
+
+    /// The size that the store may have now: its configured limit, or less if memory is short.
+    #[inline]
+    pub fn store_bytes_max(&self) -> Option<usize> {
+        let with_excess = |bytes: usize| bytes + bytes / EVICTION_EXCESS_PART;
+        let measured = self.measured_bytes_max().map(|measured| {
+            self.reached_bytes.map_or(measured, |reached| with_excess(reached.max(measured)))
+        });
+        let draining = self.draining_bytes.map_or(0, with_excess);
+        lower(self.configured_bytes_max().map(|configured| configured.max(draining)), measured)
+    }
+
+    #[inline]
+    fn configured_bytes_max(&self) -> Option<usize> {
+        lower(self.store_bytes_max, self.memory.as_ref().and_then(Memory::smaller_store_share))
+    }
+
+    #[inline]
+    fn measured_bytes_max(&self) -> Option<usize> {
+        self.memory.as_ref().and_then(Memory::store_bytes_max)
+    }
+
+    /// The size beyond which the leader evicts.
+    pub fn eviction_mark(&self) -> Option<usize> {
+        let configured =
+            self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
+        lower(configured, self.memory.as_ref().and_then(Memory::eviction_mark))
+    }
+
+    /// Once per turn, if keys are marked as evictable. `has_cache`: eviction can help now.
+    pub fn follow_eviction(&mut self, has_cache: bool, store_bytes: usize) {
+        let reached = match (self.measured_bytes_max(), self.reached_bytes) {
+            (Some(measured), Some(before)) => measured.max(before.min(store_bytes)),
+            _ => store_bytes,
+        };
+        self.reached_bytes = has_cache.then_some(reached);
+        let is_beyond = has_cache && self.eviction_mark().is_some_and(|mark| store_bytes > mark);
+        self.draining_bytes =
+            self.draining_bytes.filter(|_| is_beyond).map(|it| it.min(store_bytes));
+    }
+
+    /// The flag that has set this limit of the store.
+    fn flag_of(&self, bytes_max: usize) -> &'static str {
+        if self.memory.as_ref().and_then(Memory::smaller_store_share) == Some(bytes_max) {
+            return "--memory-limit of the voter with the least memory";
+        }
+        let is_measured = self.store_bytes_max != Some(bytes_max);
+        match is_measured || self.memory.as_ref().is_some_and(|memory| memory.gives(bytes_max)) {
+            true => "--memory-limit, which defaults to the memory of the container or machine",
+            false => "--store-bytes-max",
+        }
+    }
+
+    pub fn log_in_memory_bytes(&self, usual: usize) -> usize {
+        self.log_in_memory_bytes.map_or(usual, |bytes| bytes.min(usual))
+    }
+
+    /// The same limits, for a node that has emptied its disk.
+    pub fn with_empty_disk(&self) -> Self {
+        Capacity { is_disk_low: false, memory: self.memory.clone(), ..*self }
+    }
+
+    pub fn no_growth(&self, store: &Store) -> Option<NoGrowth> {
+        if self.is_disk_low {
+            return Some(NoGrowth::Disk);
+        }
+        let is_full = |max: usize| counted_bytes(store) >= max;
+        self.store_bytes_max().is_some_and(is_full).then_some(NoGrowth::Store)
+    }
+
+    /// Refuses a command that makes the state larger if there is no space for it. The writes that are
+    /// proposed but not applied will add `pending_bytes`.
+    pub fn check(
+        &self,
+        command: &Command<'_>,
+        machine: &Machine,
+        pending_bytes: usize,
+    ) -> Result<(), Failure> {
+        self.check_within(0, command, machine, pending_bytes)
+    }
+
+    /// As [`Capacity::check`], but the store may be `beyond_bytes` over its limit.
+    pub fn check_within(
+        &self,
+        beyond_bytes: usize,
+        command: &Command<'_>,
+        machine: &Machine,
+        pending_bytes: usize,
+    ) -> Result<(), Failure> {
+        let store = machine.store();
+        let bytes = counted_bytes(store) + pending_bytes;
+        // A limit that admits no key at all also refuses to replace a value.
+        let needs_space = |max| command.growth_bytes(store) > 0 || (max == 1 && grows(command));
+        let what = match self.store_bytes_max() {
+            _ if self.is_disk_low && grows(command) => {
+                "the disk is full: nothing was done; delete keys or make space".to_string()
+            }
+            Some(max) if bytes >= max.saturating_add(beyond_bytes) && needs_space(max) => {
+                let flag = self.flag_of(max);
+                format!(
+                    "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} ({flag}); \
+                 nothing was done, delete keys"
+                )
+            }
+            _ => return Ok(()),
+        };
+        // A retry makes nothing larger.
+        match command {
+            Command::Write { request: Some(id), .. }
+                if matches!(machine.sessions().seen(*id), Seen::Before(_)) =>
+            {
+                Ok(())
+            }
+            _ => Err(failure(FailureCode::Overloaded, what)),
+        }
+    }
+}
+
+/// Tests of applications set `maxmemory` to 1 to get a full store, even if it has no keys.
+#[inline]
+pub(in crate::node) fn counted_bytes(store: &Store) -> usize {
+    store.stored_bytes().max(1)
+}
+
+#[inline]
+fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}
+
+/// Whether a command can make the state larger. Opening a session does not count: the table of sessions
+/// has a limit of its own, and a delete may need a session.
+fn grows(command: &Command<'_>) -> bool {
+    match command {
+        Command::Write { op, .. } => op.grows(),
+        // An operator may have to lock somebody out, and there are few users.
+        Command::OpenSession | Command::Users(_) | Command::Compact { .. } => false,
+        Command::Txn(txn) => txn.grows(),
+        Command::Lease(change) => matches!(change, LeaseChange::Grant { .. }),
+    }
+}

@@ -1,0 +1,553 @@
+//! What a node allows, given the memory that its process uses. The caller measures that, and passes it
+//! in like the time.
+//!
+//! | resident memory | what happens |
+//! |---|---|
+//! | below 13/16 of the limit | the store grows, and large work borrows what is free |
+//! | from there on | growth is refused, and what frees memory takes precedence over writes |
+//! | 15/16 | nothing is free: large requests are refused, and connections give memory back |
+//!
+//! The eighth between these two marks holds the reply with the longest value, so a full store drains.
+//! A follower cannot refuse entries, so it reports how far it is beyond the first mark, and the leader
+//! then acts as if it were that far itself.
+
+pub(super) mod cache;
+pub(super) mod defragmentation;
+pub(super) mod eviction;
+pub(super) mod growth;
+pub(super) mod recency;
+pub(super) mod throttling;
+pub(super) mod undo_copies;
+
+use super::answers::failure;
+use super::memory::defragmentation::{Defragmentation, HeapUsage};
+use super::memory::undo_copies::{UndoneRecords, copies_for_undo};
+use super::{Feature, Node};
+use crate::kv::entry::op::Op;
+use crate::kv::redis::Bounds;
+use crate::kv::{
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
+};
+use crate::raft::QUEUED_BYTES_MAX;
+use std::cell::Cell;
+
+/// What a command may build or reply however little is free. The last sixteenth has space for that.
+const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
+/// A large entry is in the log, and once more while it is received or synced.
+const ENTRY_COPIES: usize = 2;
+/// The arguments of a script are also in the interpreter. Its call takes the place of the bytes that
+/// were received, which the last measurement has counted.
+const SCRIPT_COPIES: usize = 1;
+/// No shorter write needs more than [`ALLOWANCE_BYTES_MIN`] for what is in it.
+const SHORT_WRITE_BYTES: usize = 32 * 1024;
+/// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
+pub(super) const STEP_BYTES: usize = 400;
+/// The same for a step that adds nothing, and whose undo is within the allowance.
+const OUTCOME_BYTES: usize = 128;
+
+/// What a node takes without any data.
+const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
+/// A table has places for at least this much (`kv/table/segments.rs`).
+pub(super) const STORE_BYTES_MAX: usize = (1_usize << 30).saturating_mul(128);
+
+/// What the caller has measured, and what the other voters have reported.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemoryUsage {
+    pub limit_bytes: usize,
+    pub resident_bytes: usize,
+    /// The part of that which is the kernel's, and not the process's.
+    pub kernel_bytes: usize,
+    /// The lowest limit of the other voters.
+    pub voters_limit_bytes: Option<usize>,
+    /// The highest [`Node::memory_pressure_bytes`] among them.
+    pub voters_pressure_bytes: usize,
+    /// A client is being sent what it has removed, which must not be given up.
+    pub sends_removed: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Memory {
+    limit_bytes: usize,
+    /// The lowest limit of all voters.
+    lowest_limit_bytes: usize,
+    /// With what was promised to large replies since it was measured.
+    resident_bytes: Cell<usize>,
+    process_bytes: usize,
+    /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
+    /// store may grow to that size again.
+    largest_store_bytes: usize,
+    /// The resident memory before the present snapshot, or the present freeing of garbage, has begun.
+    quiet_resident_bytes: usize,
+    voters_pressure_bytes: usize,
+    sends_removed: bool,
+    store_bytes_max: Option<usize>,
+    defragmentation: Defragmentation,
+}
+
+impl Memory {
+    #[cfg(test)]
+    pub fn with_store_limit(store_bytes_max: Option<usize>) -> Self {
+        Memory {
+            limit_bytes: 0,
+            lowest_limit_bytes: 0,
+            resident_bytes: Cell::new(0),
+            process_bytes: 0,
+            largest_store_bytes: 0,
+            quiet_resident_bytes: 0,
+            voters_pressure_bytes: 0,
+            sends_removed: false,
+            store_bytes_max,
+            defragmentation: Defragmentation::default(),
+        }
+    }
+
+    /// The size beyond which the store may not grow now, if memory is short.
+    #[inline]
+    pub fn store_bytes_max(&self) -> Option<usize> {
+        self.store_bytes_max
+    }
+
+    /// The size beyond which a cache is evicted, if memory is short. The buffers of one large request
+    /// lower the limit of the store by far more than they take.
+    pub fn eviction_mark(&self) -> Option<usize> {
+        let beyond = self.resident_bytes.get().saturating_sub(growth_mark(self.limit_bytes));
+        let beyond = beyond.max(self.voters_pressure_bytes);
+        Some(self.store_bytes_max?.max(self.largest_store_bytes.saturating_sub(beyond)))
+    }
+
+    /// The share of the store at a voter that has less memory than this node.
+    #[inline]
+    pub fn smaller_store_share(&self) -> Option<usize> {
+        (self.lowest_limit_bytes < self.limit_bytes).then(|| store_share(self.lowest_limit_bytes))
+    }
+
+    /// What is free for an entry at every voter. They have the same state, and so use about as much.
+    #[inline]
+    fn free_bytes_of_all(&self) -> usize {
+        (self.lowest_limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
+    }
+
+    /// Whether this limit of the store follows from the memory.
+    pub fn gives(&self, bytes_max: usize) -> bool {
+        self.store_bytes_max() == Some(bytes_max) || bytes_max == store_share(self.limit_bytes)
+    }
+
+    /// A node that began beyond its limit does not count, because it has to drain.
+    fn is_nearly_used_up(&self) -> bool {
+        self.free_bytes() < self.limit_bytes / 64 && self.resident_bytes.get() < self.limit_bytes
+    }
+
+    #[inline]
+    fn free_bytes(&self) -> usize {
+        (self.limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
+    }
+}
+
+/// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
+fn adds_expiry_time(op: &Op<'_>, store: &Store) -> bool {
+    let (Op::Expire { key, expiry, .. } | Op::Set { key, expiry, .. }) = *op else { return false };
+    matches!(expiry, Expiry::After(_) | Expiry::At(_) | Expiry::Lease(_))
+        && store.stay_of(key) == Some(Stay::FOREVER)
+}
+
+/// From this much resident memory on, the store does not grow.
+fn growth_mark(limit_bytes: usize) -> usize {
+    limit_bytes / 16 * 13
+}
+
+/// How far the store may grow into the gaps that deleted keys have left. New keys may not fit into them,
+/// so this shrinks to nothing as resident memory goes further `beyond` the growth mark.
+fn refillable_bytes(largest_store_bytes: usize, beyond: usize, limit_bytes: usize) -> usize {
+    let (tolerated, slope) = (limit_bytes / 64, limit_bytes / 16);
+    let left = slope.saturating_sub(beyond.saturating_sub(tolerated));
+    (largest_store_bytes as u128 * left as u128 / slope.max(1) as u128) as usize
+}
+
+/// The default of `--store-bytes-max` at this memory limit.
+pub(crate) fn store_share(limit_bytes: usize) -> usize {
+    growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES).min(STORE_BYTES_MAX)
+}
+
+/// Fails once the data that a node has loaded leave it too little to run. All of them have about
+/// `whole_bytes`.
+pub(crate) fn check_data_fit(
+    loaded_bytes: usize,
+    whole_bytes: usize,
+    limit_bytes: usize,
+) -> Result<(), String> {
+    if loaded_bytes + PROGRAM_BYTES / 2 <= limit_bytes / 32 * 31 {
+        return Ok(());
+    }
+    let needed_bytes = (whole_bytes + PROGRAM_BYTES) / 13 * 16;
+    let [whole, needed, limit] =
+        [whole_bytes, needed_bytes, limit_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+    Err(format!(
+        "the data do not fit into memory: they take about {whole} MiB or more, for which a node needs \
+         {needed} MiB or more, and --memory-limit is {limit} MiB. Nothing was lost; start with more \
+         memory"
+    ))
+}
+
+impl Node {
+    pub(crate) fn set_memory(&mut self, usage: MemoryUsage) {
+        let MemoryUsage { limit_bytes, resident_bytes, .. } = usage;
+        let voters_pressure_bytes =
+            if self.raft.is_leader() { usage.voters_pressure_bytes } else { 0 };
+        let store_bytes = self.machine.store().stored_bytes();
+        let before = self.capacity.memory.as_ref();
+        let mut largest = before.map_or(0, |it| it.largest_store_bytes).min(resident_bytes);
+        if before.is_none_or(|it| it.store_bytes_max.is_none()) {
+            largest = largest.max(store_bytes);
+        }
+        let busy = before.filter(|_| self.is_reclaiming_memory());
+        let of_voters = Some(voters_pressure_bytes).filter(|bytes| *bytes > 0);
+        let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
+        self.capacity.memory = Some(Memory {
+            limit_bytes,
+            lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
+            resident_bytes: Cell::new(resident_bytes),
+            process_bytes: resident_bytes - usage.kernel_bytes,
+            largest_store_bytes: largest,
+            quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
+            voters_pressure_bytes,
+            sends_removed: usage.sends_removed,
+            defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
+            store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
+        });
+    }
+
+    /// How far this node is beyond the mark at which the store must not grow, without the
+    /// `borrowed_bytes` that its connections can give back. The leader obeys that. A node that replays
+    /// its log reports nothing, because it has old data, and neither does one with a small store.
+    pub(crate) fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
+        let Some(memory) = &self.capacity.memory else { return 0 };
+        let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 4;
+        if !(is_filled || memory.sends_removed) || !self.has_caught_up_once() {
+            return 0;
+        }
+        memory.resident_bytes.get().saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))
+    }
+
+    /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
+    pub(crate) fn defragment(&mut self, held_bytes: usize) {
+        let Some(memory) = &mut self.capacity.memory else { return };
+        let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
+        // Gaps are not worth any time while nearly all memory is free.
+        let is_ample = resident_bytes < memory.limit_bytes / 8;
+        // A pass would miss the collections that a running command has taken out of the store.
+        if (is_ample && !memory.defragmentation.is_running()) || self.machine.is_applying() {
+            return;
+        }
+        let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
+        let known_bytes = data_bytes + self.raft.log().bytes_in_memory() + held_bytes;
+        let usage = HeapUsage {
+            resident_bytes,
+            data_bytes,
+            overhead_bytes: resident_bytes.saturating_sub(known_bytes),
+            is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
+        };
+        memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
+    }
+
+    /// The log may hold more data than this node has memory for, if its limit was lowered.
+    pub(crate) fn check_data_fit(&self) -> Result<(), String> {
+        let Some(memory) = self.capacity.memory.as_ref().filter(|it| it.free_bytes() == 0) else {
+            return Ok(());
+        };
+        let bytes = self.machine.store().stored_bytes();
+        check_data_fit(bytes, bytes, memory.limit_bytes)
+    }
+
+    pub(crate) fn is_defragmenting(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_running())
+    }
+
+    pub(super) fn hurries_defragmentation(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_urgent())
+    }
+
+    /// The memory that large work may still take. Without a measurement, nothing limits it.
+    #[inline]
+    pub(crate) fn free_memory_bytes(&self) -> usize {
+        self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
+    }
+
+    /// What is left up to the limit itself.
+    #[inline]
+    pub(super) fn unused_memory_bytes(&self) -> usize {
+        let unused = |it: &Memory| it.limit_bytes.saturating_sub(it.resident_bytes.get());
+        self.capacity.memory.as_ref().map_or(usize::MAX, unused)
+    }
+
+    /// Whether memory has grown during the present reclaiming, to halfway between the two marks. A node
+    /// that was there before, for example because of its clients, is not in danger.
+    pub(super) fn is_memory_critical(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| {
+            let grown_bytes = memory.quiet_resident_bytes + memory.limit_bytes / 64;
+            memory.resident_bytes.get() > grown_bytes.max(memory.limit_bytes / 16 * 14)
+        })
+    }
+
+    /// Whether nothing is free until a client has read what its transaction has removed.
+    #[inline]
+    pub(super) fn awaits_reader(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|it| it.sends_removed && it.free_bytes() == 0)
+    }
+
+    /// What connections have to give back, so that something is free again.
+    pub(crate) fn overdrawn_memory_bytes(&self) -> usize {
+        let beyond = |it: &Memory| it.resident_bytes.get().saturating_sub(it.limit_bytes / 16 * 15);
+        self.capacity.memory.as_ref().map_or(0, beyond)
+    }
+
+    /// What a script may take while it runs: all that is free. It gives that back within its turn, so it
+    /// may pass the mark at which connections are closed. So scripts drain a store when nothing is free.
+    pub(crate) fn script_memory_bytes(&self) -> Option<usize> {
+        let memory = self.capacity.memory.as_ref()?;
+        let free =
+            (memory.lowest_limit_bytes / 32 * 31).saturating_sub(memory.resident_bytes.get());
+        Some(free.max(ALLOWANCE_BYTES_MIN))
+    }
+
+    /// The resident memory of the process at the last measurement.
+    pub(crate) fn process_bytes(&self) -> usize {
+        self.capacity.memory.as_ref().map_or(0, |memory| memory.process_bytes)
+    }
+
+    /// Whether new entries edit in place where an undo would not fit
+    /// (`kv/machine/steps/undo_budget.rs`).
+    #[inline]
+    pub(crate) fn applies_in_place(&self) -> bool {
+        self.has(Feature::InPlaceEdits)
+    }
+
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.store_bytes_max.is_some())
+    }
+
+    /// Whether the old values that the running snapshot keeps could exhaust the memory.
+    #[inline]
+    pub(crate) fn hurries_snapshot(&self) -> bool {
+        self.is_short_of_memory() && self.machine.is_taking_snapshot()
+    }
+
+    /// What the next entry of this leader may build, and what it may reply.
+    #[inline]
+    pub(crate) fn allowance_bytes(&self) -> Option<usize> {
+        let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
+        Some(
+            (memory.free_bytes_of_all() / 2).clamp(ALLOWANCE_BYTES_MIN, Stamp::ALLOWANCE_BYTES_MAX),
+        )
+    }
+
+    /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
+    /// [`Node::script_memory_bytes`], it lets scripts drain a store when nothing is free.
+    pub(super) fn script_allowance_bytes(&self) -> Option<usize> {
+        if self.applies_in_place() {
+            return Some(Stamp::MEASURED_BYTES);
+        }
+        let least = self.capacity.memory.as_ref()?.lowest_limit_bytes / 32;
+        Some(Stamp::rounded(self.allowance_bytes()?.max(least)))
+    }
+
+    /// The bounds within which every node will apply a write of the script that runs now.
+    pub(crate) fn bounds_of_script_write(&self) -> Bounds {
+        self.script_allowance_bytes().map_or(Bounds::MAX, Bounds::allowance)
+    }
+
+    /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
+    /// resized.
+    pub(super) fn bounds_of_read(&self) -> Bounds {
+        let Some(memory) = &self.capacity.memory else { return Bounds::MAX };
+        let bytes = memory.free_bytes() / 2;
+        Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
+    }
+
+    /// The longest answer to a typed read. A client that reads in pages gets short ones.
+    pub(super) fn answer_bytes_max(&self, op: &ReadOp) -> usize {
+        let ordinary = op.answer_bytes_max(&self.config.limits.ordinary());
+        match op.is_paged() {
+            true => ordinary,
+            false => {
+                op.answer_bytes_max(&self.config.limits).min(self.free_memory_bytes()).max(ordinary)
+            }
+        }
+    }
+
+    /// Whether there is memory to copy a value of this length into a reply.
+    #[inline]
+    pub(super) fn reserve_for_reply(&self, bytes: usize) -> bool {
+        bytes <= ALLOWANCE_BYTES_MIN || self.reserve_memory(bytes)
+    }
+
+    /// Counts memory that is about to be used, until the next measurement, unless there is too little.
+    pub(super) fn reserve_memory(&self, bytes: usize) -> bool {
+        let Some(memory) = &self.capacity.memory else { return true };
+        let resident_bytes = memory.resident_bytes.get() + bytes;
+        // Beyond 15/16, the connections with the other replies would be closed. Only a store that takes
+        // most of the memory needs that space for a single reply.
+        let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 2;
+        let fits = resident_bytes <= memory.limit_bytes / 32 * if is_filled { 31 } else { 30 };
+        if fits {
+            memory.resident_bytes.set(resident_bytes);
+        }
+        fits
+    }
+
+    /// Refuses a write unless there is memory for its copies, and for the keys and elements in it. The
+    /// allowance covers only what an entry builds from the store.
+    #[inline]
+    pub(super) fn check_memory_for(
+        &self,
+        command: &Command<'_>,
+        bytes: usize,
+        is_of_script: bool,
+    ) -> Result<(), Failure> {
+        // A short request can copy most of the store, by removing a long range.
+        let may_copy_much = || {
+            let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
+            !self.applies_in_place()
+                && self.machine.store().stored_bytes() > free
+                && matches!(command, Command::Write { op, .. }
+                    if copies_for_undo(&op.ops()))
+        };
+        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory() && !may_copy_much();
+        if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes, is_of_script) }
+    }
+
+    fn check_memory_for_steps(
+        &self,
+        command: &Command<'_>,
+        bytes: usize,
+        is_of_script: bool,
+    ) -> Result<(), Failure> {
+        let (mut built_bytes, mut running_bytes, mut adds_bookkeeping) = (0, 0, false);
+        let (mut undone, is_in_place) = (UndoneRecords::default(), self.applies_in_place());
+        let only_removes =
+            is_in_place && matches!(command, Command::Write { op, .. } if !op.grows());
+        let step_bytes = if only_removes { OUTCOME_BYTES } else { STEP_BYTES };
+        if let Command::Write { op, .. } = command {
+            let ops = op.ops();
+            ops.for_each_step(|step| {
+                if !is_in_place && copies_for_undo(&ops) {
+                    undone.add_step(self.machine.store(), step);
+                }
+                let store = self.machine.store().database(step.db);
+                adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
+                if let Op::Command(command) = step.op {
+                    adds_bookkeeping |= command.adds_bookkeeping();
+                    // A running command has a copy of its words.
+                    running_bytes = command.words.len().max(running_bytes);
+                }
+                built_bytes += match step.op {
+                    Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
+                    Op::Command(command) => step_bytes + command.element_bytes(),
+                    Op::Watch { .. } => 0,
+                    _ => step_bytes,
+                };
+            });
+        }
+        if adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
+        {
+            let message = format!(
+                "{STORE_IS_FULL}, and has no memory for more pending entries, expiry times or names \
+                 (--memory-limit); nothing was done, acknowledge or delete entries"
+            );
+            return Err(failure(FailureCode::Overloaded, message));
+        }
+        if is_of_script && is_in_place {
+            return Ok(());
+        }
+        let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
+        self.check_free_memory(bytes, copies, built_bytes + running_bytes + undone.bytes)
+    }
+
+    /// A request that adds to the store is there too, and a follower has it on its way in both
+    /// directions.
+    fn request_copies(&self) -> usize {
+        ENTRY_COPIES + self.raft.membership().members.len().min(3)
+    }
+
+    /// Refuses a script that has run unless every node has the memory for its entry. That has the steps,
+    /// which add `built_bytes` to the store, and the reply.
+    pub(crate) fn check_memory_for_effects(
+        &self,
+        steps_bytes: usize,
+        reply_bytes: usize,
+        built_bytes: usize,
+    ) -> Result<(), Failure> {
+        let entry_bytes = steps_bytes + reply_bytes;
+        // Beside the entry, one after the other: two forms of its steps while it is made, its copy on
+        // the way to the disk, and its results with the reply as an outcome and in the client's outbox.
+        let beside_bytes = (2 * steps_bytes).max(entry_bytes).max(built_bytes + 2 * reply_bytes);
+        self.check_free_memory(entry_bytes, 1, beside_bytes)
+    }
+
+    /// Refuses the call of a script unless there is memory to store its arguments.
+    pub(super) fn check_memory_for_call(&self, bytes: usize) -> Result<(), Failure> {
+        self.check_free_memory(bytes, self.request_copies(), bytes * SCRIPT_COPIES)
+    }
+
+    fn check_free_memory(
+        &self,
+        entry_bytes: usize,
+        copies: usize,
+        further_bytes: usize,
+    ) -> Result<(), Failure> {
+        if entry_bytes + further_bytes < QUEUED_BYTES_MAX {
+            return Ok(());
+        }
+        let needed = entry_bytes * copies + further_bytes;
+        let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
+        let free = free.saturating_sub(self.writes.growth_bytes());
+        if needed <= free {
+            return Ok(());
+        }
+        let message = format!(
+            "{STORE_IS_FULL} for a request of this size: it needs {needed} bytes of memory, and {free} \
+             are free (--memory-limit); nothing was done, delete keys or send less at a time"
+        );
+        Err(failure(FailureCode::Overloaded, message))
+    }
+
+    /// What a write may add to the store until it is applied. `encoded` is the same command.
+    #[inline]
+    pub(super) fn growth_of(&self, command: &Command<'_>, encoded: &[u8]) -> usize {
+        let store = self.machine.store();
+        match self.capacity.store_bytes_max().filter(|_| self.raft.is_leader()) {
+            None => 0,
+            // Far from the limit, a plain write is not worth a lookup.
+            Some(max) if !Command::may_be_heavy(encoded) && self.is_far_below(max) => {
+                ITEM_BYTES + encoded.len()
+            }
+            Some(_) => command.growth_beside(store, self.writes.largest_growth_bytes()),
+        }
+    }
+
+    /// Whether the store stays below this size even if all that clients may have in flight are new keys.
+    #[inline]
+    fn is_far_below(&self, bytes_max: usize) -> bool {
+        const MARGIN_BYTES: usize = 256 * 1024 * 1024;
+        self.machine.store().stored_bytes() + MARGIN_BYTES < bytes_max
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::testing::*;
+
+    /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
+    #[test]
+    fn deleted_collections_count_as_reclaimable_until_they_are_freed() {
+        let mut node = leader();
+        add_sorted_sets(&mut node, 100);
+        let stored_bytes = node.machine().store().stored_bytes();
+        send_many(&mut node, 100, |number| format!("zremrangebyrank z{number} 0 -1"));
+        turn(&mut node);
+        assert!(node.machine().store().reclaimable_bytes() > stored_bytes / 2);
+        while node.machine().store().is_freeing() {
+            turn(&mut node);
+        }
+        assert_eq!(node.machine().store().reclaimable_bytes(), 0);
+    }
+}
