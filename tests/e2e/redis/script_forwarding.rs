@@ -470,3 +470,20 @@ fn scripts_of_sessions_count_exactly_when_the_leader_is_killed() {
     assert_eq!(sums, (1..=sums.len()).collect::<Vec<_>>());
     assert_eq!(client.ask("GET hot"), sums.len().to_string());
 }
+
+#[test]
+fn a_script_that_only_reads_makes_no_entry_while_other_clients_of_its_follower_write() {
+    let cluster = Cluster::start(3, STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let connect = || Resp::connect(&cluster, (leader + 1) % 3);
+    let (mut reader, mut writer) = (connect(), connect());
+    writer.expect(&[("SET fixed 7", "+OK")]);
+    let last_index = || field(&cluster, leader, "raft_last_log_index").parse::<usize>().unwrap();
+    let before = last_index();
+    for _ in 0..200 {
+        reader.send(&["EVAL_RO", "return redis.call('get', KEYS[1])", "1", "fixed"]);
+        writer.expect(&[("SET written 1", "+OK")]);
+        assert_eq!(reader.hear(), "7");
+    }
+    assert_eq!(last_index() - before, 200);
+}
