@@ -5,7 +5,7 @@
 //! node that has missed a flush cannot bring old scripts back.
 
 use super::{Script, Scripts};
-use crate::protocol::binary::message::LoadedScript;
+use crate::protocol::binary::message::{Finding, LoadedScript};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -57,6 +57,34 @@ impl Scripts {
         }
         if let Some(text) = text.filter(|_| flushed_at_ms == self.loaded.flushed_at_ms) {
             self.keep(&self.with_text(text.to_vec()));
+        }
+    }
+
+    /// The scripts that another member asks for, as far as they fit into `bytes_max`.
+    #[cold]
+    pub(crate) fn texts_of(&self, hashes: &[Vec<u8>], bytes_max: usize) -> Finding {
+        let (mut texts, mut bytes) = (Vec::new(), 0);
+        for (place, hash) in hashes.iter().enumerate() {
+            if let Some(script) = self.find(&String::from_utf8_lossy(hash))
+                && bytes + script.text.len() <= bytes_max
+                && !hashes[..place].contains(hash)
+            {
+                bytes += script.text.len();
+                texts.push(script.text().to_vec());
+            }
+        }
+        Finding::Scripts { flushed_at_ms: self.loaded.flushed_at_ms, texts }
+    }
+
+    /// Takes in the result of [`Scripts::texts_of`], unless its sender has missed a flush.
+    #[cold]
+    pub(crate) fn adopt_texts(&mut self, flushed_at_ms: u64, texts: &[Vec<u8>]) {
+        self.adopt(LoadedScript { flushed_at_ms, text: None });
+        if flushed_at_ms == self.loaded.flushed_at_ms {
+            for text in texts {
+                // A script that does not compile here stays unknown, and its client sends the text.
+                self.load(&self.with_text(text.clone())).ok();
+            }
         }
     }
 

@@ -41,6 +41,7 @@ mod silence;
 mod slow_leader;
 mod sockets;
 mod stopping;
+mod surveys;
 
 use crate::config::{Config, Tuning};
 use crate::host;
@@ -333,6 +334,7 @@ impl<D: Disk> Server<D> {
             return Ok(None);
         }
         self.serve_waiting(flushed);
+        self.serve_surveys(now);
         self.share_durability(flushed);
         self.share_listeners();
         self.push();
@@ -420,6 +422,7 @@ impl<D: Disk> Server<D> {
         self.serve_once_users_are_written();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         self.tick_sentinel(now);
+        self.tick_surveys(now);
         self.reload_tls_port(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);

@@ -52,6 +52,14 @@ impl<D: Disk> Server<D> {
             Message::Memory(report) => self.peers.note_memory(from, report),
             Message::Ping(ping) => self.peers.receive_ping(&mut self.net, from, ping, now),
             Message::Publication(publication) => self.receive_publication(from, publication),
+            Message::Query { id, query } => self.receive_query(from, id, query, now),
+            Message::Finding { .. } | Message::Counters { .. } | Message::Listener { .. }
+                if !self.peers.is_member(from) => {}
+            Message::Finding { id, finding } => self.receive_finding(from, id, finding),
+            Message::Counters { epoch, counters } => self.receive_counters(epoch, &counters, now),
+            Message::Listener { listener, event } => {
+                self.receive_listener_event(from, listener, event)
+            }
             Message::SentinelPort(port) => self.peers.note_sentinel_port(from, port),
             Message::Setting(setting) => self.handlers.redis.adopt_setting(setting),
             Message::Subscribers(counts) => {

@@ -88,6 +88,14 @@ impl Admission {
         self.stalled.until_input.insert(conn);
     }
 
+    /// Lets a client be read at once. Its handler stalls it again if the node cannot take its request.
+    pub(crate) fn end_stall(&mut self, conn: ConnId, net: &mut Net) {
+        if self.stalled.all.contains(&conn) {
+            self.stalled.remove(conn);
+            net.pause_reading(conn, false);
+        }
+    }
+
     /// A client that is not admitted has sent more. Returns whether that has ended its stall.
     pub fn resume_on_input(&mut self, conn: ConnId) -> bool {
         let is_resumed = self.stalled.until_input.contains(&conn);

@@ -17,6 +17,11 @@ const COUNTER_BITS: u32 = 37;
 const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
 const _: () = assert!((NUMBER_MAX << COUNTER_BITS) + COUNTER_MAX < 1 << f64::MANTISSA_DIGITS);
 
+/// The number of the node that has issued this id.
+pub(super) fn node_of(id: u64) -> u64 {
+    id >> COUNTER_BITS
+}
+
 pub(super) struct ClientIds {
     node_number: u64,
     counter: u64,

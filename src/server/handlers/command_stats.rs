@@ -3,6 +3,7 @@
 //! they got, by code. Commands that scripts call are not counted.
 
 use super::latencies::Latencies;
+use crate::protocol::binary::message::{CounterKind, Counters};
 use crate::protocol::redis::Row;
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::util::sorting;
@@ -44,15 +45,63 @@ impl Default for CommandStats {
 }
 
 /// All commands and subcommands.
+fn all_rows() -> impl Iterator<Item = &'static Row> {
+    crate::protocol::redis::rows().flat_map(|row| row.subcommands.iter().chain([row]))
+}
+
 fn names() -> impl Iterator<Item = &'static str> {
-    let rows = crate::protocol::redis::rows();
-    rows.flat_map(|row| row.subcommands.iter().chain([row])).map(|row| row.name)
+    all_rows().map(|row| row.name)
 }
 
 impl CommandStats {
     /// The settings stay.
     pub fn reset(&mut self) {
         (self.slots, self.errors) = Default::default();
+    }
+
+    /// The errors, and perhaps the commands, in the form that members exchange.
+    #[cold]
+    pub fn counters(&self, with_commands: bool) -> Counters {
+        let mut counters = Counters::default();
+        for (row, counts) in &self.slots {
+            if let Some(row) = row.filter(|_| with_commands) {
+                let mut values = vec![
+                    counts.calls,
+                    counts.time.as_micros() as u64,
+                    counts.rejected,
+                    counts.failed,
+                ];
+                values.extend_from_slice(counts.latencies.buckets());
+                counters.add(CounterKind::Command, row.name, &values);
+            }
+        }
+        for (code, count) in &self.errors {
+            counters.add(CounterKind::Error, code, &[*count]);
+        }
+        counters
+    }
+
+    /// The same settings, with the sums of [`CommandStats::counters`] of all nodes.
+    #[cold]
+    pub fn with_totals(&self, totals: &Counters) -> CommandStats {
+        let (tracks_latency, percentiles) = (self.tracks_latency, self.percentiles.clone());
+        let mut stats = CommandStats { tracks_latency, percentiles, ..CommandStats::default() };
+        for total in totals.iter() {
+            if total.kind == CounterKind::Error && total.value(0) > 0 {
+                *stats.errors.entry(total.name.clone()).or_default() = total.value(0);
+            } else if total.kind == CounterKind::Command
+                && let Some(row) = all_rows().find(|row| row.name == total.name)
+            {
+                *stats.of(row) = CommandCounts {
+                    calls: total.value(0),
+                    time: Duration::from_micros(total.value(1)),
+                    rejected: total.value(2),
+                    failed: total.value(3),
+                    latencies: Latencies::of_buckets(|bucket| total.value(4 + bucket)),
+                };
+            }
+        }
+        stats
     }
 
     /// A client has waited so long for this command.
@@ -132,7 +181,7 @@ impl CommandStats {
                 (calls, usec) = (calls + counts.calls, usec + counts.time.as_micros() as u64);
                 (rejected, failed) = (rejected + counts.rejected, failed + counts.failed);
             }
-            if calls + rejected + failed > 0 {
+            if [calls, rejected, failed] != [0; 3] {
                 let mean = usec as f64 / calls.max(1) as f64;
                 let value = format!(
                     "calls={calls},usec={usec},usec_per_call={mean:.2},rejected_calls={rejected},\

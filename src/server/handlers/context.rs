@@ -7,11 +7,13 @@ use crate::config::Config;
 use crate::net::{ConnId, Port};
 use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::binary::message::Counters;
 use crate::protocol::http1;
 use crate::protocol::redis::resp::Version;
 use crate::protocol::redis::{
     Clients, ClusterQuery, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
 };
+use crate::raft::NodeId;
 use crate::server::admission::{Admission, Load, Owed};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -21,6 +23,11 @@ use std::time::Instant;
 pub enum Question<'a> {
     Info {
         sections: &'a [String],
+    },
+    /// `INFO` with the sums of all nodes.
+    InfoOfAll {
+        sections: &'a [String],
+        totals: &'a Counters,
     },
     /// `INFO` at the sentinel port. `is_subscribed` is about the client that asks.
     SentinelInfo {
@@ -40,8 +47,11 @@ pub enum Question<'a> {
     Role {
         as_sentinel: bool,
     },
-    /// `CLIENT LIST`
-    Clients(&'a Clients),
+    /// `CLIENT LIST`, with the lines that other members have sent.
+    Clients {
+        filter: &'a Clients,
+        elsewhere: &'a [(NodeId, String)],
+    },
     /// `CLIENT INFO`
     Client,
     /// The status request of binary clients, with its id.

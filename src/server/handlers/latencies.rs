@@ -43,6 +43,17 @@ impl Latencies {
         Latencies(sums)
     }
 
+    pub fn buckets(&self) -> &[u64] {
+        &self.0
+    }
+
+    /// The counts come from other nodes, so they are capped where their sum could overflow.
+    pub fn of_buckets(count_of: impl Fn(usize) -> u64) -> Self {
+        Latencies(
+            (0..BUCKETS).map(|bucket| count_of(bucket).min(u64::MAX / BUCKETS as u64)).collect(),
+        )
+    }
+
     pub fn count(&self) -> u64 {
         self.0.iter().sum()
     }

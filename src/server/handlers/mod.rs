@@ -17,7 +17,7 @@ pub mod binary;
 pub mod by_connection;
 pub mod change_streams;
 mod client_ids;
-mod command_stats;
+pub(crate) mod command_stats;
 pub mod context;
 pub mod counts;
 pub mod etcd;
@@ -301,6 +301,10 @@ impl Handlers {
         })
     }
 
+    pub(crate) fn redis_client(&self, id: u64) -> Option<(ConnId, &RedisHandler)> {
+        self.redis_clients().find(|(_, client)| client.info.id == id)
+    }
+
     pub fn etcd_calls(&mut self) -> EtcdCalls<'_> {
         EtcdCalls::of(self)
     }
@@ -327,6 +331,7 @@ impl Handlers {
     pub fn forget(&mut self, conn: ConnId) {
         if let Some(Handler::Redis(client)) = self.all.remove(&conn) {
             self.redis.held_pops.end(&client, host::now());
+            self.redis.tracking.forget_listener(client.info.id);
         }
         self.streams.forget(conn);
         self.etcd.forget(conn);

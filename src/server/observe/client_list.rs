@@ -5,20 +5,31 @@ use crate::logging::clean;
 use crate::net::{ConnId, Entrance};
 use crate::protocol::redis::Clients;
 use crate::protocol::redis::resp::Version;
+use crate::raft::{NodeId, number};
 use crate::server::admission::memory::CONNECTION_BYTES;
 use crate::server::handlers::context::Moment;
 use crate::server::handlers::redis::RedisHandler;
 use crate::util::sorting;
 
 impl View<'_> {
-    /// The clients that `clients` selects, oldest first.
-    pub fn client_list(&self, clients: &Clients, moment: &Moment<'_>) -> String {
+    /// The clients that `clients` selects, among the lines of other members, in the order of their ids.
+    pub fn client_list(
+        &self,
+        clients: &Clients,
+        elsewhere: &[(NodeId, String)],
+        moment: &Moment<'_>,
+    ) -> String {
         let local = self.handlers.local_address();
         let all = self.handlers.redis_clients().chain(moment.asking);
         let mut wanted: Vec<_> =
             all.filter(|(_, client)| client.is_one_of(clients, local, self.now)).collect();
         sorting::sort_by_key(&mut wanted, |(_, client)| client.info.id);
-        wanted.iter().map(|(conn, client)| self.client_line(*conn, client, moment)).collect()
+        let (before, after) =
+            elsewhere.split_at(elsewhere.partition_point(|it| number(it.0) < self.config.number));
+        let mut lines: String = before.iter().map(|it| &*it.1).collect();
+        lines.extend(wanted.iter().map(|(conn, client)| self.client_line(*conn, client, moment)));
+        lines.extend(after.iter().map(|it| &*it.1));
+        lines
     }
 
     /// The client that asks.

@@ -18,6 +18,7 @@ use crate::raft::{Member, NodeId, Role, number};
 use crate::server::admission::Admission;
 use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
+use crate::server::handlers::command_stats::CommandStats;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -57,8 +58,8 @@ impl View<'_> {
 
     /// Like `sections`, but for `INFO` with these arguments. Three sections are long, and come only on
     /// request.
-    pub fn sections_for(&self, wanted: &[String]) -> Sections {
-        let (mut sections, stats) = (self.sections_with("role="), &self.handlers.counts.commands);
+    pub(super) fn sections_for(&self, wanted: &[String], stats: &CommandStats) -> Sections {
+        let mut sections = self.sections_with("role=");
         if self.port.is_standalone() {
             separate_store_section(&mut sections);
         }

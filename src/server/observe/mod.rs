@@ -29,6 +29,7 @@ mod slow_disk;
 pub mod slow_turns;
 mod standalone;
 pub mod timed_disk;
+mod totals;
 mod why;
 
 use crate::config::Config;
@@ -169,7 +170,10 @@ impl About for Surroundings<'_> {
         let mut text = |text: &str| resp::put_text(out, version, text);
         match question {
             Question::Info { sections } => {
-                text(&info::text(&view.sections_for(sections), sections))
+                text(&info::text(&view.sections_for(sections, &handlers.counts.commands), sections))
+            }
+            Question::InfoOfAll { sections, totals } => {
+                text(&info::text(&view.sections_of_all(sections, totals), sections))
             }
             Question::SentinelInfo { sections, is_subscribed } => {
                 text(&info::text(&view.sentinel_sections(*is_subscribed), sections))
@@ -177,7 +181,9 @@ impl About for Surroundings<'_> {
             Question::Why => text(&view.why().text()),
             Question::Word(word) => text(&view.word(*word)),
             Question::RawWord(word) => out.extend_from_slice(view.word(*word).as_bytes()),
-            Question::Clients(clients) => text(&view.client_list(clients, moment)),
+            Question::Clients { filter, elsewhere } => {
+                text(&view.client_list(filter, elsewhere, moment))
+            }
             Question::Client => text(&view.asking_client(moment)),
             Question::MemoryStats => view.put_memory_stats(version, out),
             Question::Config(query) => view.put_settings(query, version, out),

@@ -19,6 +19,7 @@ mod refusals;
 mod secret;
 mod sending;
 mod subscribers;
+mod surveys;
 mod traffic;
 mod twins;
 

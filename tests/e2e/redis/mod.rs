@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod admin;
+mod all_nodes;
 mod bitmaps;
 mod blocking;
 mod changes;

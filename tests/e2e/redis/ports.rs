@@ -15,8 +15,8 @@ const NO_AUTH: &str = "-NOAUTH Authentication required.";
 const WRONG_PASSWORD: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
 /// Nodes that each have both ports.
-struct Nodes {
-    cluster: Cluster,
+pub(super) struct Nodes {
+    pub(super) cluster: Cluster,
     standalone_ports: Vec<u16>,
     sentinel_ports: Vec<u16>,
 }
@@ -27,7 +27,7 @@ impl Nodes {
         Nodes { cluster, standalone_ports: free_ports(size), sentinel_ports: free_ports(size) }
     }
 
-    fn start(size: usize, flags: &[&str]) -> Nodes {
+    pub(super) fn start(size: usize, flags: &[&str]) -> Nodes {
         let mut nodes = Nodes::stopped(size, flags);
         for node in 0..size {
             nodes.start_command(node, nodes.command(node));
@@ -35,19 +35,19 @@ impl Nodes {
         nodes
     }
 
-    fn command(&self, node: usize) -> Command {
+    pub(super) fn command(&self, node: usize) -> Command {
         let mut command = self.cluster.command(node);
         command.args(["--standalone-port", &self.standalone_ports[node].to_string()]);
         command.args(["--sentinel-port", &self.sentinel_ports[node].to_string()]);
         command
     }
 
-    fn start_command(&mut self, node: usize, command: Command) {
+    pub(super) fn start_command(&mut self, node: usize, command: Command) {
         self.cluster.start_command(node, command);
         self.cluster.await_log(node, "is a sentinel for Redis clients on 127.0.0.1:");
     }
 
-    fn standalone(&self, node: usize) -> Resp {
+    pub(super) fn standalone(&self, node: usize) -> Resp {
         Resp::over(connect(self.standalone_ports[node]))
     }
 

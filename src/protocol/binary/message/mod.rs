@@ -4,6 +4,8 @@
 //! and the log has none of them. docs/internals/peer-protocol.md describes each.
 
 mod bodies;
+mod counters;
+mod surveys;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +13,8 @@ pub(crate) use bodies::{
     ClockMessage, Durability, LONG_TURN_MAX, LoadedScript, LongTurn, MemoryReport, Ping,
     Publication, SharedSetting, SubscriberCounts, Topic,
 };
+pub(crate) use counters::{Counter, CounterKind, Counters};
+pub(crate) use surveys::{Finding, ListenerEvent, Query, SlowEntry};
 
 use super::{forward, peer};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
@@ -29,12 +33,26 @@ pub(crate) enum Message {
     /// The settings of eviction, and the keys that the sender's clients have read.
     Cache(CacheReport),
     Clock(ClockMessage),
+    /// All that the sender knows of the counters of all nodes, since the reset that `epoch` names.
+    Counters {
+        epoch: u64,
+        counters: Counters,
+    },
     Durability(Durability),
+    /// The answer to the [`Message::Query`] with this id.
+    Finding {
+        id: u64,
+        finding: Finding,
+    },
     /// Whether the sender's clients wait to be told of changed keys. Its leader then sends it each
     /// commit index at once, instead of with the next entries or at the next tick.
     HasListeners(bool),
     /// Tells a node whose log is behind at which addresses it finds the newer members.
     KnownMembers(Rc<Membership>),
+    Listener {
+        listener: u64,
+        event: ListenerEvent,
+    },
     /// See [`LoadedScript`].
     LoadedScript {
         flushed_at_ms: u64,
@@ -44,6 +62,10 @@ pub(crate) enum Message {
     Memory(MemoryReport),
     Ping(Ping),
     Publication(Publication),
+    Query {
+        id: u64,
+        query: Query,
+    },
     /// The sender's `--sentinel-port`, which the other members name to their clients.
     SentinelPort(u16),
     Setting(SharedSetting),
@@ -85,6 +107,10 @@ newer_kinds! {
     AskClock = 0x66, since 10;
     Clock = 0x67, since 10;
     HasListeners = 0x68, since 10;
+    Query = 0x69, since 10;
+    Finding = 0x6a, since 10;
+    Counters = 0x6b, since 10;
+    Listener = 0x6c, since 10;
     AskDurable = 0x6d, since 9;
     Durable = 0x6e, since 9;
     SentinelPort = 0x6f, since 9;
@@ -123,6 +149,10 @@ impl Message {
             Message::Ping(Ping { is_pong: false, .. }) => NewerKind::Ping,
             Message::Ping(Ping { is_pong: true, .. }) => NewerKind::Pong,
             Message::Publication(_) => NewerKind::Publication,
+            Message::Query { .. } => NewerKind::Query,
+            Message::Finding { .. } => NewerKind::Finding,
+            Message::Counters { .. } => NewerKind::Counters,
+            Message::Listener { .. } => NewerKind::Listener,
             Message::SentinelPort(_) => NewerKind::SentinelPort,
             Message::Setting(_) => NewerKind::Setting,
             Message::Subscribers(_) => NewerKind::Subscribers,
@@ -160,6 +190,22 @@ impl Message {
             }
             Message::Ping(ping) => put_blob(out, ping.release.as_bytes()),
             Message::Publication(publication) => publication.put(out),
+            Message::Query { id, query } => {
+                put_u64(out, *id);
+                query.put(out);
+            }
+            Message::Finding { id, finding } => {
+                put_u64(out, *id);
+                finding.put(out);
+            }
+            Message::Counters { epoch, counters } => {
+                put_u64(out, *epoch);
+                counters.put(out);
+            }
+            Message::Listener { listener, event } => {
+                put_u64(out, *listener);
+                event.put(out);
+            }
             Message::SentinelPort(port) => put_u16(out, *port),
             Message::Setting(setting) => setting.put(out),
             Message::Subscribers(counts) => counts.put(out),
@@ -189,6 +235,19 @@ impl Message {
             }),
             NewerKind::Clock => Message::Clock(ClockMessage::Answer(bodies::read_clock(reader)?)),
             NewerKind::HasListeners => Message::HasListeners(reader.bool("has listeners")?),
+            NewerKind::Query => {
+                Message::Query { id: reader.u64("id")?, query: Query::read(reader)? }
+            }
+            NewerKind::Finding => {
+                Message::Finding { id: reader.u64("id")?, finding: Finding::read(reader)? }
+            }
+            NewerKind::Counters => {
+                Message::Counters { epoch: reader.u64("epoch")?, counters: Counters::read(reader)? }
+            }
+            NewerKind::Listener => Message::Listener {
+                listener: reader.u64("listener")?,
+                event: ListenerEvent::read(reader)?,
+            },
             NewerKind::AskDurable => Message::Durability(Durability::Ask(reader.u64("index")?)),
             NewerKind::Durable => Message::Durability(Durability::Has(reader.u64("index")?)),
             NewerKind::SentinelPort => Message::SentinelPort(reader.u16("sentinel port")?),

@@ -61,6 +61,30 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
 }
 
 #[test]
+fn the_messages_of_surveys_have_their_documented_bytes() {
+    let mut counters = Counters::default();
+    counters.add(CounterKind::Command, "get", &[0, 5]);
+    let query = Query::Statistics { with_commands: true };
+    let event = ListenerEvent::Invalidate(vec![b"k".to_vec()]);
+    for (message, kind, body) in [
+        (Message::Query { id: 7, query }, 0x69, &b"\x04\x01"[..]),
+        (
+            Message::Finding { id: 7, finding: Finding::Clients("a".into()) },
+            0x6a,
+            b"\x01\0\0\0\x01a",
+        ),
+        (
+            Message::Counters { epoch: 7, counters },
+            0x6b,
+            b"\0\0\0\x01\x03\0\0\0\x03get\0\0\x01\x01\0\0\0\0\0\0\0\x05",
+        ),
+        (Message::Listener { listener: 7, event }, 0x6c, b"\0\0\0\0\x01\0\0\0\x01k"),
+    ] {
+        assert_only_encoding(message, &[&[kind][..], &7u64.to_be_bytes(), body].concat());
+    }
+}
+
+#[test]
 fn a_long_turn_and_the_name_of_a_release_are_bounded() {
     let longest = Message::LongTurn(LongTurn { duration: LONG_TURN_MAX, leads: false });
     assert_eq!(Message::decode(b"\x7a\xff\xff\xff\xff\0"), Ok(longest));

@@ -17,7 +17,8 @@ const ROWS: &[Row] = &[
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
             `NO-TOUCH` also covers `TOUCH`, but no scripts. \
             `NO-EVICT` changes nothing. `REDIRECT` needs a client of the same node, and `BCAST` the \
-            permission to read its prefixes. A name has up to 255 bytes.")
+            permission to read its prefixes. A name has up to 255 bytes. At the standalone port, \
+            `LIST`, `KILL`, `UNBLOCK` and `REDIRECT` cover [all nodes](#all-nodes-as-one-server).")
         .with_subcommands(CLIENT),
 ];
 
@@ -43,7 +44,7 @@ const CLIENT: &[Row] = &[
         .doc("CLIENT KILL ip:port|filter value [filter value ...]", "close the connections that match"),
     command("client|list", at_least(0), NoScript, "@admin @slow @dangerous @connection", &[],
         |args| client(ClientCommand::List(Box::new(listed(args.rest())?))))
-        .doc("CLIENT LIST [TYPE type|ID id [id ...]]", "the Redis connections to this node"),
+        .doc("CLIENT LIST [TYPE type|ID id [id ...]]", "the Redis connections"),
     command("client|no-evict", exactly(1), NoScript, "@admin @slow @dangerous @connection", &[],
         |args| client(ClientCommand::NoEvict(on_or_off(args)?)))
         .doc("CLIENT NO-EVICT ON|OFF", "accepted, without effect"),
@@ -348,7 +349,7 @@ pub const CLIENT_HELP: &[&str] = &[
     "     [USER <name>] [SKIPME YES|NO] [MAXAGE <seconds>]",
     "    Close the connections for which all of this holds.",
     "LIST [TYPE NORMAL|PUBSUB] [ID <id> ...]",
-    "    The connections of text clients to this node.",
+    "    The connections of Redis clients to this node, or to all at the standalone port.",
     "NO-EVICT ON|OFF, NO-TOUCH ON|OFF",
     "    Accepted, without effect: no client is evicted, and reads do not count for eviction.",
     "PAUSE <milliseconds> [WRITE|ALL], UNPAUSE",
@@ -358,5 +359,5 @@ pub const CLIENT_HELP: &[&str] = &[
     "TRACKING ON|OFF [REDIRECT <id>] [BCAST [PREFIX <prefix> ...]] [OPTIN|OPTOUT] [NOLOOP]",
     "    Be told when keys change that were read, or that have a prefix.",
     "UNBLOCK <id> [TIMEOUT|ERROR]",
-    "    End the blocking command of a client of this node.",
+    "    End the blocking command of a client.",
 ];

@@ -21,7 +21,7 @@ const ROWS: &[Row] = &[
         .doc("EVALSHA hash keys [key ...] [argument ...]",
             "the same with a known script")
         .differs("Every node knows a script of `SCRIPT LOAD`, until `SCRIPT FLUSH` or until all nodes \
-            are down at once. Only its own node knows one of `EVAL`."),
+            are down at once. At the main port, only its own node knows one of `EVAL`."),
     command("eval_ro", at_least(2), NoScript, "readonly @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_text, false))
         .doc("EVAL_RO script keys [key ...] [argument ...]", "run a script that writes nothing"),
@@ -42,7 +42,7 @@ const SCRIPT: &[Row] = &[
     command("script|load", exactly(1), NoScript, "@slow @scripting", &[], load)
         .doc("SCRIPT LOAD script", "compile and cache a script: its hash"),
     command("script|exists", at_least(1), NoScript, "@slow @scripting", &[], exists)
-        .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
+        .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts are cached"),
     command("script|flush", at_least(0), NoScript, "@slow @scripting", &[], flush)
         .doc("SCRIPT FLUSH [ASYNC|SYNC]", "forget all scripts, at every node"),
     command("script|help", exactly(0), Anywhere, "@slow @scripting", &[],

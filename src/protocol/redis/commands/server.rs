@@ -54,7 +54,7 @@ const ROWS: &[Row] = &[
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
     command("slowlog", at_least(1), Anywhere, "@slow", &[], unknown_subcommand)
-        .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "this node's newest slow commands")
+        .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "the newest slow commands")
         .differs("The time is from reading a command to its reply, so it includes the commit. A \
             transaction is one `EXEC`. A blocking command counts as taking no time.")
         .with_subcommands(SLOWLOG),

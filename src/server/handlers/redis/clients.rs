@@ -9,6 +9,7 @@ use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
 };
 use crate::server::admission::Step;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::users::Login;
 use std::fmt::{self, Display, Formatter};
@@ -212,22 +213,11 @@ impl RedisHandler {
             }
             ClientCommand::Info => return context.say_about(self, &Question::Client),
             ClientCommand::List(clients) => {
-                return context.say_about(self, &Question::Clients(&clients));
+                return context
+                    .say_about(self, &Question::Clients { filter: &clients, elsewhere: &[] });
             }
-            ClientCommand::Kill(clients) => {
-                let users = context.node.users();
-                if let Some(name) = clients.user.as_ref().filter(|name| users.get(name).is_none()) {
-                    return context.say_error(self, &format!("ERR No such user '{name}'"));
-                }
-                let closed = self.kill(context, &clients);
-                return context.say_number(self, closed as i64);
-            }
-            ClientCommand::KillAt(address) => {
-                let clients = Clients { address: Some(address), ..Clients::default() };
-                if self.kill(context, &clients) == 0 {
-                    return context.say_error(self, "ERR No such client");
-                }
-            }
+            ClientCommand::Kill(clients) => return self.kill_matching(context, &clients, 0),
+            ClientCommand::KillAt(address) => return self.kill_at(context, &address, 0),
             // Only the public parser makes this. The server gets `Local::Unblock`.
             ClientCommand::Unblock => return context.say_number(self, 0),
             ClientCommand::GetName => {
@@ -283,20 +273,57 @@ impl RedisHandler {
         context.say_error(self, error)
     }
 
-    /// Closes the connections that are meant. Returns how many they are.
-    fn kill(&mut self, context: &mut Context<'_>, clients: &Clients) -> usize {
-        let (local, now) = (context.shared.local_address, context.now);
-        let others = context.shared.redis_clients();
-        let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));
-        let others: Vec<_> = others.map(|(conn, _)| conn).collect();
-        let count = others.len();
-        for conn in others {
-            context.shared.all.close(conn, "a client has said CLIENT KILL");
+    /// `CLIENT KILL` with filters. Other members have closed so many connections `elsewhere`.
+    pub(super) fn kill_matching(
+        &mut self,
+        context: &mut Context<'_>,
+        clients: &Clients,
+        elsewhere: u64,
+    ) -> Step {
+        let users = context.node.users();
+        if let Some(name) = clients.user.as_ref().filter(|name| users.get(name).is_none())
+            && elsewhere == 0
+        {
+            return context.say_error(self, &format!("ERR No such user '{name}'"));
         }
-        let is_me = !clients.not_me && self.is_one_of(clients, local, now);
+        let closed = self.kill(context, clients).saturating_add(elsewhere);
+        context.say_number(self, closed as i64)
+    }
+
+    /// Like `kill_matching`, but for the form with only an address.
+    pub(super) fn kill_at(
+        &mut self,
+        context: &mut Context<'_>,
+        address: &str,
+        elsewhere: u64,
+    ) -> Step {
+        let clients = Clients { address: Some(address.to_owned()), ..Clients::default() };
+        if self.kill(context, &clients) == 0 && elsewhere == 0 {
+            return context.say_error(self, "ERR No such client");
+        }
+        context.say_ok(self)
+    }
+
+    /// Closes the connections that are meant. Returns how many they are.
+    fn kill(&mut self, context: &mut Context<'_>, clients: &Clients) -> u64 {
+        let is_me =
+            !clients.not_me && self.is_one_of(clients, context.shared.local_address, context.now);
         if is_me {
             context.leave(self);
         }
-        count + usize::from(is_me)
+        context.shared.kill_clients(clients, context.now) + u64::from(is_me)
+    }
+}
+
+impl Handlers {
+    /// Closes these clients, except one that is being read. Returns how many they are.
+    pub(crate) fn kill_clients(&mut self, clients: &Clients, now: Instant) -> u64 {
+        let matching =
+            self.redis_clients().filter(|(_, it)| it.is_one_of(clients, self.local_address, now));
+        let matching: Vec<_> = matching.map(|(conn, _)| conn).collect();
+        for conn in &matching {
+            self.all.close(*conn, "a client has said CLIENT KILL");
+        }
+        matching.len() as u64
     }
 }

@@ -191,13 +191,14 @@ impl RedisHandler {
             return Err(Pause::NeedMore);
         }
         let blocking = self.blocking_command(&call, &action);
-        self.keep_order(context, (&action, words.bytes), blocking.is_some())?;
+        self.keep_order(context, &call, &action, words.bytes, blocking.is_some())?;
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
         }
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
             self.consume_command(context, words, Some(call.command));
             context.shared.counts.commands.of(call.row).rejected += 1;
+            self.surveys = None;
             let answer = context.admission.refuse_late();
             return self.answer_now(context, &answer, &Shape::Plain.into());
         }
@@ -317,6 +318,7 @@ impl RedisHandler {
         words: &Words<'_>,
         error: &str,
     ) -> Step {
+        self.surveys = None;
         let is_first = words.is_line && self.is_new();
         self.consume_command(context, words, None);
         if let Some(command) = words.args.first().and_then(|name| redis::find(name)) {
@@ -381,6 +383,7 @@ impl RedisHandler {
             }
             Action::Local(local) => self.answer_locally(context, local),
         };
+        self.surveys = None;
         self.recount();
         step
     }
@@ -418,6 +421,15 @@ impl RedisHandler {
 
     /// Answers a command that does not need the store.
     pub fn answer_locally(&mut self, context: &mut Context<'_>, local: Local) -> Step {
+        if self.surveys.is_some()
+            && let Some(step) = self.answer_for_all(context, &local)
+        {
+            return step;
+        }
+        self.answer_for_node(context, local)
+    }
+
+    fn answer_for_node(&mut self, context: &mut Context<'_>, local: Local) -> Step {
         match local {
             Local::Ok => context.say_ok(self),
             Local::Select(db) => {
@@ -473,7 +485,7 @@ impl RedisHandler {
             Local::Configure(settings) => self.configure(context, &settings),
             Local::Frequency(db, key) => self.tell_frequency(context, db, &key),
             Local::ResetStats => {
-                context.shared.counts.reset_stats();
+                context.shared.reset_own_stats();
                 context.say_ok(self)
             }
             Local::SlowLog(query) => self.ask_slow_log(context, query),

@@ -26,6 +26,7 @@ mod slow_log;
 mod state;
 pub mod streamed_replies;
 pub mod subscriptions;
+pub(crate) mod surveys;
 pub mod tracking;
 pub mod transactions;
 
@@ -72,6 +73,8 @@ pub struct RedisHandler {
     /// Since when the unread commands have waited for the node to start.
     held_since: Option<std::time::Instant>,
     scripts: ScriptPipeline,
+    /// What the next command asks the other members, from its first query until it is executed.
+    surveys: Option<Box<surveys::commands::CommandSurveys>>,
     /// The requests of pending slots, with their expected answers, in bytes.
     awaited_bytes: usize,
     /// What this node keeps for it besides its slots: transactions, subscriptions, names.
@@ -116,6 +119,7 @@ impl RedisHandler {
             message_barrier: subscriptions::MessageBarrier::default(),
             held_since: None,
             scripts: ScriptPipeline::default(),
+            surveys: None,
             awaited_bytes: 0,
             kept: Charge::new(all_kept),
             skip: None,

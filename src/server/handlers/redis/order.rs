@@ -10,7 +10,7 @@ use super::RedisHandler;
 use super::pending::Pending;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
-use crate::protocol::redis::{Action, ClientCommand, Local, TransactionCommand};
+use crate::protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
 use crate::raft::Index;
 use crate::server::admission::Pause;
 use crate::server::handlers::context::Context;
@@ -69,7 +69,9 @@ impl RedisHandler {
     pub(super) fn keep_order(
         &mut self,
         context: &mut Context<'_>,
-        (action, bytes): (&Action, usize),
+        call: &Call<'_>,
+        action: &Action,
+        bytes: usize,
         is_blocking: bool,
     ) -> Result<(), Pause> {
         let caught_up = self.caught_up.take();
@@ -91,11 +93,22 @@ impl RedisHandler {
         {
             return self.await_messages(context, bytes, barrier);
         }
+        // Without a leader, a barrier would only delay the survey for a script.
+        let has_leader = || context.node.raft().leader().is_some();
         if caught_up.is_none()
-            && (self.must_catch_up(context, action) || self.may_lack_script(context, action))
+            && (self.must_catch_up(context, action)
+                || (self.may_lack_script(context, action) && has_leader()))
         {
             self.catch_up(context);
             return Err(self.stall());
+        }
+        if kind == RequestKind::Alone
+            && self.info.port.is_standalone()
+            && let Err(pause) = self.await_surveys(context, call, action)
+        {
+            // The command needs no second barrier after its surveys.
+            self.caught_up = caught_up;
+            return Err(pause);
         }
         if matches!(action, Action::Transaction(TransactionCommand::Exec(_))) {
             self.collected.check_absent_keys(context.node.machine(), caught_up.unwrap_or(0));

@@ -135,7 +135,7 @@ impl RedisHandler {
     }
 
     /// Whether `CONFIG GET` gives this value.
-    fn has_setting(&self, context: &Context<'_>, name: &[u8], value: &[u8]) -> bool {
+    pub(super) fn has_setting(&self, context: &Context<'_>, name: &[u8], value: &[u8]) -> bool {
         let mut expected = Vec::new();
         put_array(&mut expected, 2);
         put_bulk(&mut expected, name);

@@ -9,6 +9,7 @@
 use super::RedisHandler;
 use super::clients::ClientInfo;
 use crate::host;
+use crate::protocol::binary::message::SlowEntry;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{BlockingCommand, Call, Flag, Setting, SlowLogQuery};
 use crate::server::admission::Step;
@@ -16,6 +17,7 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::table::RedisClients;
+use crate::util::sorting;
 use crate::util::stamp::unix_time;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -31,6 +33,11 @@ const IDLE_WORDS_BYTES: usize = 1024;
 /// Larger buffers are kept for any connection: so many, up to this capacity.
 const SPARES: usize = 64;
 const SPARE_WORDS_BYTES: usize = 16 * 1024;
+/// Among all nodes, an id counts steps of time since 2025, and ends with the node's number. So the ids
+/// have the order of their entries, also after a restart, and stay below 2^53 for 70 years.
+const ID_ORIGIN: Duration = Duration::from_secs(1_735_689_600);
+const ID_STEP_MICROS: u64 = 8;
+const ID_NODES: u64 = 32;
 
 #[derive(Debug)]
 pub struct SlowLog {
@@ -42,6 +49,7 @@ pub struct SlowLog {
     /// What they take.
     bytes: usize,
     next_id: i64,
+    newest_step: u64,
     /// Empty buffers of pipelines, which would otherwise grow anew for each batch.
     spare: Vec<Unanswered>,
 }
@@ -49,6 +57,8 @@ pub struct SlowLog {
 #[derive(Debug)]
 struct Entry {
     id: i64,
+    /// See [`ID_ORIGIN`]. No two entries of a node have the same.
+    step: u64,
     /// In seconds of Unix time.
     at_s: u64,
     took: Duration,
@@ -64,7 +74,7 @@ impl Entry {
         2 * size_of::<Entry>() + self.text.capacity()
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, id: i64, out: &mut Vec<u8>) {
         let (mut words, name) = self.text.split_at(self.words_bytes);
         let words: Vec<Vec<u8>> = std::iter::from_fn(|| {
             let length =
@@ -77,7 +87,7 @@ impl Entry {
         })
         .collect();
         put_array(out, 6);
-        put_integer(out, self.id);
+        put_integer(out, id);
         put_integer(out, self.at_s as i64);
         put_integer(out, self.took.as_micros() as i64);
         put_array(out, words.len());
@@ -92,7 +102,15 @@ impl Default for SlowLog {
     fn default() -> Self {
         let slower_than = Some(Duration::from_millis(10));
         let (entries, spare) = Default::default();
-        SlowLog { slower_than, entries_max: 128, entries, bytes: 0, next_id: 0, spare }
+        SlowLog {
+            slower_than,
+            entries_max: 128,
+            entries,
+            bytes: 0,
+            next_id: 0,
+            newest_step: 0,
+            spare,
+        }
     }
 }
 
@@ -139,12 +157,46 @@ impl SlowLog {
         text.reserve_exact(words.len() + client.name.len());
         text.extend_from_slice(words);
         text.extend_from_slice(client.name.as_bytes());
-        let (id, at_s, words_bytes) = (self.next_id, unix_time().as_secs(), words.len());
-        let entry = Entry { id, at_s, took, remote: client.remote, text, words_bytes };
+        let time = unix_time();
+        let micros = (time.as_micros() as u64).saturating_sub(ID_ORIGIN.as_micros() as u64);
+        let step = (micros / ID_STEP_MICROS).max(self.newest_step + 1);
+        self.newest_step = step;
+        let (id, at_s, words_bytes) = (self.next_id, time.as_secs(), words.len());
+        let entry = Entry { id, step, at_s, took, remote: client.remote, text, words_bytes };
         self.bytes += entry.bytes();
         self.entries.push_front(entry);
         self.next_id += 1;
         self.trim();
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
+    /// The newest entries, with the ids that they have among all nodes.
+    #[cold]
+    pub(crate) fn newest(&self, count: usize, own_number: u64) -> Vec<SlowEntry> {
+        let mut newest = Vec::new();
+        for entry in self.entries.iter().take(count) {
+            let (id, mut reply) = (entry.step * ID_NODES + own_number % ID_NODES, Vec::new());
+            entry.put(id as i64, &mut reply);
+            newest.push(SlowEntry { id, reply });
+        }
+        newest
+    }
+
+    /// The reply to `SLOWLOG GET` for all nodes.
+    pub(super) fn merged(&self, count: usize, own_number: u64, elsewhere: &[SlowEntry]) -> Vec<u8> {
+        let own = self.newest(count, own_number);
+        let mut all: Vec<_> = own.iter().chain(elsewhere).collect();
+        sorting::sort_by(&mut all, |one, other| other.id.cmp(&one.id));
+        all.truncate(count.min(self.entries_max));
+        let mut reply = Vec::new();
+        put_array(&mut reply, all.len());
+        for entry in all {
+            reply.extend_from_slice(&entry.reply);
+        }
+        reply
     }
 
     pub(crate) fn answer(&mut self, query: SlowLogQuery) -> Vec<u8> {
@@ -152,7 +204,7 @@ impl SlowLog {
         match query {
             SlowLogQuery::Get(count) => {
                 put_array(&mut reply, count.min(self.entries.len()));
-                self.entries.iter().take(count).for_each(|entry| entry.put(&mut reply));
+                self.entries.iter().take(count).for_each(|entry| entry.put(entry.id, &mut reply));
             }
             SlowLogQuery::Len => put_integer(&mut reply, self.entries.len() as i64),
             SlowLogQuery::Reset => {

@@ -10,6 +10,8 @@ use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::streamed_replies::StreamedReplies;
 use super::subscriptions::{Outbound, PubSub};
+use super::surveys::Surveys;
+use super::surveys::ledger::Ledger;
 use super::tracking::Tracking;
 use crate::config::Config;
 use crate::net::{ConnId, Net, Port};
@@ -35,7 +37,9 @@ pub struct RedisState {
     /// `--direct-messages`.
     pub has_direct_messages: bool,
     pub slow_log: SlowLog,
-    pub(super) tracking: Tracking,
+    pub(crate) surveys: Surveys,
+    pub(crate) ledger: Ledger,
+    pub(crate) tracking: Tracking,
     pub oversight: Oversight,
     pub saves: Saves,
     pub replica_waits: ReplicaWaits,
@@ -70,6 +74,8 @@ impl RedisState {
             listening: Listening::default(),
             has_direct_messages: false,
             slow_log: SlowLog::default(),
+            surveys: Surveys::new(config, kept, crate::host::now()),
+            ledger: Ledger::new(config.number),
             tracking: Tracking::new(kept),
             oversight: Oversight::new(config.audit.is_some()),
             saves: Saves::default(),

@@ -74,6 +74,10 @@ impl RedisHandler {
         call: &Call<'_>,
         action: &Action,
     ) -> Step {
+        // A command with surveys has been here before its first query.
+        if self.surveys.is_some() {
+            return Ok(());
+        }
         let pause = context.shared.redis.oversight.pause;
         if pause.is_some_and(|(_, scope)| self.is_paused(context, scope, call, action)) {
             context.shared.access.penalties.hold(context.conn);

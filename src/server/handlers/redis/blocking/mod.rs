@@ -327,19 +327,25 @@ impl RedisHandler {
         Ok(())
     }
 
-    /// `CLIENT UNBLOCK`. A pop that is already in the log still delivers its element.
     pub fn unblock(&mut self, context: &mut Context<'_>, client: i64, is_error: bool) -> Step {
-        let other = context.shared.redis_clients().find(|(_, it)| it.info.id as i64 == client);
-        let id = other.and_then(|(_, other)| other.slots.waiter());
-        let Blocking { waiters, due, .. } = &mut context.shared.redis.blocking;
+        let was_blocked = context.shared.unblock(client as u64, is_error, context.node);
+        context.say_number(self, was_blocked.into())
+    }
+}
+
+impl Handlers {
+    /// `CLIENT UNBLOCK`. A pop that is already in the log still delivers its element.
+    pub(crate) fn unblock(&mut self, client: u64, is_error: bool, node: &mut Node) -> bool {
+        let id = self.redis_client(client).and_then(|(_, other)| other.slots.waiter());
+        let Blocking { waiters, due, .. } = &mut self.redis.blocking;
         let waiter = id.and_then(|id| Some((id, waiters.get_mut(&id)?)));
         let Some((id, waiter)) = waiter.filter(|(_, it)| it.has_found_nothing && it.end.is_none())
         else {
-            return context.say_number(self, 0);
+            return false;
         };
         waiter.end = Some(if is_error { End::Error } else { End::Timeout });
         due.insert(id);
-        context.node.withdraw(id);
-        context.say_number(self, 1)
+        node.withdraw(id);
+        true
     }
 }

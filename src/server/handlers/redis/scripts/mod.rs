@@ -4,6 +4,8 @@
 //! Members send each other the scripts of `SCRIPT LOAD`. A follower answers that command after a round
 //! trip to the leader, and makes one before it says that it lacks a script. Scripts and requests share a
 //! connection, so by then the leader has passed the script on.
+//!
+//! At the standalone port, a node also asks the others for a script that it lacks ([`super::surveys`]).
 
 mod attempt;
 mod functions;
@@ -188,12 +190,13 @@ impl RedisHandler {
                 if context.shared.redis.scripts.find(hash).is_none()
                     && !hash.starts_with(FUNCTION_PREFIX))
         };
+        let may_learn = || follows_leader(context.node) || self.sees_other_nodes(context.node);
         match action {
             Action::Local(Local::Scripts(_)) => follows_leader(context.node),
             Action::Local(Local::Functions(_)) => context.node.raft().leader().is_some(),
-            Action::Script(call) => follows_leader(context.node) && is_unknown(call),
+            Action::Script(call) => may_learn() && is_unknown(call),
             Action::Transaction(TransactionCommand::Exec(_)) => {
-                follows_leader(context.node) && self.collected.scripts().any(is_unknown)
+                may_learn() && self.collected.scripts().any(is_unknown)
             }
             _ => false,
         }

@@ -1,8 +1,9 @@
 //! `CLIENT TRACKING` and `CLIENT TRACKINGINFO`.
 
-use super::Redirect;
+use super::{Redirect, Target};
 use crate::protocol::redis::resp;
 use crate::protocol::redis::{Caching, TrackingOptions};
+use crate::raft::NodeId;
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -28,7 +29,17 @@ impl RedisHandler {
             context.shared.redis.tracking.forget(context.conn);
             return context.say_ok(self);
         };
-        match self.begin_tracking(context, &options) {
+        self.track(context, &options, None)
+    }
+
+    /// `listener_at` is the other member that has the client of `REDIRECT`.
+    pub(crate) fn track(
+        &mut self,
+        context: &mut Context<'_>,
+        options: &TrackingOptions,
+        listener_at: Option<NodeId>,
+    ) -> Step {
+        match self.begin_tracking(context, options, listener_at) {
             Ok(()) => context.say_ok(self),
             Err(error) => context.say_error(self, &error),
         }
@@ -38,13 +49,15 @@ impl RedisHandler {
         &mut self,
         context: &mut Context<'_>,
         options: &TrackingOptions,
+        listener_at: Option<NodeId>,
     ) -> Result<(), String> {
         let TrackingOptions { caching, prefixes, redirect, skips_own } = options;
         let (info, is_broadcast) = (&self.info, !prefixes.is_empty());
         let find = |id: u64| {
             let mut clients = context.shared.redis_clients().chain([(context.conn, &*self)]);
             let found = clients.find(|(_, client)| client.info.id == id);
-            found.map(|(conn, _)| Redirect { id, conn }).ok_or(NO_SUCH_CLIENT)
+            let target = found.map(|(conn, _)| Target::Here(conn)).or(listener_at.map(Target::At));
+            target.map(|target| Redirect { id, target }).ok_or(NO_SUCH_CLIENT)
         };
         let redirect = redirect.map(find).transpose()?;
         match (info.caching, caching) {
@@ -69,8 +82,11 @@ impl RedisHandler {
 
     pub fn describe_tracking(&mut self, context: &mut Context<'_>) -> Step {
         let (info, tracking) = (&self.info, &context.shared.redis.tracking);
-        let is_gone =
-            |it: Redirect| it.conn != context.conn && context.shared.all.get(&it.conn).is_none();
+        let is_gone = |it: Redirect| match it.target {
+            Target::Here(conn) => conn != context.conn && context.shared.all.get(&conn).is_none(),
+            Target::At(_) => false,
+            Target::Gone => true,
+        };
         let is = |mode| info.caching == Some(mode);
         let flags = [
             (true, if info.caching.is_some() { "on" } else { "off" }),

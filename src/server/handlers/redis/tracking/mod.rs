@@ -6,15 +6,19 @@
 //! that the value is old. That holds with `REDIRECT` too, although the news takes another connection.
 
 mod commands;
+mod listeners;
 mod prefixes;
+
+pub(crate) use listeners::OutboundEvent;
 
 use super::slots::SlotId;
 use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
+use crate::protocol::binary::message::ListenerEvent;
 use crate::protocol::binary::scripts::KeyRead;
 use crate::protocol::redis::resp::{self, Version};
-use crate::raft::Index;
+use crate::raft::{Index, NodeId};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::table::RedisClients;
 use prefixes::{Prefix, Prefixes};
@@ -41,7 +45,16 @@ pub(super) const INVALIDATION_CHANNEL: &[u8] = b"__redis__:invalidate";
 #[derive(Debug, Clone, Copy)]
 struct Redirect {
     id: u64,
-    conn: ConnId,
+    target: Target,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Here(ConnId),
+    /// The client is at this other member.
+    At(NodeId),
+    /// The client was at another member.
+    Gone,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +82,9 @@ pub struct Tracking {
     old: BTreeMap<(ConnId, Option<Prefix>), Vec<Vec<u8>>>,
     /// How many readers all keys have together.
     items: usize,
+    listeners: Vec<listeners::Listeners>,
+    /// The server sends these to other members at the end of the turn.
+    pub(crate) outbound: Vec<OutboundEvent>,
 }
 
 impl Tracking {
@@ -338,7 +354,7 @@ impl Tracking {
             let Some(client) = clients.get_mut(conn) else { continue };
             // The reply to a blocking command may never come.
             match client.slots.first_id() >= slot || client.slots.waiter().is_some() {
-                true => self.tell_redirected(clients, conn, &old, net),
+                true => self.tell_redirected(clients, conn, old, net),
                 false => self.delayed.push((conn, slot, old)),
             }
         }
@@ -348,23 +364,43 @@ impl Tracking {
         &mut self,
         clients: &mut RedisClients<'_>,
         conn: ConnId,
-        old: &Old,
+        old: Old,
         net: &mut Net,
     ) {
         let redirect = self.redirect(conn);
         // The client may have ended the redirection since.
-        let Redirect { id, conn: target } = redirect.unwrap_or(Redirect { id: 0, conn });
-        if let Some(client) = clients.get_mut(target) {
-            let version = client.version();
-            if version == Version::Resp3 || !client.subscriptions.is_empty() {
-                clients.push(target, old.message(version), net);
+        let Redirect { id, target } =
+            redirect.unwrap_or(Redirect { id: 0, target: Target::Here(conn) });
+        match target {
+            Target::Here(listener) if clients.get_mut(listener).is_some() => {
+                tell_listener(clients, listener, &old, net)
             }
-        } else if clients.get_mut(conn).is_some_and(|it| it.version() == Version::Resp3) {
-            let mut message = Vec::new();
-            resp::put_push(&mut message, Version::Resp3, 2);
-            resp::put_bulk(&mut message, b"tracking-redir-broken");
-            resp::put_integer(&mut message, id as i64);
-            clients.push(conn, message, net);
+            Target::Here(_) | Target::Gone => tell_broken(clients, conn, id, net),
+            Target::At(to) => {
+                let event = match old {
+                    Old::Keys(keys) => ListenerEvent::Invalidate(keys),
+                    Old::Everything => ListenerEvent::InvalidateAll,
+                };
+                self.outbound.push(OutboundEvent { to, listener: id, event });
+            }
         }
+    }
+}
+
+fn tell_listener(clients: &mut RedisClients<'_>, listener: ConnId, old: &Old, net: &mut Net) {
+    let Some(client) = clients.get_mut(listener) else { return };
+    let version = client.version();
+    if version == Version::Resp3 || !client.subscriptions.is_empty() {
+        clients.push(listener, old.message(version), net);
+    }
+}
+
+fn tell_broken(clients: &mut RedisClients<'_>, reader: ConnId, listener: u64, net: &mut Net) {
+    if clients.get_mut(reader).is_some_and(|it| it.version() == Version::Resp3) {
+        let mut message = Vec::new();
+        resp::put_push(&mut message, Version::Resp3, 2);
+        resp::put_bulk(&mut message, b"tracking-redir-broken");
+        resp::put_integer(&mut message, listener as i64);
+        clients.push(reader, message, net);
     }
 }

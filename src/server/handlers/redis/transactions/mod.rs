@@ -166,6 +166,15 @@ impl RedisHandler {
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 
+    /// Whether `EXEC` would get as far as the commands that this node executes by itself.
+    pub(super) fn may_exec(&mut self, context: &Context<'_>) -> bool {
+        let Some(queue) = &self.collected.queue else { return false };
+        !self.collected.watch_has_failed
+            && !queue.has_failed
+            && queue.is_still_allowed(&mut self.info.login, context.node)
+            && queue.conflict_of_commands().is_none()
+    }
+
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
         let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
             &mut *self.collected;
@@ -176,11 +185,7 @@ impl RedisHandler {
             self.collected.forget();
             return context.say_error(self, ABORTED);
         }
-        // Each command was checked when it was queued.
-        let login = &mut self.info.login;
-        if queue.authority != login.authority(context.node)
-            && !login.user(context.node.users()).is_some_and(|it| queue.is_allowed_for(it))
-        {
+        if !queue.is_still_allowed(&mut self.info.login, context.node) {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);
         }

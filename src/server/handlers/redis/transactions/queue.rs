@@ -6,11 +6,12 @@ use crate::kv::redis::Db;
 use crate::kv::{
     CreationWatch, Machine, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
 };
-use crate::node::RequestKind;
+use crate::node::{Node, RequestKind};
 use crate::protocol::acl::{readmit_ops, readmit_row};
 use crate::protocol::redis::shard_channels::channel_name;
 use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
 use crate::raft::Index;
+use crate::server::handlers::users::Login;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -87,8 +88,15 @@ impl Queue {
         }
     }
 
+    /// Each command was checked when it was queued, so only a change of users needs another check.
+    #[inline]
+    pub(super) fn is_still_allowed(&self, login: &mut Login, node: &Node) -> bool {
+        self.authority == login.authority(node)
+            || login.user(node.users()).is_some_and(|it| self.is_allowed_for(it))
+    }
+
     /// Checks the commands again, after the user's permissions have changed.
-    pub(super) fn is_allowed_for(&self, user: &User) -> bool {
+    fn is_allowed_for(&self, user: &User) -> bool {
         let may_publish = |command: &Queued| {
             let Queued::Local(local) = command else { return true };
             let Local::Publish { channel, .. } = &**local else { return true };
@@ -199,6 +207,14 @@ impl Collected {
         queue.flat_map(|queue| &queue.commands).filter_map(|command| match command {
             Queued::Script(_, call) => Some(&**call),
             Queued::Step(_) | Queued::Local(_) => None,
+        })
+    }
+
+    /// The queued commands that this node executes by itself.
+    pub(crate) fn locals(&self) -> impl Iterator<Item = &Local> {
+        self.queue.iter().flat_map(|queue| &queue.commands).filter_map(|command| match command {
+            Queued::Local(local) => Some(&**local),
+            Queued::Step(_) | Queued::Script(..) => None,
         })
     }
 

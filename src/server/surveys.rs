@@ -1,0 +1,246 @@
+//! Sends the queries of this node's surveys (`handlers/redis/surveys/`), and answers those of the other
+//! members. Redirected invalidations take the same links.
+
+use super::Server;
+use super::handlers::Handlers;
+use super::handlers::context::Moment;
+use super::handlers::redis::surveys::Survey;
+use super::handlers::redis::tracking::OutboundEvent;
+use crate::host;
+use crate::net::ConnId;
+use crate::protocol::binary::message::{Counters, Finding, ListenerEvent, Message, Query};
+use crate::protocol::redis::{Clients, SlowLogQuery};
+use crate::raft::NodeId;
+use crate::util::stamp::unix_ms;
+use crate::wal::Disk;
+use std::time::Instant;
+
+/// A member's list of clients, or of scripts, ends at this length.
+const FINDING_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+impl<D: Disk> Server<D> {
+    /// Once a turn, which has read its sockets at `read_at`.
+    #[inline]
+    pub(super) fn serve_surveys(&mut self, read_at: Instant) {
+        if !self.handlers.redis.surveys.is_idle() {
+            self.advance_surveys(read_at);
+        }
+        if !self.handlers.redis.tracking.outbound.is_empty() {
+            self.send_listener_events(read_at);
+        }
+    }
+
+    pub(super) fn tick_surveys(&mut self, now: Instant) {
+        self.note_removals();
+        self.follow_surveyable(now);
+        let Handlers { redis, all, .. } = &mut self.handlers;
+        redis.tracking.tick(&mut all.redis(), &mut self.net, now);
+    }
+
+    #[cold]
+    fn advance_surveys(&mut self, read_at: Instant) {
+        self.follow_surveyable(read_at);
+        let now = host::now();
+        loop {
+            while let Some(survey) = self.handlers.redis.surveys.take_finished(read_at) {
+                self.finish_survey(survey, now);
+            }
+            let Some(survey) = self.handlers.redis.surveys.begin_next(now) else { return };
+            let (id, query, members) =
+                (survey.id, survey.findings.query.clone(), survey.awaited.clone());
+            if let Query::Statistics { with_commands } = query {
+                self.record_counts(with_commands, now);
+                self.send_counters(&members, with_commands, now);
+            } else if matches!(query, Query::ResetStatistics) {
+                // A node that has just started may not know the newest epoch, but its clock is later.
+                let next = self.handlers.redis.ledger.epoch().saturating_add(1);
+                self.begin_epoch(next.max(unix_ms()), now);
+                self.handlers.reset_own_stats();
+                self.send_counters(&members, false, now);
+            }
+            self.send_to_each(&members, &Message::Query { id, query }, now);
+        }
+    }
+
+    fn finish_survey(&mut self, mut survey: Survey, now: Instant) {
+        if let Query::Statistics { with_commands } = survey.findings.query {
+            survey.findings.add_totals(&self.view(now).gauges());
+            survey.findings.add_totals(&self.handlers.redis.ledger.counters(with_commands));
+            // Whichever member survives must know all that the client is about to see.
+            self.send_counters(&self.handlers.redis.surveys.prompt_members(), with_commands, now);
+        }
+        for conn in survey.deliver(&mut self.handlers.all.redis()) {
+            // `INFO` must not wait until the requests of other clients are answered.
+            self.admission.end_stall(conn, &mut self.net);
+            self.read(conn, now);
+        }
+    }
+
+    #[cold]
+    fn send_to_each(&mut self, members: &[NodeId], message: &Message, now: Instant) {
+        for member in members {
+            self.peers.send_for_clients(&mut self.net, *member, message, now);
+        }
+    }
+
+    fn follow_surveyable(&mut self, now: Instant) {
+        let (before, members) = (self.handlers.redis.surveys.members(), self.peers.surveyable(now));
+        for lost in before.iter().filter(|it| !members.contains(it)) {
+            self.lose_surveyable(*lost, now);
+        }
+        for new in members.iter().filter(|it| !before.contains(it)) {
+            self.handlers.redis.surveys.add_member(*new, now);
+            // The counters must survive a rolling restart during which no client asks for them.
+            if self.handlers.redis.ledger.is_shared() {
+                self.send_counters(&[*new], true, now);
+            }
+        }
+    }
+
+    #[cold]
+    pub(super) fn lose_surveyable(&mut self, member: NodeId, now: Instant) {
+        let Handlers { redis, all, .. } = &mut self.handlers;
+        redis.surveys.remove_member(member);
+        let noticed_by = now + 2 * self.peers.silent_after();
+        redis.tracking.lose_member(member, noticed_by, &mut all.redis(), &mut self.net);
+    }
+
+    #[cold]
+    pub(super) fn receive_query(&mut self, from: NodeId, id: u64, query: Query, now: Instant) {
+        if self.peers.is_member(from) && !self.peers.is_backlogged(from) {
+            let finding = self.execute_query(from, query, now);
+            self.send_to_each(&[from], &Message::Finding { id, finding }, now);
+        } else {
+            // The sender may be a member that this node does not know yet, and should not wait.
+            let nothing = Message::Finding { id, finding: Finding::Count(0) };
+            self.peers.send_ahead(&mut self.net, from, &nothing, now);
+        }
+    }
+
+    fn execute_query(&mut self, from: NodeId, query: Query, now: Instant) -> Finding {
+        let handlers = &mut self.handlers;
+        match query {
+            Query::ListClients(filter) => return Finding::Clients(self.list_clients(&filter, now)),
+            Query::KillClients(filter) => {
+                return Finding::Count(handlers.kill_clients(&filter, now));
+            }
+            Query::Unblock { client, is_error } => {
+                return Finding::Count(
+                    handlers.unblock(client, is_error, self.replica.inputs()).into(),
+                );
+            }
+            Query::Listen { client } => {
+                if let Some((conn, _)) = handlers.redis_client(client) {
+                    handlers.redis.tracking.add_listener(from, client, conn);
+                    return Finding::Count(1);
+                }
+            }
+            Query::Statistics { with_commands } => {
+                self.record_counts(with_commands, now);
+                self.send_counters(&[from], with_commands, now);
+                return Finding::Gauges(self.view(now).gauges());
+            }
+            Query::ResetStatistics => handlers.reset_own_stats(),
+            Query::SlowEntries { count } => {
+                let log = &handlers.redis.slow_log;
+                let newest = log.newest(count as usize, self.config.number);
+                return Finding::SlowEntries { length: log.length(), newest };
+            }
+            Query::ResetSlowLog => {
+                handlers.redis.slow_log.answer(SlowLogQuery::Reset);
+            }
+            Query::ConfigureSlowLog { slower_than, entries_max } => {
+                if let Some(micros) = slower_than {
+                    handlers.redis.slow_log.set_slower_than(micros);
+                }
+                if let Some(entries) = entries_max {
+                    handlers.redis.slow_log.set_entries_max(entries as usize);
+                }
+            }
+            Query::Scripts { hashes } => {
+                return handlers.redis.scripts.texts_of(&hashes, FINDING_BYTES_MAX);
+            }
+        }
+        Finding::Count(0)
+    }
+
+    fn list_clients(&self, filter: &Clients, now: Instant) -> String {
+        let Server { handlers, admission, .. } = self;
+        let (conn, node) = (ConnId::NONE, self.replica.node());
+        let moment = Moment { conn, node, handlers, admission, asking: None, unread: 0, now };
+        let mut lines = self.view(now).client_list(filter, &[], &moment);
+        if let Some(kept) = lines.as_bytes().get(..FINDING_BYTES_MAX) {
+            lines.truncate(kept.iter().rposition(|it| *it == b'\n').map_or(0, |end| end + 1));
+        }
+        lines
+    }
+
+    #[cold]
+    pub(super) fn receive_finding(&mut self, from: NodeId, id: u64, finding: Finding) {
+        if let Finding::Scripts { flushed_at_ms, texts } = &finding {
+            self.handlers.redis.scripts.adopt_texts(*flushed_at_ms, texts);
+        }
+        self.handlers.redis.surveys.note_finding(from, id, finding);
+    }
+
+    fn note_removals(&mut self) {
+        let node = self.replica.node();
+        let seen = [node.tally().expired, node.evicted_keys()];
+        self.handlers.redis.ledger.note_removals(seen, node.raft().is_leader());
+    }
+
+    #[cold]
+    fn record_counts(&mut self, with_commands: bool, now: Instant) {
+        self.note_removals();
+        let counts = self.view(now).counts(with_commands);
+        self.handlers.redis.ledger.record(&counts);
+    }
+
+    fn begin_epoch(&mut self, epoch: u64, now: Instant) {
+        self.record_counts(true, now);
+        self.handlers.redis.ledger.begin_epoch(epoch);
+        // A survey that is in flight must find every field, or it would show this node's own number.
+        self.record_counts(false, now);
+    }
+
+    #[cold]
+    fn send_counters(&mut self, members: &[NodeId], with_commands: bool, now: Instant) {
+        self.send_to_each(members, &self.handlers.redis.ledger.message(with_commands), now);
+    }
+
+    #[cold]
+    pub(super) fn receive_counters(&mut self, epoch: u64, counters: &Counters, now: Instant) {
+        if epoch > self.handlers.redis.ledger.epoch() {
+            self.begin_epoch(epoch, now);
+        }
+        self.handlers.redis.ledger.merge(epoch, counters);
+    }
+
+    #[inline(never)]
+    fn send_listener_events(&mut self, now: Instant) {
+        let mut lost = Vec::new();
+        for OutboundEvent { to, listener, event } in
+            std::mem::take(&mut self.handlers.redis.tracking.outbound)
+        {
+            let is_invalidation =
+                matches!(event, ListenerEvent::Invalidate(_) | ListenerEvent::InvalidateAll);
+            let is_sent = self.peers.send_listener_event(&mut self.net, to, listener, event);
+            // A redirection may have begun just after its member was lost.
+            if is_invalidation && !is_sent && !lost.contains(&to) {
+                lost.push(to);
+                self.lose_surveyable(to, now);
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn receive_listener_event(
+        &mut self,
+        from: NodeId,
+        listener: u64,
+        event: ListenerEvent,
+    ) {
+        let Handlers { redis, all, .. } = &mut self.handlers;
+        redis.tracking.receive_event(from, listener, event, &mut all.redis(), &mut self.net);
+    }
+}
