@@ -131,7 +131,15 @@ impl MessageKind {
     ];
 
     pub fn from_u8(byte: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| *known as u8 == byte)
+        static BY_BYTE: [Option<MessageKind>; 256] = {
+            let (mut kinds, mut at) = ([None; 256], 0);
+            while at < MessageKind::ALL.len() {
+                kinds[MessageKind::ALL[at] as usize] = Some(MessageKind::ALL[at]);
+                at += 1;
+            }
+            kinds
+        };
+        BY_BYTE[usize::from(byte)]
     }
 
     fn read(reader: &mut crate::util::codec::Reader<'_>) -> Result<Self, Malformed> {

@@ -473,7 +473,7 @@ fn scripts_of_sessions_count_exactly_when_the_leader_is_killed() {
 
 #[test]
 fn a_script_that_only_reads_makes_no_entry_while_other_clients_of_its_follower_write() {
-    let cluster = Cluster::start(3, STEADY);
+    let cluster = Cluster::start(3, &STEADY);
     let leader = cluster.await_voters(&[0, 1, 2]);
     let connect = || Resp::connect(&cluster, (leader + 1) % 3);
     let (mut reader, mut writer) = (connect(), connect());

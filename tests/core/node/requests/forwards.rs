@@ -187,11 +187,11 @@ fn a_forwarded_request_is_not_forwarded_again() {
 
 /// This holds even if the node held a request back, and its own vote was the last one that it needed.
 #[test]
-fn requests_that_were_held_back_continue_in_the_turn_after_the_election() {
+fn requests_that_were_held_back_continue_in_the_turn_of_the_election() {
     let mut node = elected_with_a_write_held_back();
     assert_eq!(turn(&mut node).answers, []);
-    // The log has the no-op, and nothing else.
-    assert_eq!((node.raft().role().name(), node.raft().log().last().index), ("leader", 1));
+    // The log has the no-op and the write.
+    assert_eq!((node.raft().role().name(), node.raft().log().last().index), ("leader", 2));
     assert!(node.has_work(Waits::default()));
     // No later request overtakes it.
     ask(&mut node, 8, put(b"b"));
@@ -211,7 +211,6 @@ fn requests_that_were_held_back_continue_in_the_turn_after_the_election() {
 fn a_new_leader_checks_the_requests_that_it_held_back() {
     let mut node = elected_with_a_write_held_back();
     node.refuse_growth(true);
-    turn(&mut node);
     let answers = turn(&mut node).answers;
     let [(7, Answer::Failed(failure))] = &answers[..] else { panic!("{answers:?}") };
     assert_eq!(failure.code, FailureCode::Overloaded);
