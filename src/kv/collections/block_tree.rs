@@ -14,6 +14,7 @@
 //! The tree does not enforce an order: the caller chooses the rank of each new element.
 //! [`BlockTree::search`] is meaningful only if the keys rise.
 
+use super::Layout;
 use super::block::{Block, StoredElement};
 use super::leaf::{LEAF_WEIGHT_MAX, Leaf, Splice};
 use super::leaf::{allocation_bytes, clone_with_capacity, insert_tightly, shared_bytes, trim};
@@ -55,7 +56,9 @@ impl Clone for Node {
     fn clone(&self) -> Self {
         match self {
             Node::Leaf(leaf) => Node::Leaf(leaf.clone()),
-            Node::Inner(children) => Node::Inner(clone_with_capacity(children)),
+            Node::Inner(children) => {
+                Node::Inner(clone_with_capacity(children, children.capacity()))
+            }
         }
     }
 }
@@ -66,6 +69,21 @@ impl Node {
         match self {
             Node::Leaf(leaf) => leaf.weight(),
             Node::Inner(children) => children.len() * (LEAF_WEIGHT_MAX / WIDTH),
+        }
+    }
+
+    fn can_join(&self, next: &Node) -> bool {
+        self.weight() + next.weight() <= LEAF_WEIGHT_MAX * 7 / 8
+            && match (self, next) {
+                (Node::Leaf(leaf), Node::Leaf(next)) => leaf.can_join(next),
+                _ => true,
+            }
+    }
+
+    /// See [`Leaf::inherit`]. That empties `old`, unless another tree shares it.
+    fn inherit(&mut self, old: &mut Rc<Node>) {
+        if let (Node::Leaf(leaf), Some(Node::Leaf(old))) = (self, Rc::get_mut(old)) {
+            leaf.inherit(std::mem::take(old));
         }
     }
 }
@@ -203,7 +221,8 @@ impl BlockTree {
                 let upper = child.splice_below(rank, extends, splice);
                 self.len += child.len;
                 self.heap_bytes += child.heap_bytes;
-                needs_recount = upper.is_some() || (splice.removes && merge_sparse(children, at));
+                needs_recount =
+                    upper.is_some() || (splice.has_shortened() && merge_sparse(children, at));
                 upper.and_then(|upper| insert_child(children, at + 1, upper))
             }
         };
@@ -241,7 +260,8 @@ impl BlockTree {
     }
 
     /// Puts `leaf` in place of the first subtree on the way to `rank` that `is_meant`, and returns that.
-    /// `start` is the rank of a subtree's first element in the whole tree.
+    /// `start` is the rank of a subtree's first element in the whole tree. A `leaf` with elements
+    /// inherits the allocations of the old one.
     fn exchange(
         &mut self,
         rank: usize,
@@ -250,7 +270,11 @@ impl BlockTree {
         is_meant: &dyn Fn(&BlockTree, usize) -> bool,
     ) -> BlockTree {
         if is_meant(self, start) {
-            return std::mem::replace(self, BlockTree::of(Node::Leaf(leaf)));
+            let mut node = Node::Leaf(leaf);
+            if node.weight() > 0 {
+                node.inherit(&mut self.node);
+            }
+            return std::mem::replace(self, BlockTree::of(node));
         }
         let Node::Inner(children) = Rc::make_mut(&mut self.node) else {
             unreachable!("a leaf is always meant")
@@ -343,8 +367,12 @@ fn splice_leaf(
     splice: &mut Splice<'_>,
 ) -> Option<BlockTree> {
     // Queues, streams and the loading of a snapshot leave full leaves behind, instead of halves.
-    if extends && splice.new.as_ref().is_some_and(|new| !leaf.has_space_for(new)) {
-        leaf.shrink(0);
+    let is_hashed = matches!(splice.layout, Layout::Hash | Layout::Set | Layout::SortedSet);
+    if extends
+        && let (Some(new), Some(added)) = (&splice.new, &splice.added)
+        && (!leaf.has_space_for(new) || (is_hashed && leaf.ends_early(new, added.hash)))
+    {
+        leaf.shrink();
         let mut other = Leaf::default();
         other.splice(0, splice);
         if rank == 0 {
@@ -353,7 +381,14 @@ fn splice_leaf(
         return Some(BlockTree::of(Node::Leaf(other)));
     }
     leaf.splice(rank, splice);
-    (leaf.weight() > LEAF_WEIGHT_MAX).then(|| BlockTree::of(Node::Leaf(leaf.split())))
+    (leaf.weight() > LEAF_WEIGHT_MAX).then(|| {
+        let replaces_in_list = splice.removes && splice.layout == Layout::List;
+        BlockTree::of(Node::Leaf(if replaces_in_list {
+            leaf.split_off_end()
+        } else {
+            leaf.split()
+        }))
+    })
 }
 
 /// Returns the upper half if the node has become too wide.
@@ -374,21 +409,24 @@ fn merge_sparse(children: &mut Vec<BlockTree>, at: usize) -> bool {
         return false;
     }
     let fits_with_next = |lower: &usize| match &children[*lower..] {
-        [lower, upper, ..] => lower.node.weight() + upper.node.weight() <= LEAF_WEIGHT_MAX * 7 / 8,
+        [lower, upper, ..] => lower.node.can_join(&upper.node),
         _ => false,
     };
     if children[at].len == 0 {
         children.remove(at);
     } else if let Some(at) = (at.saturating_sub(1)..at + 1).find(fits_with_next) {
-        let upper = children.remove(at + 1);
+        let mut upper = children.remove(at + 1);
         let lower = &mut children[at];
-        lower.node = Rc::new(match (&*lower.node, &*upper.node) {
+        let mut node = match (&*lower.node, &*upper.node) {
             (Node::Leaf(lower), Node::Leaf(upper)) => {
                 Node::Leaf(Leaf::joined(lower.block(), upper.block()))
             }
             (Node::Inner(lower), Node::Inner(upper)) => Node::Inner([&lower[..], upper].concat()),
             _ => unreachable!("all leaves have the same depth"),
-        });
+        };
+        node.inherit(&mut upper.node);
+        node.inherit(&mut lower.node);
+        lower.node = Rc::new(node);
         lower.recount();
     } else {
         return false;

@@ -109,7 +109,6 @@ struct Large {
     tree: BlockTree,
 }
 
-/// For the keyspace, which keeps a small collection in the record of its key.
 /// Bounds for the bytes of a collection's elements.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ElementLengths {
@@ -119,6 +118,7 @@ pub(crate) struct ElementLengths {
     pub excess: usize,
 }
 
+/// For the keyspace, which keeps a small collection in the record of its key.
 impl Collection {
     /// The bytes of a small collection, at most 3.5 KiB; `None` for a tree.
     #[inline]
@@ -509,7 +509,7 @@ impl Large {
             names: &self.names,
             removed: None,
             added,
-            is_list,
+            layout: self.layout,
         };
         self.tree.splice(rank, &mut splice);
         self.totals.exchange(splice.removed, added);

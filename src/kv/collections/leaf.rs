@@ -5,8 +5,12 @@
 //! longs: | long element | ... |            one for each size of 0, in their order
 //! ```
 //!
-//! The capacity follows the contents in both directions, so a half-empty leaf wastes little.
+//! The counted capacity follows the contents in both directions, but a removal leaves the leaf in its
+//! allocations. Smaller ones would take new pages, while a few untouched leaves keep each old page
+//! resident, so one `LREM` could nearly double the memory of its list. The next insertion or
+//! defragmentation (`kv/evacuation.rs`) returns the difference.
 
+use super::Layout;
 use super::block::{Block, SIZE_OF_LONG, StoredElement, size_of_record, span, write_record};
 use super::entry_words::FieldNames;
 use super::long::LongElement;
@@ -28,6 +32,12 @@ const RECORD_BYTES_MAX: usize = 383;
 const CAPACITY_STEP_BYTES: usize = 128;
 /// A vector of long elements or of children grows by so many places, so that few are unused.
 const GROWTH: usize = 4;
+/// The most that joining two leaves may allocate. Without this, leaves that a defragmentation has
+/// tightened would never be joined.
+const JOIN_ALLOCATION_BYTES_MAX: usize = LEAF_WEIGHT_MAX / 4;
+/// The allocator has so many size classes between a half and a full leaf, each this much larger.
+const UPPER_CLASSES: usize = 4;
+const CLASS_WEIGHT: usize = LEAF_WEIGHT_MAX / 2 / UPPER_CLASSES;
 /// From this size on, an allocation has pages of its own, and moving it would free nothing.
 const OWN_PAGES_BYTES: usize = 128 << 10;
 
@@ -58,6 +68,15 @@ fn reallocate<T>(items: &mut Vec<T>, capacity: usize) {
     *items = fresh;
 }
 
+/// Moves the items into the allocation of `old`, if they fit. The items of `old` are then gone.
+fn reuse<T>(items: &mut Vec<T>, old: &mut Vec<T>) {
+    if items.len() <= old.capacity() {
+        old.clear();
+        old.append(items);
+        std::mem::swap(items, old);
+    }
+}
+
 pub(super) fn insert_tightly<T>(items: &mut Vec<T>, at: usize, item: T) {
     if items.len() == items.capacity() {
         items.reserve_exact(GROWTH);
@@ -72,8 +91,8 @@ pub(super) fn trim<T>(items: &mut Vec<T>) {
 }
 
 /// A copy of a node must take as much memory as its parent has counted for the original.
-pub(super) fn clone_with_capacity<T: Clone>(items: &Vec<T>) -> Vec<T> {
-    let mut copy = Vec::with_capacity(items.capacity());
+pub(super) fn clone_with_capacity<T: Clone>(items: &[T], capacity: usize) -> Vec<T> {
+    let mut copy = Vec::with_capacity(capacity);
     copy.extend_from_slice(items);
     copy
 }
@@ -112,7 +131,15 @@ pub(super) struct Splice<'a> {
     /// The leaf reports here what it has removed.
     pub removed: Option<Footprint>,
     pub added: Option<Footprint>,
-    pub is_list: bool,
+    pub layout: Layout,
+}
+
+impl Splice<'_> {
+    /// Whether it has made its leaf lighter.
+    #[inline]
+    pub fn has_shortened(&self) -> bool {
+        self.removed.is_some_and(|old| self.added.is_none_or(|new| new.value_len < old.value_len))
+    }
 }
 
 #[derive(Default)]
@@ -120,7 +147,9 @@ pub(super) struct Leaf {
     bytes: Vec<u8>,
     /// Most leaves have none, and keep the space for their sums.
     longs: Option<Box<Longs>>,
-    len: usize,
+    len: u32,
+    /// What `bytes` counts as. After a removal, its allocation may be larger.
+    capacity: u32,
     sums: LeafSums,
 }
 
@@ -131,12 +160,20 @@ struct Longs {
     heap_bytes: usize,
 }
 
+impl Longs {
+    /// What `elements` counts as.
+    fn capacity(&self) -> usize {
+        self.elements.len().next_multiple_of(GROWTH)
+    }
+}
+
 impl Clone for Leaf {
     fn clone(&self) -> Self {
-        let copy =
-            |it: &Longs| Box::new(Longs { elements: clone_with_capacity(&it.elements), ..*it });
+        let copy = |it: &Longs| {
+            Box::new(Longs { elements: clone_with_capacity(&it.elements, it.capacity()), ..*it })
+        };
         Leaf {
-            bytes: clone_with_capacity(&self.bytes),
+            bytes: clone_with_capacity(&self.bytes, self.capacity()),
             longs: self.longs.as_deref().map(copy),
             ..*self
         }
@@ -153,7 +190,26 @@ impl Leaf {
         let elements = [lower.longs, upper.longs].concat();
         let heap_bytes = elements.iter().map(LongElement::heap_bytes).sum();
         let longs = (!elements.is_empty()).then(|| Box::new(Longs { elements, heap_bytes }));
-        Leaf { bytes, longs, len: lower.sizes.len() + upper.sizes.len(), sums: LeafSums::stale() }
+        let len = (lower.sizes.len() + upper.sizes.len()) as u32;
+        Leaf { capacity: bytes.capacity() as u32, bytes, longs, len, sums: LeafSums::stale() }
+    }
+
+    /// Whether the elements of both fit into allocations that they have, or need only a small one.
+    pub fn can_join(&self, other: &Leaf) -> bool {
+        let places = |it: &Leaf| it.longs.as_ref().map_or(0, |longs| longs.elements.capacity());
+        let places = places(self).max(places(other));
+        let bytes = self.bytes.capacity().max(other.bytes.capacity());
+        self.bytes.len() + other.bytes.len() <= bytes.max(JOIN_ALLOCATION_BYTES_MAX)
+            && self.longs().len() + other.longs().len()
+                <= places.max(JOIN_ALLOCATION_BYTES_MAX / size_of::<LongElement>())
+    }
+
+    /// Moves into the allocations of a leaf that this one replaces, as far as they are large enough.
+    pub fn inherit(&mut self, mut old: Leaf) {
+        reuse(&mut self.bytes, &mut old.bytes);
+        if let (Some(longs), Some(old)) = (&mut self.longs, &mut old.longs) {
+            reuse(&mut longs.elements, &mut old.elements);
+        }
     }
 
     /// A leaf of the elements for which `stays` returns true.
@@ -185,20 +241,24 @@ impl Leaf {
 
     /// See [`LeafSums::get`].
     pub fn sums(&self) -> Option<(Totals, u64)> {
-        self.sums.get(self.len)
+        self.sums.get(self.len())
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        self.len as usize
+    }
+
+    fn capacity(&self) -> usize {
+        self.capacity as usize
     }
 
     #[inline]
     pub fn block(&self) -> Block<'_> {
-        Block::new(&self.bytes, self.len, self.longs())
+        Block::new(&self.bytes, self.len(), self.longs())
     }
 
     pub fn weight(&self) -> usize {
-        self.weight_of_bytes().max(self.len * ELEMENT_WEIGHT_MIN)
+        self.weight_of_bytes().max(self.len() * ELEMENT_WEIGHT_MIN)
     }
 
     fn weight_of_bytes(&self) -> usize {
@@ -207,16 +267,27 @@ impl Leaf {
 
     pub fn has_space_for(&self, new: &NewElement<'_>) -> bool {
         self.weight_of_bytes() + weight_of(new.size()) <= LEAF_WEIGHT_MAX
-            && (self.len + 1) * ELEMENT_WEIGHT_MIN <= LEAF_WEIGHT_MAX
+            && (self.len() + 1) * ELEMENT_WEIGHT_MIN <= LEAF_WEIGHT_MAX
+    }
+
+    /// Whether to end a leaf that is filled in order before the element with this hash. Equally many
+    /// leaves then fill each of the upper size classes, and one that grows later takes the place that
+    /// another has left. If all were full, each insertion would split one into two new allocations.
+    pub fn ends_early(&self, new: &NewElement<'_>, hash: u64) -> bool {
+        let spare = LEAF_WEIGHT_MAX.saturating_sub(self.weight_of_bytes());
+        let larger_classes = spare / CLASS_WEIGHT;
+        larger_classes < UPPER_CLASSES
+            && spare % CLASS_WEIGHT < weight_of(new.size())
+            && hash.is_multiple_of(larger_classes as u64 + 1)
     }
 
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         let of_longs = self.longs.as_ref().map_or(0, |longs| {
-            let places = allocation_bytes(longs.elements.capacity() * size_of::<LongElement>());
+            let places = allocation_bytes(longs.capacity() * size_of::<LongElement>());
             size_of::<Longs>() + places + longs.heap_bytes
         });
-        self.bytes.capacity() + of_longs
+        self.capacity() + of_longs
     }
 
     pub fn splice(&mut self, rank: usize, splice: &mut Splice<'_>) {
@@ -226,20 +297,21 @@ impl Leaf {
         if splice.removes {
             splice.removed = after.pop_front().map(|old| old.footprint(splice.names));
         }
-        let list_rank = splice.is_list.then_some(rank);
-        let sums = self.sums.after(self.len, list_rank, splice.removed, splice.added);
+        let list_rank = (splice.layout == Layout::List).then_some(rank);
+        let sums = self.sums.after(self.len(), list_rank, splice.removed, splice.added);
         self.sums = sums.unwrap_or_else(LeafSums::stale);
         if let (Some(SIZE_OF_LONG), Some(longs)) = (old_size, &mut self.longs) {
             longs.heap_bytes -= longs.elements.remove(long_at).heap_bytes();
-            trim(&mut longs.elements);
         }
         let new_size = splice.new.as_ref().map(NewElement::size);
         let (old_span, new_span) = (old_size.map_or(0, span), new_size.map_or(0, span));
         let needed = self.bytes.len() + new_span + usize::from(!splice.removes) - old_span;
-        if needed > self.bytes.capacity() {
+        if needed > self.capacity() {
             let will_fill = splice.is_at_queue_end && new_span > 0 && self.longs().is_empty();
             let least = if will_fill { LEAF_WEIGHT_MAX } else { 0 };
-            reallocate(&mut self.bytes, capacity_for(needed.max(least)));
+            self.set_capacity(capacity_for(needed.max(least)));
+        } else if !splice.removes {
+            self.set_capacity(self.capacity());
         }
         self.resize_place(start..start + old_span, new_span);
         match &splice.new {
@@ -249,11 +321,12 @@ impl Leaf {
             Some(NewElement::Long(long)) => {
                 let longs = self.longs.get_or_insert_default();
                 longs.heap_bytes += long.heap_bytes();
+                trim(&mut longs.elements);
                 insert_tightly(&mut longs.elements, long_at, long.clone());
             }
             None => {}
         }
-        let size_at = self.bytes.len() - self.len + rank;
+        let size_at = self.bytes.len() - self.len() + rank;
         match new_size {
             Some(size) if splice.removes => self.bytes[size_at] = size,
             Some(size) => {
@@ -265,17 +338,24 @@ impl Leaf {
                 self.len -= 1;
             }
         }
-        if splice.removes && !splice.is_at_queue_end {
+        if !splice.is_at_queue_end && splice.has_shortened() {
             // The margin keeps a leaf at the edge of a size class from moving back and forth.
-            self.shrink(needed / 16);
+            if capacity_for(self.bytes.len() + needed / 16) < self.capacity() {
+                self.capacity = capacity_for(self.bytes.len()) as u32;
+            }
         }
     }
 
-    /// Gives up spare capacity, unless `margin_bytes` more would need it.
-    pub fn shrink(&mut self, margin_bytes: usize) {
-        let len = self.bytes.len();
-        if capacity_for(len + margin_bytes) < self.bytes.capacity() {
-            reallocate(&mut self.bytes, capacity_for(len));
+    /// Gives up spare capacity.
+    pub fn shrink(&mut self) {
+        self.set_capacity(capacity_for(self.bytes.len()));
+    }
+
+    #[inline]
+    fn set_capacity(&mut self, bytes: usize) {
+        self.capacity = bytes as u32;
+        if self.bytes.capacity() != bytes {
+            reallocate(&mut self.bytes, bytes);
         }
     }
 
@@ -292,13 +372,27 @@ impl Leaf {
 
     /// Returns the upper half. The lower half just fits a size class, as rising keys never add to it.
     pub fn split(&mut self) -> Leaf {
+        self.split_after(LEAF_WEIGHT_MAX / 2)
+    }
+
+    /// Returns only a short end, and stays in the size class of a full leaf. All leaves of a list are
+    /// full, so none would take the place that this one left.
+    pub fn split_off_end(&mut self) -> Leaf {
+        let end = self.split_after(LEAF_WEIGHT_MAX - CLASS_WEIGHT);
+        if self.longs.is_none() {
+            self.set_capacity(LEAF_WEIGHT_MAX);
+        }
+        end
+    }
+
+    fn split_after(&mut self, kept_weight: usize) -> Leaf {
         let mut weight = 0;
         let kept = self.block().sizes.iter().take_while(|size| {
             weight += weight_of(**size);
-            weight <= LEAF_WEIGHT_MAX / 2
+            weight <= kept_weight
         });
         let kept =
-            if self.weight_of_bytes() > LEAF_WEIGHT_MAX { kept.count() } else { self.len / 2 };
+            if self.weight_of_bytes() > LEAF_WEIGHT_MAX { kept.count() } else { self.len() / 2 };
         let (lower, upper) = self.block().split_at(kept);
         let [lower, upper] = [lower, upper].map(|half| Leaf::joined(half, Block::default()));
         *self = lower;
@@ -307,13 +401,22 @@ impl Leaf {
 
     /// Adds the members of a sorted set that have moved to `moved`.
     pub fn evacuate(&mut self, evacuation: &mut Evacuation, moved: &mut Vec<LongElement>) {
-        evacuation.vec(&mut self.bytes);
+        evacuation.vec_with_capacity(self.capacity(), &mut self.bytes);
         let Some(longs) = &mut self.longs else { return };
-        evacuation.vec(&mut longs.elements);
+        evacuation.vec_with_capacity(longs.capacity(), &mut longs.elements);
         for long in &mut longs.elements {
             if long.evacuate(evacuation) {
                 moved.push(long.clone());
             }
         }
+    }
+
+    /// The address and the size of each of its vectors.
+    #[cfg(test)]
+    pub fn allocations(&self) -> impl Iterator<Item = (usize, usize)> {
+        fn of<T>(items: &Vec<T>) -> (usize, usize) {
+            (items.as_ptr().addr(), items.capacity() * size_of::<T>())
+        }
+        self.longs.iter().map(|longs| of(&longs.elements)).chain([of(&self.bytes)])
     }
 }

@@ -63,12 +63,17 @@ impl Evacuation {
     }
 
     pub fn vec<T: 'static>(&mut self, items: &mut Vec<T>) {
+        self.vec_with_capacity(items.capacity(), items);
+    }
+
+    /// If the vector moves, it gets this capacity.
+    pub fn vec_with_capacity<T: 'static>(&mut self, capacity: usize, items: &mut Vec<T>) {
         self.block(
             items,
             items.capacity() * size_of::<T>(),
             |items| items.as_ptr().addr(),
             |items| {
-                let mut new = Vec::with_capacity(items.capacity());
+                let mut new = Vec::with_capacity(capacity);
                 new.append(items);
                 new
             },

@@ -111,6 +111,7 @@ impl Large {
 mod tests {
     use super::*;
     use crate::kv::store::evacuation::{Evacuation, STRIPES};
+    use std::collections::BTreeSet;
 
     fn summary(it: &Collection) -> (usize, u64, u64, usize, usize) {
         it.check();
@@ -157,6 +158,69 @@ mod tests {
             }
             assert_eq!(summary(&collection), before);
         }
+    }
+
+    /// The addresses and sizes of what the leaves have allocated, except for small vectors.
+    fn allocations(collection: &Collection) -> BTreeSet<(usize, usize)> {
+        let Form::Large(large) = &collection.0 else { panic!("a tree") };
+        let mut all = BTreeSet::new();
+        large.tree.for_each_leaf(&mut |it| all.extend(it.allocations().filter(|it| it.1 > 512)));
+        all
+    }
+
+    #[test]
+    fn scattered_removals_allocate_nothing_and_a_defragmentation_returns_their_memory() {
+        let bytes = |it: &Collection| allocations(it).iter().map(|it| it.1).sum::<usize>();
+        for (value_bytes, by_leaves) in [(40, false), (40, true), (400, false), (400, true)] {
+            let mut rng = fastrand::Rng::with_seed(1);
+            let mut map = Collection::new(Layout::Hash);
+            for _ in 0..5000 {
+                map.put(&rng.u64(..).to_be_bytes(), &vec![b'v'; value_bytes]);
+            }
+            let (before, counted_bytes) = (allocations(&map), map.heap_bytes());
+            let mut rank = 0;
+            while rank < map.len() {
+                if by_leaves {
+                    rank = map.remove_in_leaf(rank, &|it| it.key()[7] < 128);
+                } else if map.key_at(rank)[7] < 128 {
+                    map.remove_at(rank);
+                } else {
+                    rank += 1;
+                }
+            }
+            assert!(allocations(&map).is_subset(&before), "{value_bytes}, {by_leaves}");
+            assert!(map.heap_bytes() < counted_bytes * 2 / 3);
+            let (loose_bytes, expected) = (bytes(&map), (summary(&map), map.heap_bytes()));
+            let mut evacuation = Evacuation::default();
+            for _ in 0..STRIPES {
+                evacuation.budget_bytes = usize::MAX;
+                map.evacuate(0, &mut evacuation);
+                evacuation.end_round();
+            }
+            assert!(bytes(&map) < loose_bytes * 7 / 8 && bytes(&map) < map.heap_bytes());
+            assert_eq!((summary(&map), map.heap_bytes()), expected);
+        }
+    }
+
+    #[test]
+    fn the_leaves_of_a_loaded_hash_are_spread_over_the_size_classes() {
+        let mut hash = Collection::new(Layout::Hash);
+        (0..20_000_u64).for_each(|number| hash.push(&number.to_be_bytes(), &[b'v'; 40]));
+        let all = allocations(&hash);
+        for class in [1280, 1536, 1792, 2048] {
+            assert!(all.iter().filter(|it| it.1 == class).count() > all.len() / 6, "{class}");
+        }
+    }
+
+    #[test]
+    fn longer_elements_leave_the_leaves_of_a_list_in_their_size_class() {
+        let full = |it: &Collection| allocations(it).iter().filter(|it| it.1 == 2048).count();
+        let mut list = Collection::new(Layout::List);
+        (0..2000).for_each(|_| list.push(&[], &[b'v'; 100]));
+        let before = full(&list);
+        (0..2000).step_by(25).for_each(|rank| list.replace_at(rank, &[], &[b'w'; 250]));
+        list.check();
+        assert_eq!(full(&list), before);
     }
 
     #[test]
