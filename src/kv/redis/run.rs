@@ -19,9 +19,10 @@ use std::task::{self, Poll, Waker};
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
 
-/// From this length on, a reply gets its memory at once, up to the second.
+/// From this length on, a reply gets its buffer at once.
 const LONG_REPLY_BYTES: usize = 1024 * 1024;
-const RESERVED_REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The capacity of that buffer, besides [`Run::reply_space_bytes`]. It is no limit.
+const LONG_REPLY_CAPACITY_BYTES: usize = 64 * 1024 * 1024;
 
 /// Where a command finds its keys. An error ends the command, and is its reply.
 pub(crate) trait Keyspace {
@@ -337,7 +338,7 @@ impl Run {
             || (self.reply_space_bytes > 0 && self.may_copy(&reply));
         if reply.len() >= LONG_REPLY_BYTES && may_move {
             let missing =
-                (RESERVED_REPLY_BYTES_MAX + self.reply_space_bytes).saturating_sub(reply.len());
+                (LONG_REPLY_CAPACITY_BYTES + self.reply_space_bytes).saturating_sub(reply.len());
             reply.reserve_exact(missing);
         }
     }

@@ -109,19 +109,19 @@ impl StepsDone {
         budget.kept_bytes += store.take_undo_bytes();
         let kept_bytes = budget.kept_bytes + copied_bytes;
         let half = |bytes: usize| (bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
-        if self.bounds.is_allowance
+        let outgrows_quarter = self.bounds.is_allowance
             && !budget.is_extended
-            && kept_bytes > half(self.bounds.built_bytes)
-        {
-            budget.is_extended = true;
-            if self.drop_undo(store, steps) {
-                return Ok(());
-            }
+            && kept_bytes > half(self.bounds.built_bytes);
+        budget.is_extended |= outgrows_quarter;
+        let fits = kept_bytes + self.used.built_bytes <= self.bounds.built_bytes;
+        if (outgrows_quarter || !fits) && self.drop_undo(store, steps) {
+            return Ok(());
+        }
+        if outgrows_quarter {
             self.bounds.reply_bytes = half(self.bounds.reply_bytes);
             self.limit_typed_outcomes();
         }
-        let fits = kept_bytes + self.used.built_bytes <= self.bounds.built_bytes;
-        if fits || self.drop_undo(store, steps) { Ok(()) } else { Err(Stop::TooLarge) }
+        if fits { Ok(()) } else { Err(Stop::TooLarge) }
     }
 
     /// Returns false if the rest of the transaction may still need the undo.
