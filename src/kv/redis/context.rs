@@ -30,6 +30,9 @@ pub(super) const PART_BYTES: usize = 64 * 1024;
 const ELEMENT_BYTES: usize = 48;
 /// The same in a list or a set, from level 10 on. Both are part of the log's format.
 const MEMBER_BYTES: usize = 12;
+/// The most that the index of a sorted set counts for a member, because it shares a longer one. Part of
+/// the log's format from level 10 on.
+const INDEXED_BYTES_MAX: usize = 96;
 /// The work of dropping a leaf or passing one of its elements, and that of filtering a leaf. Both only
 /// decide when a command pauses.
 const VISIT_WORK: u64 = 60;
@@ -293,6 +296,13 @@ impl Context {
     pub fn build_member(&self, bytes: usize) {
         let overhead = if self.agreed_level >= LEVEL_10 { MEMBER_BYTES } else { ELEMENT_BYTES };
         self.built_bytes.set(self.built_bytes.get().saturating_add(overhead + bytes));
+    }
+
+    /// Like `build`, for a member of a sorted set. A very long one counts twice, for the copies that its
+    /// insertion makes.
+    pub fn build_scored(&self, bytes: usize) {
+        let is_shared = self.agreed_level >= LEVEL_10 && bytes < BUFFER_BYTES_MIN;
+        self.build(bytes + if is_shared { bytes.min(INDEXED_BYTES_MAX) } else { bytes });
     }
 
     pub fn add_edits(&self, count: usize) {

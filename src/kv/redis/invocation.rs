@@ -177,6 +177,14 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::FirstKey | Growth::Sources)
     }
 
+    /// Whether it is a read that may make such a value in an entry, only to reply with it.
+    pub fn builds_for_reply(&self) -> bool {
+        match self.row.signature.name {
+            "sunion" | "sdiff" => self.argument_count() > commands::ENTRY_SEARCHED_SETS_MAX,
+            name => matches!(name, "zunion" | "zinter" | "zdiff" | "sort_ro"),
+        }
+    }
+
     /// The length that it gives to its first key, if that follows from its arguments.
     pub fn built_length(&self) -> Option<usize> {
         if let Growth::Estimate(bytes) = self.row.growth { Some(bytes(self)) } else { None }

@@ -207,7 +207,7 @@ impl Survey<'_> {
             sum = sum.plus(size);
             largest = largest.max(size);
         }
-        if command.builds_from_keys() {
+        if command.builds_from_keys() || command.builds_for_reply() {
             let bytes = sum.bytes.saturating_mul(1 + copies);
             self.needs.built_bytes = self.needs.built_bytes.saturating_add(bytes);
             largest = sum;

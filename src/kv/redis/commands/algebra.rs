@@ -93,6 +93,9 @@ const BUILT_SOURCE_BYTES_MAX: usize = 1024 * 1024;
 /// A union that is not built looks for each member in all larger sets. With more sets than
 /// this, that takes much longer than building.
 const SEARCHED_SETS_MAX: usize = 32;
+/// The same in an entry, for which all clients wait. Like [`BUILT_SOURCE_BYTES_MAX`], it is part of the
+/// log's format from level 10 on.
+pub const ENTRY_SEARCHED_SETS_MAX: usize = 8;
 /// A difference looks for each member in every other set, unless more than so many of them are so many
 /// times smaller than the first.
 const SMALL_SETS_MAX: usize = 8;
@@ -207,7 +210,7 @@ impl<'a> Plan<'a> {
                     }
                     Some(set) => {
                         let old = set.score(&member);
-                        old.is_none().then(|| cx.build(2 * member.len()));
+                        old.is_none().then(|| cx.build_scored(member.len()));
                         let score = old.map_or(score, |old| aggregate.of(old, score));
                         set.put_by_member(&member, score);
                     }
@@ -292,8 +295,9 @@ async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
 fn needs_no_result(cx: &Context, operation: Operation, operands: &[Operand]) -> bool {
     let bytes: usize = operands.iter().map(|operand| operand.set.loaded_bytes()).sum();
     let sets = operands.iter().filter(|operand| !operand.set.is_empty()).count();
-    let is_quick = operation != Operation::Union || sets <= SEARCHED_SETS_MAX;
-    cx.is_read && is_quick && bytes > BUILT_SOURCE_BYTES_MAX
+    let sets_max = if cx.is_read { SEARCHED_SETS_MAX } else { ENTRY_SEARCHED_SETS_MAX };
+    let is_quick = operation != Operation::Union || sets <= sets_max;
+    (cx.is_read || cx.agreed_level >= LEVEL_10) && is_quick && bytes > BUILT_SOURCE_BYTES_MAX
 }
 
 /// Replies with each member as soon as it is found, so the reply can be sent in pieces.

@@ -99,6 +99,7 @@ static INDEX: NameIndex<Row> = {
     index
 };
 
+pub(super) use algebra::ENTRY_SEARCHED_SETS_MAX;
 #[cfg(test)]
 pub(super) use dump::{crc64, restored_bytes};
 pub(crate) use dump::{dump_libraries, dumped_libraries};

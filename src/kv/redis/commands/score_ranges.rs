@@ -287,7 +287,7 @@ pub async fn range(
     let mut result = cx.begin_collection(Layout::SortedSet);
     for (member, score) in set.iter(ranks).map(scored) {
         result.set_score(&member, None, score);
-        cx.build(2 * member.len());
+        cx.build_scored(member.len());
         cx.search(2 * member.len()).await;
     }
     Ok(cx.store(destination, result.clone(), "zrangestore").await)

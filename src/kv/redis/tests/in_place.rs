@@ -141,6 +141,41 @@ fn replies_and_old_versions_share_the_memory_wherever_their_entry_pauses() {
     }
 }
 
+fn is_done_within(machine: &mut Machine, commands: &str, allowance_bytes: usize) -> bool {
+    let steps = lines(0, &commands.split("; ").collect::<Vec<_>>());
+    let outcome = apply_within(machine, transaction(&steps, u32::MAX), allowance_bytes);
+    matches!(outcome, Outcome::Transaction(Some(_)))
+}
+
+#[test]
+fn a_union_in_a_transaction_needs_only_the_memory_of_its_reply() {
+    for operation in ["sunion s few", "sinter s s", "sdiff s few"] {
+        let commands = format!("sadd few 1; {operation}; DEL s");
+        assert!(is_done_within(&mut with_jobs(), &commands, 3 * MIB), "{operation}");
+    }
+}
+
+#[test]
+fn what_a_read_builds_for_its_reply_is_bounded_also_after_a_large_removal() {
+    let are_done = ["zunion 1 s", "sort_ro s alpha", "sunion s"].map(|read| {
+        is_done_within(&mut with_jobs(), &format!("zremrangebyrank z 0 4999; {read}"), 4 * MIB)
+    });
+    assert_eq!(are_done, [false, false, true]);
+}
+
+#[test]
+fn a_long_member_of_a_built_sorted_set_counts_once() {
+    for builder in ["zunionstore c 1 z", "zrangestore c z 0 -1"] {
+        let mut machine = with_jobs();
+        let sizes = [4, 5].map(|mib| {
+            apply_within(&mut machine, single(0, builder), mib * MIB);
+            size(&machine, "c")
+        });
+        assert_eq!(sizes, [0, 15_000], "{builder}");
+        assert!(machine.store().record(b"c").unwrap().heap_bytes() < 6 * MIB);
+    }
+}
+
 #[test]
 fn one_long_job_does_not_keep_a_transaction_from_removing_the_short_ones() {
     let mut machine = with_jobs();
