@@ -1,7 +1,7 @@
 //! Why a request was given up. The first distinction is the one that matters to a caller: the request
 //! was not done, or it may have been done.
 
-use crate::kv::{Cause, Refusal, STORE_IS_FULL};
+use crate::kv::{Cause, Refusal};
 use std::fmt;
 use std::time::Duration;
 

@@ -1,20 +1,8 @@
 //! Gives an answer to the client or the peer that waits for it.
 
-use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
-    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
-    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
-    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
-};
-use crate::node::long_outcomes;
-use crate::node::memory::growth::counted_bytes;
-use crate::node::{
-    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
-    Submission, Submitted, TermTag,
-};
-use crate::raft::{
-    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
-};
+use crate::kv::{Answer, Executed, Failure, FailureCode, LeaderHint, USERS_HAVE_CHANGED};
+use crate::node::{Node, NodeMessage, Origin};
+use crate::raft::{Index, number};
 
 impl Node {
     pub(super) fn answer_written(&mut self, origin: Origin, executed: Executed) {

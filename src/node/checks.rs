@@ -1,21 +1,13 @@
 //! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
 
 use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
-    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
-    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
-    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
+    LeaseRequest, MemberRequest, Needs, ReadOp, Request, RequestId, STORE_IS_FULL, SettingChange,
+    USERS_LEVEL, WriteOp,
 };
 use crate::node::answers::{failure, incomplete, overloaded};
-use crate::node::long_outcomes;
 use crate::node::memory::growth::counted_bytes;
-use crate::node::{
-    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
-    Submission, Submitted, TermTag,
-};
-use crate::raft::{
-    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
-};
+use crate::node::{Node, Origin, REQUESTS_MAX, Submission, Submitted};
 
 /// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
 /// comes from the keys that the write reads, and may be far too high.

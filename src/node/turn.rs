@@ -7,9 +7,8 @@ use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, NodeMessage, Origin, TurnOutput, Unreadable};
 use crate::kv::{
-    Command, EntryKind, Envelope, Eviction, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget,
-    KeyEvent, LOOK_AHEAD_KEYS, Load, LoggedMessage, Outcome, Progress, SettingChange,
-    check_members,
+    Command, EntryKind, Envelope, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
+    LOOK_AHEAD_KEYS, LoggedMessage, Outcome, Progress, check_members,
 };
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;

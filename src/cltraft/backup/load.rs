@@ -5,7 +5,6 @@ use super::super::Exit;
 use super::super::commands::{CliError, To, nothing_done};
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded, is_about_access};
-use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{Cause, ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use crate::util::json::Object;

@@ -9,7 +9,7 @@ use crate::cltraft::undo::report::{key_objects, shown_examples};
 use crate::cltraft::{Exit, table};
 use crate::kv::intents::IntentKind;
 use crate::kv::redis::Db;
-use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, Load, Machine, Stored};
+use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, Machine, Stored};
 use crate::raft::{Entry, Index};
 use crate::util::json::Object;
 use std::collections::BTreeMap;

@@ -24,7 +24,6 @@ use super::users::BackupUsers;
 use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
 use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
-use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
     AddPolicy, Cause, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId,
     Leases, Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,

@@ -11,23 +11,12 @@ mod proposals;
 pub(super) mod scripts;
 mod undo;
 
-use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
-    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
-    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
-    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
-};
-use crate::node::answers::{failure, incomplete, overloaded};
+use crate::kv::{Answer, FailureCode, QueuesChange, Request};
+use crate::node::answers::failure;
 use crate::node::checks::Checked;
 use crate::node::long_outcomes;
-use crate::node::memory::growth::counted_bytes;
-use crate::node::{
-    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
-    Submission, Submitted, TermTag,
-};
-use crate::raft::{
-    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
-};
+use crate::node::{Forward, ForwardBody, Node, Origin, Routing, Submission, Submitted};
+use crate::raft::{NodeId, QUEUED_BYTES_MAX};
 
 impl Node {
     /// Returns the length in bytes of the requested value, as far as it is known.

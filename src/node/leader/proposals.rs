@@ -4,22 +4,13 @@ use super::fences::Retry;
 use super::pending_writes::PENDING_WORK_MAX;
 use super::scripts::ScriptRequest;
 use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, EntryKind, Envelope, Executed, Failure,
-    FailureCode, FeatureLevel, FunctionsChange, LEVEL_8, LEVEL_9, LeaderHint, LeaseRequest, Load,
-    MemberRequest, Needs, QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen,
-    SettingChange, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
+    LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
 };
-use crate::node::answers::{failure, incomplete, overloaded};
+use crate::node::answers::{failure, overloaded};
 use crate::node::checks::Checked;
-use crate::node::long_outcomes;
-use crate::node::memory::growth::counted_bytes;
-use crate::node::{
-    Forward, ForwardBody, Node, NodeMessage, Origin, PendingWrite, REQUESTS_MAX, Routing,
-    Submission, Submitted, TermTag,
-};
-use crate::raft::{
-    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
-};
+use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
+use crate::raft::{Bytes, NodeId, Payload, ProposeError};
 
 /// Who learns the outcome of an entry from the log if this leader cannot answer
 /// (`pipeline/recovery.rs`).

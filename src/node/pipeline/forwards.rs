@@ -3,8 +3,7 @@
 use super::queue::{Attempt, Slot, State, Trace};
 use super::{Leadership, not_read};
 use crate::kv::{
-    Answer, Command, EntryKind, Executed, Failure, FailureCode, FeatureLevel, QueuesChange,
-    Request, SettingChange,
+    Answer, Command, EntryKind, Executed, Failure, FailureCode, FeatureLevel, QueuesChange, Request,
 };
 use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::long_outcomes::{LEFT_OUT, LongOutcomes};

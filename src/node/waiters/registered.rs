@@ -10,7 +10,7 @@
 //!   A later leader may return a delivery too, so that takes a fence in its term.
 
 use super::{ParkedCommand, WaiterId};
-use crate::kv::{Answer, EntryKind, Executed, FailureCode, QueuesChange, Request};
+use crate::kv::{Answer, EntryKind, Executed, FailureCode, Request};
 use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::leader::fences::is_behind_fence;
 use crate::node::long_outcomes::LEFT_OUT;

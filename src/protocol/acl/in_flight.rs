@@ -4,13 +4,11 @@
 //! same in the binary protocol, or as any of its synonyms unless a rule forbids that command by name.
 
 use super::permissions::{Denial, Subject, admit_call, check_sets};
-use super::requests::{
-    admit_request, check_keys, check_name, check_step, check_subcommand, name_of,
-};
+use super::requests::{admit_request, check_keys, check_name, check_step, name_of};
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::waiting::XREAD_OR_IDS;
 use crate::kv::redis::{Invocation, Reading};
-use crate::kv::{Command, KeyAccess, ReadOp, Request, SettingChange, TransactionStep, User};
+use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
 use crate::node::Submission;
 use crate::protocol::binary::scripts::{self, Body, Part};
 use crate::protocol::redis::{Call, Row};

@@ -6,8 +6,8 @@ use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::following::FollowStep;
 use crate::kv::{
-    BackupRequest, Command, EntryKind, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest,
-    Load, LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
+    BackupRequest, Command, EntryKind, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
+    MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 use crate::protocol::redis::shard_channels::{channel_name, shard_name};

@@ -5,7 +5,7 @@ use super::resp::{Version, put_null};
 use super::{Call, Flag, Reply, answer_to_resp};
 use crate::kv::collections::EntryId;
 use crate::kv::redis::waiting::{Awaited, Source, Supply, Wait, XREAD_OR_IDS, is_null};
-use crate::kv::redis::{Invocation, Row, WOULD_WRITE, row_named};
+use crate::kv::redis::{Invocation, Row, row_named};
 use crate::kv::{
     Answer, Blobs, Cause, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request,
     RequestId, StepBuffer, Store, TimedOp, Transaction, WatchedBuffer, WriteOp,

@@ -7,7 +7,7 @@
 
 use super::action::{Action, Parsed, write_request};
 use super::args::Args;
-use crate::kv::redis::{Bounds, Invocation, Keyspace, ReadOnly, Row, Run, WOULD_WRITE, Writable};
+use crate::kv::redis::{Bounds, Invocation, Keyspace, ReadOnly, Row, Run, Writable};
 use crate::kv::{
     Blobs, Cause, Command, Condition, EntryMoment, Expiry, Found, Limits, ReadOp, Request,
     RequestId, StepBuffer, StepOutcome, Store, TimedOp, Transaction, TransactionStep,

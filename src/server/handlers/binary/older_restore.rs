@@ -5,8 +5,8 @@
 //! users are still the cluster's succeeds as before.
 
 use crate::kv::{
-    AuthAction, AuthChange, Command, DEFAULT_USER, EntryKind, Failure, FailureCode, Load, Request,
-    Users, UsersChange,
+    AuthAction, AuthChange, Command, DEFAULT_USER, EntryKind, Failure, FailureCode, Request, Users,
+    UsersChange,
 };
 use crate::node::Feature;
 
