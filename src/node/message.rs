@@ -112,9 +112,9 @@ impl From<Request> for ForwardBody {
 
 impl NodeMessage {
     /// A read that the node makes for itself, and that no change of users forbids.
-    pub(super) fn own_read(id: u64, body: ForwardBody) -> Self {
+    pub(super) fn internal_read(id: u64, client: u64, body: ForwardBody) -> Self {
         let users = Grant::UNCONDITIONAL.encode();
-        NodeMessage::Forward(Forward { id, client: 0, users, term: None, body })
+        NodeMessage::Forward(Forward { id, client, users, term: None, body })
     }
 
     /// A request that holds only in one term, and waits behind no other.

@@ -155,5 +155,6 @@ impl Node {
             index > commit_index || node.raft.log().term_at(index) != led_term
         });
         self.abort_reads();
+        self.pipelines.merge_returned_writes();
     }
 }

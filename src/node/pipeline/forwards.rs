@@ -59,7 +59,8 @@ impl Node {
             matches!(submission, Submission::Store(Request::Write { .. }) | Submission::Script(_))
                 && self.traces_requests()
                 && Feature::Envelopes.is_in(version);
-        self.announce_keys_before(client, origin, to.node);
+        let named = if Feature::NamedClients.is_in(version) { client } else { 0 };
+        self.announce_keys_before(client, named, origin, to.node);
         let users = self.users_for(version, origin.users(), submission);
         let body = ForwardBody::Submission(submission.clone());
         let trace = if is_traced { Trace::Envelope } else { Trace::None };
@@ -67,9 +68,8 @@ impl Node {
         let (id, term) = (slot.id, is_traced.then(|| TermTag::of(to.term)));
         self.pipelines.put(client, slot);
         self.tally.forwards += 1;
-        let client = if Feature::NamedClients.is_in(version) { client } else { 0 };
-        self.messages
-            .push((to.node, NodeMessage::Forward(Forward { id, client, users, term, body })));
+        let forward = Forward { id, client: named, users, term, body };
+        self.messages.push((to.node, NodeMessage::Forward(forward)));
     }
 
     /// A leader has answered. If it has stepped down, it has done nothing, and the request goes to the

@@ -6,7 +6,8 @@
 //!
 //! - A follower forwards a write (`forwards.rs`), and reads its own state (`reads.rs`).
 //! - A leader executes its own clients' requests at once, and its log keeps their order. If it is
-//!   deposed, they return to their queues, at the place of their arrival.
+//!   deposed, they return to their queues, at the place of their arrival
+//!   (`Node::notice_lost_leadership`).
 //! - If a leader cannot answer, the log tells which requests are done. The others become unsent again
 //!   (`recovery.rs`).
 //!
@@ -142,6 +143,10 @@ impl Node {
                 None => return,
                 Some(NextStep::Read(read)) => self.execute_local_read(read),
                 Some(NextStep::Send { arrival, mut request }) => {
+                    // The read sees all that its client has written, and no later read sees less.
+                    if self.pipelines.route() == Route::Here && request.submission.reads_state() {
+                        self.reads.floor = self.raft.log().last().index;
+                    }
                     // The state and the limits may have changed while the request waited.
                     match self.check_or_lower(&mut request) {
                         Ok(checked) => drop(self.send(request, &checked)),

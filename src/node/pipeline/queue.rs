@@ -1,9 +1,12 @@
 //! The queue of one client's unanswered requests, in the order of their arrival.
 //!
 //! ```text
-//!             +--> Sent -----> InDoubt --+    answered, or Unsent again once it can never commit
-//!   Unsent ---+
-//!             +--> AwaitsIndex                a read of this node's own state
+//!              +---------------------+      once the request can never commit
+//!              v         |           |
+//!   arrives  Unsent --> Sent --> InDoubt --> answered; AwaitsApply while it stands between reads
+//!             |  ^
+//!             v  |                          behind a repeated write, or if the leader is to read
+//!           AwaitsIndex -------------------> answered from this node's own state
 //! ```
 //!
 //! The queue knows nothing of the node. It is told the present [`Route`], and says what may go on:
@@ -12,13 +15,15 @@
 //!   that hangs delays only the clients that have sent it requests.
 //! - A request is not repeated once a later one may have taken effect.
 //! - Reads keep their order, and so do writes. An *ordered* queue also keeps the order between the two
-//!   kinds, as a Redis pipeline needs. etcd's reads do not wait for the writes of their connection.
+//!   kinds, as a Redis pipeline needs. etcd's reads wait for their connection's writes only in a
+//!   failover.
 
 use super::route::{Leadership, ReadMode, Route};
 use crate::kv::{Answer, Request};
 use crate::node::in_order::InOrder;
 use crate::node::{Origin, Submission, Ticket};
 use crate::raft::{Index, Term};
+use crate::util::sorting;
 use std::collections::VecDeque;
 
 #[derive(Debug)]
@@ -111,6 +116,7 @@ impl Slot {
 pub(super) struct Counts {
     pub unsent: u32,
     pub sent_reads: u32,
+    /// With the questions about leases, which only a leader can answer.
     pub sent_writes: u32,
     pub in_doubt: u32,
     pub local_reads: u32,
@@ -224,6 +230,19 @@ impl Pipeline {
         }
         let slot = if at == 0 { self.slots.pop_front() } else { self.slots.remove(at) };
         slot.expect("it was just counted")
+    }
+
+    /// Like `put`, but for many new requests. The caller calls [`Pipeline::sort`] after the last.
+    pub fn push_unsorted(&mut self, slot: Slot, totals: &mut Totals) {
+        self.slots.push_back(slot);
+        self.count_in(self.slots.len() - 1, totals);
+    }
+
+    pub fn sort(&mut self) {
+        sorting::sort_by(self.slots.make_contiguous(), |one, other| {
+            one.arrival.cmp(&other.arrival)
+        });
+        self.has_gap = true;
     }
 
     /// Removes the wanted slots among the first `end`.

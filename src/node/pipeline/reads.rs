@@ -23,7 +23,7 @@
 //!
 //! Only the leader removes a due key (`node/expiry.rs`). If a read meets one, the node asks once more,
 //! with a read of that key. A later write leaves no time for that, so the node *announces* the keys of
-//! the reads before a write to the leader, in one message per turn.
+//! the reads before a write to the leader, in one message per client and turn.
 
 use super::not_read;
 use super::queue::{Freshness, Slot, State};
@@ -36,7 +36,7 @@ use crate::node::reads::Wanted;
 use crate::node::snapshot::entry_at;
 use crate::node::submission::RequestIds;
 use crate::node::{
-    DueKeys, Feature, Forward, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted,
+    DueKeys, Feature, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted,
 };
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress};
 use std::collections::btree_map::Entry;
@@ -117,18 +117,19 @@ struct Announcement {
 }
 
 impl Announcement {
+    /// `to` is the leader, and `client` the name under which that leader gets the following write.
     fn add(
         &mut self,
         name: &[u8],
-        leader: NodeId,
+        to: NodeId,
+        client: u64,
         ids: &mut RequestIds,
         messages: &mut Vec<(NodeId, NodeMessage)>,
     ) {
         self.names_bytes += name.len();
-        if let Some((to, NodeMessage::Forward(Forward { id, body, .. }))) =
-            messages.get_mut(self.position)
-            && (*to, *id) == (leader, self.id)
-            && let ForwardBody::Submission(Submission::Store(request)) = body
+        if let Some((leader, NodeMessage::Forward(open))) = messages.get_mut(self.position)
+            && (*leader, open.id, open.client) == (to, self.id, client)
+            && let ForwardBody::Submission(Submission::Store(request)) = &mut open.body
             && let Request::Read(ReadOp::Versions(names)) = request
             && names.len() < READ_KEYS_MAX
             && self.names_bytes <= ASKED_NAMES_BYTES_MAX
@@ -137,7 +138,7 @@ impl Announcement {
         }
         *self = Announcement { id: ids.next(), position: messages.len(), names_bytes: name.len() };
         let read = Request::Read(ReadOp::Versions(vec![name.into()]));
-        messages.push((leader, NodeMessage::own_read(self.id, read.into())));
+        messages.push((to, NodeMessage::internal_read(self.id, client, read.into())));
     }
 }
 
@@ -172,7 +173,7 @@ impl Node {
         self.tally.forwards += 1;
         let body =
             self.due_keys_to_name().map_or(ForwardBody::ReadIndex, |due| due.into_read().into());
-        self.messages.push((to.node, NodeMessage::own_read(id, body)));
+        self.messages.push((to.node, NodeMessage::internal_read(id, 0, body)));
     }
 
     fn due_keys_to_name(&mut self) -> Option<DueKeys> {
@@ -288,9 +289,15 @@ impl Node {
     }
 
     /// Has the leader remove what is due of the keys of the reads that this write follows. Nothing waits
-    /// for its answer.
+    /// for its answer. The announcement goes under the write's name, so that neither passes the other.
     #[inline]
-    pub(super) fn announce_keys_before(&mut self, client: u64, write: Origin, leader: NodeId) {
+    pub(super) fn announce_keys_before(
+        &mut self,
+        client: u64,
+        named: u64,
+        write: Origin,
+        leader: NodeId,
+    ) {
         let queue = if self.local_reads() > 0 { self.pipelines.of(client) } else { None };
         let (Some(queue), Origin::Client { arrival, .. }) = (queue, write) else { return };
         let pages_by_log_time = self.has(Feature::PagesByLogTime);
@@ -303,11 +310,14 @@ impl Node {
             let is_page = pages_by_log_time && matches!(read, Request::Read(op) if op.is_page());
             read.visit_keys(&mut |key| match key {
                 UsedKey::Named(name) if name.len() > name_bytes_max => {}
-                UsedKey::Named(name) => open.add(name, leader, ids, messages),
-                UsedKey::Any if is_page => open.add(LOG_TIME_KEY, leader, ids, messages),
+                UsedKey::Named(name) => open.add(name, leader, named, ids, messages),
+                UsedKey::Any if is_page => open.add(LOG_TIME_KEY, leader, named, ids, messages),
                 UsedKey::Values(..) | UsedKey::Any => {
                     let search = Request::Read(ReadOp::RandomKey);
-                    messages.push((leader, NodeMessage::own_read(ids.next(), search.into())));
+                    messages.push((
+                        leader,
+                        NodeMessage::internal_read(ids.next(), named, search.into()),
+                    ));
                 }
             });
         }
@@ -357,6 +367,7 @@ impl Node {
         };
         if self.has_due_keys()
             && let Some(queue) = self.pipelines.of(client)
+            && queue.counts().local_reads > 0
             && let Some(read) = queue.next_readable(0, state).map(|at| &queue.slots()[at])
             && matches!(read.state, State::AwaitsIndex { names_due_keys: false })
             && self.find_due_keys(read.submission.request()).is_some()

@@ -65,7 +65,11 @@ impl Node {
         let waited_ticks = u64::from(self.config.raft.election_ticks_min);
         slot.deadline_ticks -= waited_ticks.min(self.config.forward_timeout_ticks.div_ceil(2));
         self.recovery.positions.extend(index.map(|index| (index, id)));
-        self.pipelines.put_back(client, slot);
+        if trace == Trace::OwnRead {
+            self.pipelines.put_back(client, slot);
+        } else {
+            self.pipelines.returned_writes.push((client, slot));
+        }
     }
 
     /// Whether a client of this node waits for the outcome of this entry.

@@ -20,6 +20,8 @@ pub(in crate::node) struct Pipelines {
     last_used: Cell<usize>,
     totals: Totals,
     route: Route,
+    /// Only while this node steps down: see [`Pipelines::merge_returned_writes`].
+    pub(super) returned_writes: Vec<(u64, Slot)>,
     /// The clients that may be able to go on, by the arrival of their oldest request.
     ready: BTreeSet<(u64, u64)>,
     /// The clients whose next read waits only for entries.
@@ -156,11 +158,26 @@ impl Pipelines {
     }
 
     #[inline]
-    pub(super) fn put(&mut self, client: u64, slot: Slot) {
-        let key = self.key_of(client).unwrap_or_else(|| {
+    fn key_or_new(&mut self, client: u64) -> usize {
+        self.key_of(client).unwrap_or_else(|| {
             *self.by_client.entry(client).or_insert(self.queues.insert(Pipeline::new(client)))
-        });
+        })
+    }
+
+    #[inline]
+    pub(super) fn put(&mut self, client: u64, slot: Slot) {
+        let key = self.key_or_new(client);
         self.queues[key].put(slot, &mut self.totals);
+    }
+
+    /// Puts the writes of a deposed leader between its reads. One by one, each would move half a queue.
+    pub fn merge_returned_writes(&mut self) {
+        for (client, slot) in std::mem::take(&mut self.returned_writes) {
+            let key = self.key_or_new(client);
+            self.queues[key].order_below(slot.arrival + 1);
+            self.queues[key].push_unsorted(slot, &mut self.totals);
+        }
+        self.change_all(&mut |queue, _| queue.sort());
     }
 
     /// Takes back a request that this node has begun as the leader, where its place was certain.

@@ -218,8 +218,13 @@ fn the_requests_of_a_deposed_leader_return_to_the_places_of_their_arrival() {
         (3, 'w', State::Unsent),
     ] {
         let slot = it.slot(arrival, submission(kind), state);
-        it.pipelines.put_back(CLIENT, slot);
+        if arrival == 2 {
+            it.pipelines.returned_writes.push((CLIENT, slot));
+        } else {
+            it.pipelines.put_back(CLIENT, slot);
+        }
     }
+    it.pipelines.merge_returned_writes();
     assert_eq!(it.route(leader(2, ReadMode::Placed)) + &it.lose(2), "");
     assert_eq!(it.lose(1), "ask 1, send 2, send 3, send 4");
     assert_eq!(it.reads_before(2), [1]);

@@ -36,8 +36,8 @@ pub(in crate::node) struct Reads {
     searches: VecDeque<Search>,
     /// Those that need further turns.
     listings: VecDeque<Listed>,
-    /// At the leader: the newest removal of due keys that a read waits for. Later reads wait for it too,
-    /// because they may be the same client's, and must not see an older state.
+    /// At the leader: the newest entry that a held read, or a read of due keys, waits for. Later reads
+    /// wait for it too, because they may be the same client's, and must not see an older state.
     pub floor: Index,
     pub commands: LongCommands,
     /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.

@@ -22,7 +22,7 @@ use older_backup::OlderBackup;
 use older_restore::OlderRestore;
 
 /// Stands for all binary clients in a [`Routing`]. No Redis client has this number.
-const BINARY_CLIENT: u64 = u64::MAX - 1;
+const BINARY_CLIENT: u64 = u64::MAX - 3;
 
 #[derive(Debug)]
 pub struct BinaryClient {
