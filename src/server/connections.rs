@@ -395,7 +395,7 @@ impl<D: Disk> Server<D> {
     fn lose_peer(&mut self, peer: NodeId) {
         self.expect_pending_work(self.handlers.redis.pubsub().member_bytes());
         self.handlers.redis.pubsub_mut().forget_member(peer);
-        self.lose_surveyable(peer, crate::host::now());
+        self.lose_surveyable(peer);
         if !self.replica.node().traces_requests() {
             self.drop_not_sent();
         }

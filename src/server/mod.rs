@@ -352,6 +352,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.streams.has_work()
             || self.handlers.etcd.has_work(self.replica.node())
             || self.handlers.redis.has_work(self.replica.node(), &self.net)
+            || self.handlers.redis.surveys.has_finished()
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());

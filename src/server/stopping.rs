@@ -230,6 +230,7 @@ impl<D: Disk> Server<D> {
             let failure = Failure { code, message: message.to_string(), leader: None };
             self.answer(ticket, Answer::Failed(failure), host::now());
         }
+        self.send_last_counters(host::now());
         self.push();
         if self.has_left() {
             self.empty_folder();

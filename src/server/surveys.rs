@@ -26,26 +26,24 @@ impl<D: Disk> Server<D> {
             self.advance_surveys(read_at);
         }
         if !self.handlers.redis.tracking.outbound.is_empty() {
-            self.send_listener_events(read_at);
+            self.send_listener_events();
         }
     }
 
     pub(super) fn tick_surveys(&mut self, now: Instant) {
         self.note_removals();
         self.follow_surveyable(now);
-        let Handlers { redis, all, .. } = &mut self.handlers;
-        redis.tracking.tick(&mut all.redis(), &mut self.net, now);
     }
 
     #[cold]
     fn advance_surveys(&mut self, read_at: Instant) {
         self.follow_surveyable(read_at);
         let now = host::now();
-        loop {
-            while let Some(survey) = self.handlers.redis.surveys.take_finished(read_at) {
-                self.finish_survey(survey, now);
-            }
-            let Some(survey) = self.handlers.redis.surveys.begin_next(now) else { return };
+        while let Some(survey) = self.handlers.redis.surveys.take_finished(read_at) {
+            self.finish_survey(survey, now);
+        }
+        // These end in a later turn even if they await nobody, or a pipeline of them would take it all.
+        while let Some(survey) = self.handlers.redis.surveys.begin_next(now) {
             let (id, query, members) =
                 (survey.id, survey.findings.query.clone(), survey.awaited.clone());
             if let Query::Statistics { with_commands } = query {
@@ -86,7 +84,7 @@ impl<D: Disk> Server<D> {
     fn follow_surveyable(&mut self, now: Instant) {
         let (before, members) = (self.handlers.redis.surveys.members(), self.peers.surveyable(now));
         for lost in before.iter().filter(|it| !members.contains(it)) {
-            self.lose_surveyable(*lost, now);
+            self.lose_surveyable(*lost);
         }
         for new in members.iter().filter(|it| !before.contains(it)) {
             self.handlers.redis.surveys.add_member(*new, now);
@@ -98,11 +96,10 @@ impl<D: Disk> Server<D> {
     }
 
     #[cold]
-    pub(super) fn lose_surveyable(&mut self, member: NodeId, now: Instant) {
+    pub(super) fn lose_surveyable(&mut self, member: NodeId) {
         let Handlers { redis, all, .. } = &mut self.handlers;
         redis.surveys.remove_member(member);
-        let noticed_by = now + 2 * self.peers.silent_after();
-        redis.tracking.lose_member(member, noticed_by, &mut all.redis(), &mut self.net);
+        redis.tracking.lose_member(member, &mut all.redis(), &mut self.net);
     }
 
     #[cold]
@@ -196,6 +193,14 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.ledger.record(&counts);
     }
 
+    /// This node stops. The others keep what it has counted since a client last asked.
+    pub(super) fn send_last_counters(&mut self, now: Instant) {
+        if self.handlers.redis.ledger.is_shared() {
+            self.record_counts(true, now);
+            self.send_counters(&self.handlers.redis.surveys.members(), true, now);
+        }
+    }
+
     fn begin_epoch(&mut self, epoch: u64, now: Instant) {
         self.record_counts(true, now);
         self.handlers.redis.ledger.begin_epoch(epoch);
@@ -217,7 +222,7 @@ impl<D: Disk> Server<D> {
     }
 
     #[inline(never)]
-    fn send_listener_events(&mut self, now: Instant) {
+    fn send_listener_events(&mut self) {
         let mut lost = Vec::new();
         for OutboundEvent { to, listener, event } in
             std::mem::take(&mut self.handlers.redis.tracking.outbound)
@@ -228,7 +233,7 @@ impl<D: Disk> Server<D> {
             // A redirection may have begun just after its member was lost.
             if is_invalidation && !is_sent && !lost.contains(&to) {
                 lost.push(to);
-                self.lose_surveyable(to, now);
+                self.lose_surveyable(to);
             }
         }
     }

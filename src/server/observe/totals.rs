@@ -56,6 +56,7 @@ impl View<'_> {
             ("blocked_clients", redis.blocking.blocked_clients()),
             ("connected_clients", self.net.clients()),
             ("instantaneous_ops_per_sec", commands as usize),
+            ("maxclients", self.config.connections_max),
             ("pubsub_clients", redis.pubsub().clients()),
             ("total_watched_keys", watched),
             ("tracking_clients", redis.tracking().clients()),

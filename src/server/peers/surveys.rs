@@ -4,7 +4,7 @@ use super::Peers;
 use crate::net::Net;
 use crate::protocol::binary::message::{ListenerEvent, Message, NewerKind};
 use crate::raft::{NodeId, number};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// An invalidation that would fill a member's outbox beyond this names no keys, and so means all.
 const INVALIDATIONS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -15,10 +15,6 @@ impl Peers {
         let takes_queries =
             |id| self.peers.get(&number(id)).is_some_and(|it| it.takes(NewerKind::Query));
         self.answering_ids(now).filter(|id| self.is_member(*id) && takes_queries(*id)).collect()
-    }
-
-    pub(crate) fn silent_after(&self) -> Duration {
-        self.silent_after
     }
 
     /// Both lanes may drop a message, but an event may only be lost together with its connection.

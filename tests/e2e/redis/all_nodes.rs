@@ -224,5 +224,6 @@ fn the_loss_of_either_node_of_a_redirect_is_reported_at_the_other() {
         }
         assert!(reader.is_over());
         assert_eq!(listener.hear(), "[message __redis__:invalidate (nil2)]");
+        assert!(listener.is_over());
     }
 }

@@ -70,6 +70,8 @@ pub(crate) enum ListenerEvent {
     Closed,
     /// An invalidation has arrived after the listener had closed.
     Missed,
+    /// The sender has given the receiver up, and has closed a reader of this listener.
+    ReaderLost,
 }
 
 fn put_blobs(out: &mut Vec<u8>, blobs: &[Vec<u8>]) {
@@ -242,6 +244,7 @@ impl ListenerEvent {
             ListenerEvent::InvalidateAll => put_u8(out, 1),
             ListenerEvent::Closed => put_u8(out, 2),
             ListenerEvent::Missed => put_u8(out, 3),
+            ListenerEvent::ReaderLost => put_u8(out, 4),
         }
     }
 
@@ -251,6 +254,7 @@ impl ListenerEvent {
             1 => ListenerEvent::InvalidateAll,
             2 => ListenerEvent::Closed,
             3 => ListenerEvent::Missed,
+            4 => ListenerEvent::ReaderLost,
             _ => return Err(Malformed("event of a listener")),
         })
     }

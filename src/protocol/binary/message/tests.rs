@@ -1,8 +1,6 @@
 use super::*;
 use crate::kv::{EvictionPolicy, Request};
-use crate::node::{
-    CacheSettings, ClockReading, Configured, Forward, ForwardBody, Submission, TermTag,
-};
+use crate::node::{CacheSettings, ClockReading, Configured, Forward, ForwardBody, TermTag};
 use crate::protocol::binary::scripts::submission_of;
 use crate::protocol::redis::Notifications;
 

@@ -93,11 +93,13 @@ impl RedisHandler {
         {
             return self.await_messages(context, bytes, barrier);
         }
-        // Without a leader, a barrier would only delay the survey for a script.
-        let has_leader = || context.node.raft().leader().is_some();
+        // A barrier brings scripts only from another leader, and would delay the survey for them.
+        let raft = context.node.raft();
+        let needs_barrier =
+            || raft.leader().is_some() && (!raft.is_leader() || matches!(action, Action::Local(_)));
         if caught_up.is_none()
             && (self.must_catch_up(context, action)
-                || (self.may_lack_script(context, action) && has_leader()))
+                || (self.may_lack_script(context, action) && needs_barrier()))
         {
             self.catch_up(context);
             return Err(self.stall());

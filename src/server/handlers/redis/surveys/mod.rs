@@ -131,6 +131,11 @@ impl Surveys {
         self.unsent.is_empty() && self.in_flight.is_empty()
     }
 
+    #[inline]
+    pub fn has_finished(&self) -> bool {
+        self.in_flight.iter().any(|survey| survey.awaited.is_empty())
+    }
+
     /// Returns the survey's id. Only an unsent survey is shared, because the answers to another may be
     /// older than the command.
     fn request(&mut self, query: Query, conn: ConnId, now: Instant) -> u64 {
@@ -167,10 +172,12 @@ impl Surveys {
         }
         let mut survey = self.unsent.pop_front()?;
         let timeout = self.timeout_of(&survey.findings.query);
+        let must_arrive =
+            matches!(survey.findings.query, Query::ResetSlowLog | Query::ConfigureSlowLog { .. });
         for member in self.members.iter_mut().filter(|it| concerns(&survey.findings.query, it.id)) {
             // Queries must not pile up for a late member. A few still go, in case an answer was lost.
             let is_late = now >= *member.owes_since.get_or_insert(now) + timeout;
-            if !is_late || now >= member.asked_at + timeout {
+            if !is_late || must_arrive || now >= member.asked_at + timeout {
                 member.asked_at = now;
                 survey.awaited.push(member.id);
             }
