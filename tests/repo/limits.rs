@@ -12,7 +12,7 @@ const SOURCE: &str = "src";
 
 /// A constant in the source.
 struct Constant {
-    /// `kv/limits` for a constant of `src/kv/costs/limits.rs`, `kv` for one of `src/kv/mod.rs`.
+    /// `kv/costs/limits` for a constant of `src/kv/costs/limits.rs`, `kv` for one of `src/kv/mod.rs`.
     module: String,
     /// Its value as written, such as `4 * 1024`.
     expression: String,

@@ -487,3 +487,13 @@ fn a_script_that_only_reads_makes_no_entry_while_other_clients_of_its_follower_w
     }
     assert_eq!(last_index() - before, 200);
 }
+
+#[test]
+fn a_followers_read_behind_a_script_meets_no_key_that_has_expired_meanwhile() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--script-timeout", "500ms"]].concat());
+    let mut client = Resp::connect(&cluster, (cluster.await_voters(&[0, 1, 2]) + 1) % 3);
+    client.expect(&[("SET k v PX 200", "+OK")]);
+    let replies = client.pipeline(&["EVAL while(true)do\tend 0", "SET y 1", "GET k", "SET x 1"]);
+    assert!(replies[0].contains("--script-timeout"), "{replies:?}");
+    assert_eq!(replies[1..], ["+OK", "(nil2)", "+OK"]);
+}
