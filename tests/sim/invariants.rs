@@ -124,6 +124,8 @@ pub struct Judge {
     pub electorates: Electorates,
     /// Nodes that were given a wrong state, and have not noticed yet.
     pub differing: BTreeSet<NodeId>,
+    /// What was committed when the last of them dropped its state. Its answers may still be on their way.
+    pub differed_upto: Index,
     /// The latest time that any wall clock has shown, in milliseconds of Unix time.
     pub latest_wall_ms: u64,
 }
@@ -334,7 +336,7 @@ impl Judge {
         match self.reference.digest(index) {
             Some(known) if known == digest => Ok(()),
             // This may be the node with the wrong state.
-            Some(_) if !self.differing.is_empty() => Ok(()),
+            Some(_) if !self.differing.is_empty() || index <= self.differed_upto => Ok(()),
             other => Err(format!("the digest at {index} is {other:?}")),
         }
     }

@@ -76,10 +76,12 @@ impl Judge {
     /// the rest is lost. The next flush writes that it leaves the term.
     fn note_start_over(&mut self, id: NodeId, replica: &Replica<SimDisk>) -> bool {
         let raft = replica.node().raft();
+        let committed = self.committed();
         let view = self.views.get_mut(&id).expect("the node is a member");
         if !raft.is_damaged() || view.durable.is_damaged || !self.differing.remove(&id) {
             return false;
         }
+        self.differed_upto = committed;
         let before = std::mem::take(&mut view.durable);
         let durable = Image { hard_state: before.hard_state, is_damaged: true, ..Image::default() };
         let lost = std::mem::take(&mut view.lost).into_iter().chain([before]).collect();

@@ -8,7 +8,7 @@
 //! The counted capacity follows the contents in both directions, but a removal leaves the leaf in its
 //! allocations. Smaller ones would take new pages, while a few untouched leaves keep each old page
 //! resident, so one `LREM` could nearly double the memory of its list. The next insertion or
-//! defragmentation (`kv/evacuation.rs`) returns the difference.
+//! defragmentation (`kv/store/evacuation.rs`) returns the difference.
 
 use super::Layout;
 use super::block::{Block, SIZE_OF_LONG, StoredElement, size_of_record, span, write_record};

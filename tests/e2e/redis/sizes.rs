@@ -256,6 +256,7 @@ fn random_large_commands_and_transactions_stay_within_the_memory_limit() {
     cluster.kill(0);
     cluster.start_node(0);
     cluster.await_leader();
+    await_condition("the replay", || Resp::connect(&cluster, 0).ask("PING") == "+PONG");
     let keys_digest = |reply: &str| reply.split(' ').take(2).collect::<Vec<_>>().join(" ");
     assert_eq!(keys_digest(&Resp::connect(&cluster, 0).ask("DIGEST")), keys_digest(&digest));
     assert!(cluster.peak_mib(0) < 128, "seed {seed}: {} MiB after the replay", cluster.peak_mib(0));
