@@ -86,6 +86,7 @@ pub use entry::transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
     WATCHED_KEYS_MAX, Watched, WatchedBuffer,
 };
+pub(crate) use entry::unapplied_keys::UnappliedKeys;
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
 pub use history::{
     Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,

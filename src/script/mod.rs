@@ -20,7 +20,7 @@
 //!    the script has seen. The caller makes them the steps and the watched keys of the transaction.
 //! 5. Until that entry is applied, [`Unapplied`] has what it writes. So the next script on the same keys
 //!    need not wait for a commit. Entries of other commands get there when a script needs them
-//!    (`unexecuted.rs`, `replay.rs`).
+//!    (`unapplied.rs`, `replay.rs`).
 //!
 //! `FCALL` takes the same way, with a callback from a library in place of step 1 (`functions.rs`).
 //!
@@ -59,7 +59,6 @@ mod shebang;
 mod strings;
 mod structs;
 mod unapplied;
-mod unexecuted;
 mod values;
 
 pub(crate) use clock::{PULSE_EVERY, Pulse};

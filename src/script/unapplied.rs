@@ -2,7 +2,8 @@
 //! there, so it waits for no commit, and many clients can share one key.
 //!
 //! The results of scripts are known as soon as they have run. Other entries are only noted
-//! (`unexecuted.rs`), and executed here when a script uses one of their keys.
+//! ([`UnappliedKeys`]), and all executed here when a script uses one of their keys (`replay.rs`). No
+//! script between them has used their keys, so they find the keys as they will when they are applied.
 //!
 //! A script's transaction watches these keys with the index at which each was last changed:
 //! the place which the leader has just given to the earlier script. The later one is in the log
@@ -10,10 +11,9 @@
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
 use super::keys::Written;
-use super::unexecuted::Unexecuted;
 use crate::kv::collections::Collection;
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Held, Item, Key};
+use crate::kv::{Held, Item, Key, UnappliedKeys};
 use crate::raft::{Entry as LogEntry, Index, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -29,7 +29,7 @@ pub struct Unapplied {
     databases: [BTreeMap<Key, (Index, Held)>; DATABASES],
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
-    pub(crate) unexecuted: Unexecuted,
+    pub(crate) unexecuted: UnappliedKeys,
     /// The newest entry that was added or noted, and the newest that is applied.
     newest: Index,
     applied: Index,

@@ -10,3 +10,4 @@ pub(super) mod opcode;
 pub(super) mod outcome;
 pub(super) mod stamp;
 pub(super) mod transaction;
+pub(super) mod unapplied_keys;

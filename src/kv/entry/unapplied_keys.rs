@@ -1,8 +1,5 @@
-//! The unapplied entries that no script has made, and the names of the keys that they may use.
-//!
-//! A script that uses none of these names does not depend on them, and costs them nothing more. Before
-//! any other script, the leader executes all of them on the overlay (`replay.rs`). No script between
-//! them has used their keys, so they find the keys as they will when they are applied.
+//! The names of the keys that unapplied entries may use. A script or a read that uses none of these
+//! names does not depend on those entries.
 
 use crate::kv::entry::op::{Op, Step};
 use crate::kv::redis::signature::Flag;
@@ -15,14 +12,14 @@ use xxhash_rust::xxh3::xxh3_64;
 const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct Unexecuted {
+pub(crate) struct UnappliedKeys {
     /// The hash of each name in any database, with its newest entry.
     names: BTreeMap<u64, Index>,
     /// The same, the oldest entry first.
     order: VecDeque<(Index, u64)>,
 }
 
-impl Unexecuted {
+impl UnappliedKeys {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
@@ -40,7 +37,7 @@ impl Unexecuted {
         indexes
     }
 
-    pub(super) fn forget_upto(&mut self, applied: Index) {
+    pub fn forget_upto(&mut self, applied: Index) {
         while let Some(&(index, hash)) = self.order.front().filter(|(index, _)| *index <= applied) {
             self.order.pop_front();
             if self.names.get(&hash) == Some(&index) {
@@ -50,7 +47,7 @@ impl Unexecuted {
     }
 
     /// Returns false if the entry may change keys that it does not name, or the rules for scripts.
-    pub(super) fn note(&mut self, entry: &Entry) -> bool {
+    pub fn note(&mut self, entry: &Entry) -> bool {
         let command = Envelope::command_in(&entry.payload);
         // A script that meets a due key has it removed first, so it never depends on such a removal.
         if command.is_empty() || Command::removes_expired(command) {
