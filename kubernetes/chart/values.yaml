@@ -67,6 +67,9 @@ service:
   annotations: {}
   labels: {}
   clusterIP: ""
+  # From Kubernetes 1.31 on, a client reaches a node of its own zone while one is ready. Empty: any node.
+  # See docs/guides/latency.md.
+  trafficDistribution: PreferClose
   # For NodePort and LoadBalancer:
   nodePort: 0 # of `port`; 0: Kubernetes chooses
   externalTrafficPolicy: "" # Local keeps the clients' addresses, for access.from

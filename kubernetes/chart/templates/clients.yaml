@@ -16,6 +16,9 @@ spec:
   {{- if eq $type "LoadBalancer" }}
   {{- $fields = concat $fields (list "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges") }}
   {{- end }}
+  {{- if semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version }}
+  {{- $fields = append $fields "trafficDistribution" }}
+  {{- end }}
   {{- range $field := $fields }}
   {{- with get $service $field }}
   {{ $field }}: {{ toJson . }}

@@ -26,8 +26,9 @@ COMPONENTS = {
     "tls/client": "tls",
 }
 # `kubectl apply` cannot change the size of a StatefulSet's volumes. Without a pull policy, Kubernetes always pulls
-# the tag `latest`, which run.sh pushes, and pulls any other tag once.
-SEED = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": ""}}
+# the tag `latest`, which run.sh pushes, and pulls any other tag once. Plain manifests cannot ask whether
+# Kubernetes knows a field.
+SEED = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": ""}, "service": {"trafficDistribution": ""}}
 EVERYTHING = SEED | {
     "client": True,
     "leader": True,
@@ -96,8 +97,8 @@ def template(chart, values, *flags):
     return [thing for thing in documents(done.stdout) if thing]
 
 
-def things(values, namespace="default"):
-    return template(CHART, values, "--namespace", namespace)
+def things(values, namespace="default", version="1.29.0"):
+    return template(CHART, values, "--namespace", namespace, "--kube-version", version)
 
 
 def texts(values):
@@ -145,3 +146,7 @@ def lint():
         done = helm(values, "template", "raft", CHART)
         if done.returncode == 0 or "specifications of the schema" not in done.stderr:
             yield f"values.schema.json allows {values}: {done.stderr}"
+    for version, expected in [("1.30.9", None), ("1.31.0-eks-1", "PreferClose")]:
+        (service,) = [it for it in things({}, version=version) if it["metadata"]["name"] == "raft-clients"]
+        if service["spec"].get("trafficDistribution") != expected:
+            yield f"on Kubernetes {version}, trafficDistribution is not {expected}"
