@@ -2,7 +2,7 @@
 
 use crate::kv::{Answer, Request};
 use crate::node::{Applicant, DiskSpace, NodeMessage, Standing};
-use crate::protocol::binary::{forward, peer};
+use crate::protocol::binary::{forward, message, peer};
 use crate::raft::{Index, Membership, Message, Term};
 use crate::util::codec::Malformed;
 use std::rc::Rc;
@@ -27,11 +27,46 @@ pub enum PeerMessage {
     Promise { term: Term, asked_at: Duration, length: Duration },
 }
 
-/// Converts the variants that both forms share, and forwards by the given arm.
+/// The released form has no notices, and no released function makes a node send one. For a simulator
+/// that enables them, their bytes are the value in the reply with this id, which no request has.
+const NOTICE_ID: u64 = u64::MAX;
+
+impl PeerMessage {
+    fn of_notice(notice: &NodeMessage) -> Self {
+        let mut bytes = Vec::new();
+        peer::put_message(notice, &mut bytes);
+        let answer = Answer::Value { value: Some(bytes.into()), index: 0, leader: 0 };
+        PeerMessage::ForwardReply { id: NOTICE_ID, answer }
+    }
+
+    fn notice(&self) -> Option<NodeMessage> {
+        let PeerMessage::ForwardReply { id: NOTICE_ID, answer: Answer::Value { value, .. } } = self
+        else {
+            return None;
+        };
+        match message::Message::decode(value.as_deref()?) {
+            Ok(message::Message::Node(notice @ NodeMessage::Notice { .. })) => Some(notice),
+            _ => None,
+        }
+    }
+
+    /// Whether the message may be lost, repeated and reordered.
+    #[cfg(feature = "simulation")]
+    pub fn is_of_raft(&self) -> bool {
+        matches!(self, PeerMessage::Raft(_)) || self.notice().is_some()
+    }
+
+    /// What a node takes this message for.
+    pub(super) fn received(self) -> NodeMessage {
+        self.notice().unwrap_or_else(|| self.into())
+    }
+}
+
+/// Converts the variants that both forms share, and the others by the given arms.
 macro_rules! convert {
-    ($message:ident, $from:ident, $forward:pat => $converted:expr) => {
+    ($message:ident, $from:ident, $($other:pat => $converted:expr),+) => {
         match $message {
-            $forward => $converted,
+            $($other => $converted,)+
             $from::Raft(message) => Self::Raft(message),
             $from::ForwardReply { id, answer } => Self::ForwardReply { id, answer },
             $from::DigestReport { index, digest } => Self::DigestReport { index, digest },
@@ -67,7 +102,7 @@ impl From<NodeMessage> for PeerMessage {
             id: it.id,
             request: forward::request_field(&it.body).into_owned(),
             users: forward::users_field(&it),
-        })
+        }, NodeMessage::Notice { .. } => Self::of_notice(&message))
     }
 }
 

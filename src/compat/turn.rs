@@ -37,7 +37,7 @@ impl Outgoing {
 /// The function that each of these calls has its documentation.
 impl Node {
     pub fn peer_message(&mut self, from: NodeId, message: PeerMessage) -> Result<(), Distrust> {
-        self.receive(from, message.into())
+        self.receive(from, message.received())
     }
 
     pub fn take_ready(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, PeerMessage)>) {

@@ -3,6 +3,7 @@
 use super::Password;
 use super::parse::*;
 use super::ports::parse_optional_port;
+use super::priority::LeaderPriority;
 use super::redis::RedisValues;
 use crate::kv::Protected;
 use crate::kv::{Evictable, EvictionPolicy};
@@ -52,6 +53,8 @@ pub struct Raw {
     pub heartbeat: Duration,
     pub election: Duration,
     pub lease_reads: bool,
+    pub has_follower_leases: bool,
+    pub(crate) leader_priority: LeaderPriority,
     pub request_timeout: Duration,
     pub script_timeout: Duration,
     pub stop_delay: Duration,
@@ -367,10 +370,22 @@ pub const FLAGS: &[Flag] = &[
     },
     Flag {
         name: "lease-reads",
-        value: "on/off",
+        value: "on/off/all",
         default: "off",
-        help: "the leader answers reads without a round trip; no clock may run over 10% faster",
-        set: set!(lease_reads, parse_switch),
+        help: "the leader, or all voters, read without a round trip; no clock may run over 10% faster",
+        set: |raw, text| {
+            raw.has_follower_leases = text.eq_ignore_ascii_case("all");
+            raw.lease_reads = raw.has_follower_leases
+                || parse_switch(text).map_err(|_| "neither on nor off nor all")?;
+            Ok(())
+        },
+    },
+    Flag {
+        name: "leader-priority",
+        value: "N",
+        default: "1",
+        help: "0 to 255, or NAME=N,...; leadership moves to the healthy voter with the highest number",
+        set: set!(leader_priority, LeaderPriority::parse),
     },
     Flag {
         name: "request-timeout",

@@ -30,8 +30,8 @@ on all addresses, protected mode, and its data in the subdirectory raftkv of --d
 const GROUPS: &[(&str, &str)] = &[
     ("Usual flags", "listen data-dir peers advertise requirepass standalone-port memory-limit http \
         log-level"),
-    ("Cluster", "cluster replicas auto-members learner heartbeat election lease-reads request-timeout \
-        stop-delay resolv-conf hosts"),
+    ("Cluster", "cluster replicas auto-members learner heartbeat election lease-reads leader-priority \
+        request-timeout stop-delay resolv-conf hosts"),
     ("Access", "requirepass-file protected-mode join-password-file cluster-secret-file \
         cluster-secret-optional local-admin audit audit-writes http-hosts http-keys"),
     ("TLS", "tls-cert tls-key tls-ca tls-clients tls-peers"),

@@ -14,6 +14,7 @@ mod memory_limit;
 mod parse;
 mod password;
 mod ports;
+mod priority;
 mod process;
 mod recover;
 mod redis;

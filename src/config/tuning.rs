@@ -2,6 +2,7 @@
 //! more.
 
 use super::flags::Raw;
+use super::priority::LeaderPriority;
 use super::typed::{Dialect, Typed};
 use super::{DeclaredUser, Password, ProcessSettings, RedisPorts, UsageError, read_node, users};
 use crate::kv::{Evictable, EvictionPolicy, Protected};
@@ -16,6 +17,9 @@ pub struct Tuning {
     pub(crate) evictable: Evictable,
     pub(crate) eviction_policy: EvictionPolicy,
     pub(crate) stop_delay: Duration,
+    /// `--lease-reads all`.
+    pub(crate) has_follower_leases: bool,
+    pub(crate) leader_priority: LeaderPriority,
     pub(crate) undo_time: Duration,
     pub(crate) protected_queues: Vec<Protected>,
     /// From `--requirepass`, or from `password_file`.
@@ -100,6 +104,8 @@ impl Tuning {
             evictable: raw.evictable.clone(),
             eviction_policy: raw.eviction_policy,
             stop_delay: raw.stop_delay,
+            has_follower_leases: raw.has_follower_leases,
+            leader_priority: raw.leader_priority.clone(),
             undo_time: raw.undo_time,
             protected_queues: raw.protect_queues.clone(),
             is_cluster_mode: raw.is_cluster_mode,

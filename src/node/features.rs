@@ -59,6 +59,8 @@ pub(crate) enum Feature {
     LoggedSettings,
     /// A forwarded request names its client.
     NamedClients,
+    /// Followers commit by themselves, and hold read leases.
+    Notices,
     /// An entry sets the log's time back.
     TimeShifts,
 }
@@ -76,7 +78,7 @@ impl Feature {
             BlamelessReturns | DatedEntries | DurableIndexes | LoggedMessages | NewerBackups
             | PagesByLogTime | PipelinedScripts | RegisteredPops | ScriptNotes => LEVEL_9,
             Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings | NamedClients
-            | TimeShifts => LEVEL_10,
+            | Notices | TimeShifts => LEVEL_10,
         }
     }
 

@@ -10,6 +10,10 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NodeMessage {
     Raft(raft::Message),
+    Notice {
+        term: Term,
+        notice: raft::Notice,
+    },
     Forward(Forward),
     ForwardReply {
         id: u64,

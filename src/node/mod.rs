@@ -177,6 +177,7 @@ pub struct Node {
     ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
+    announcing: leader::announcing::Announcing,
     checked_work: u64,
     reads: Reads,
     pipelines: Pipelines,
@@ -267,6 +268,7 @@ impl Node {
             cache: Cache::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
+            announcing: Default::default(),
             checked_work: 0,
             reads: Reads::default(),
             pipelines: Pipelines::default(),
@@ -390,7 +392,7 @@ impl Node {
     pub fn tick(&mut self) {
         self.now_ticks += 1;
         self.raft.tick();
-        self.request_promises();
+        self.tick_read_lease();
         self.excuse_busy_leader(1);
         self.notice_lost_leadership();
         self.expire_requests();
@@ -429,6 +431,11 @@ impl Node {
                 self.raft.step(from, message)?;
                 self.notice_lost_leadership();
                 self.advance_pipelines();
+            }
+            NodeMessage::Notice { term, notice } => {
+                self.check_sender(from)?;
+                self.raft.step_notice(from, term, notice);
+                self.notice_lost_leadership();
             }
             NodeMessage::Forward(forward) => self.take_forward(from, forward),
             NodeMessage::ForwardReply { id, answer } => {

@@ -1,7 +1,8 @@
-//! The messages of lease reads. `raft/read_lease.rs` has the rules. They are no messages of Raft itself,
-//! because only peers that know them may get them.
+//! Lease reads at a node. `raft/read_lease.rs` has the rules. Their messages are no messages of Raft
+//! itself, because only peers that know them may get them.
 
 use super::{Feature, Node, NodeMessage};
+use crate::kv::Request;
 use crate::raft::{NodeId, Term};
 use std::time::Duration;
 
@@ -16,7 +17,39 @@ impl Node {
         self.raft.set_clock(now);
     }
 
-    pub(super) fn request_promises(&mut self) {
+    /// See [`crate::raft::Raft::share_read_leases`].
+    pub(crate) fn share_read_leases(&mut self, is_shared: bool) {
+        self.raft.share_read_leases(is_shared);
+    }
+
+    /// What `--lease-reads all` adds to [`Node::enable_lease_reads`], for a simulator.
+    #[cfg(feature = "simulation")]
+    pub fn enable_follower_leases(&mut self) {
+        self.share_read_leases(true);
+    }
+
+    /// Whether this follower's applied state, and any later one, may answer a read that has arrived by
+    /// now. If so, the read is counted.
+    #[inline]
+    pub(crate) fn admit_lease_read(&mut self, read: &Request) -> bool {
+        let is_fresh = self.raft.has_read_lease()
+            && !self.raft.is_leader()
+            && self.has_state()
+            && !self.reads.conflicts.affect(
+                read,
+                self.raft.log().last().index,
+                &self.raft,
+                &self.machine,
+            );
+        if is_fresh {
+            self.tally.reads += 1;
+            self.tally.lease_reads += 1;
+        }
+        is_fresh
+    }
+
+    pub(super) fn tick_read_lease(&mut self) {
+        self.reads.client_floors.retain(|_, index| *index > self.machine.applied());
         let Some((asked_at, voters)) = self.raft.take_promise_requests() else { return };
         let term = self.raft.term();
         for id in voters {

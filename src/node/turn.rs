@@ -5,7 +5,7 @@
 
 use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
-use super::{Node, NodeMessage, Origin, TurnOutput, Unreadable};
+use super::{Feature, Node, NodeMessage, Origin, TurnOutput, Unreadable};
 use crate::kv::{
     Command, EntryKind, Envelope, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
     LOOK_AHEAD_KEYS, LoggedMessage, Outcome, Progress, check_members,
@@ -78,6 +78,8 @@ impl Node {
         let mut early = std::mem::take(&mut self.messages);
         let appends = std::mem::take(&mut ready.early);
         early.extend(appends.into_iter().map(|(to, message)| (to, NodeMessage::Raft(message))));
+        self.raft.request_lease();
+        self.add_notices(&mut early);
         (ready, early)
     }
 
@@ -88,7 +90,19 @@ impl Node {
         self.service.awaits_disk = false;
         self.notice_lost_leadership();
         let messages = ready.messages.into_iter();
-        messages.map(|(to, message)| (to, NodeMessage::Raft(message))).collect()
+        let mut messages = messages.map(|(to, message)| (to, NodeMessage::Raft(message))).collect();
+        self.announce_synced();
+        self.add_notices(&mut messages);
+        messages
+    }
+
+    #[inline]
+    fn add_notices(&mut self, messages: &mut Vec<(NodeId, NodeMessage)>) {
+        for (to, term, notice) in self.raft.take_notices() {
+            if self.peer_has(to, Feature::Notices) {
+                messages.push((to, NodeMessage::Notice { term, notice }));
+            }
+        }
     }
 
     /// Applies committed entries, and answers every request that can be answered.

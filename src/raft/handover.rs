@@ -8,7 +8,7 @@
 //! time, as the voter may have become whole meanwhile. Then it tells the next voter.
 
 use super::role::{Leadership, RoleState};
-use super::{Index, Message, NodeId, Raft, Round};
+use super::{Message, NodeId, Raft, Round};
 use std::fmt;
 
 /// How often the leader tells one successor before it tries another.
@@ -51,17 +51,19 @@ impl fmt::Display for HandoverError {
     }
 }
 
-impl Leadership {
-    /// Whether the successor has the whole log on disk, and was not yet told to begin its election.
-    pub fn may_tell_successor(&self, last_index: Index) -> bool {
-        self.handover.as_ref().is_some_and(|handover| {
-            let progress = self.progress.get(&handover.to);
-            handover.told.is_none() && progress.is_some_and(|peer| peer.match_index == last_index)
-        })
-    }
-}
-
 impl Raft {
+    /// Whether the successor has the whole log on disk, and was not yet told to begin its election. That
+    /// election ignores the promises on which the read leases of followers rest.
+    #[inline]
+    pub(super) fn may_tell_successor(&self) -> bool {
+        let RoleState::Leader(Leadership { handover: Some(handover), .. }) = &self.role else {
+            return false;
+        };
+        handover.told.is_none()
+            && self.match_index(handover.to) == self.log.last().index
+            && self.lease_holders().next().is_none()
+    }
+
     /// Hands over to this voter, or to the one whose log lacks least. Returns the successor. The
     /// handover has succeeded once that node leads.
     pub fn hand_over(&mut self, to: Option<NodeId>) -> Result<NodeId, HandoverError> {
@@ -87,6 +89,7 @@ impl Raft {
             let handover = Handover { to, is_chosen, elapsed_ticks, told, told_times, passed_over };
             leadership.handover = Some(handover);
         }
+        self.recall_leases();
         Ok(to)
     }
 
@@ -113,9 +116,9 @@ impl Raft {
 
     /// Tells the successor to begin its election, as soon as it has the whole log on disk.
     pub(super) fn hand_over_if_level(&mut self) {
-        let (term, last_index) = (self.hard_state.term, self.log.last().index);
-        let RoleState::Leader(leadership) = &mut self.role else { return };
-        if leadership.may_tell_successor(last_index)
+        let term = self.hard_state.term;
+        if self.may_tell_successor()
+            && let RoleState::Leader(leadership) = &mut self.role
             && let Some(handover) = &mut leadership.handover
         {
             // Every message of this round leaves after this one.

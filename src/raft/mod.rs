@@ -34,10 +34,15 @@ mod bytes;
 mod config;
 mod distrust;
 mod election;
+mod follower_commit;
+mod granted_leases;
 mod handover;
 mod log;
 mod membership;
 mod message;
+mod notice;
+#[cfg(test)]
+mod notice_tests;
 pub mod payload;
 mod progress;
 pub mod quorum;
@@ -60,6 +65,7 @@ pub use message::{
     AppendOutcome, Entry, HardState, INDEX_MAX, Index, Message, NUMBER_MAX, NodeId, Payload, Round,
     TERM_MAX, Term, node_id, number,
 };
+pub(crate) use notice::Notice;
 pub use read::{ConfirmedRead, ReadId};
 pub(crate) use read::{READ_ROUNDS_MAX, ReadProgress};
 pub use read_lease::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
@@ -69,6 +75,8 @@ pub use replication::{LogRead, ProposeError};
 pub use role::Role;
 pub use snapshot::{SnapshotChunk, SnapshotRead};
 
+use follower_commit::Announced;
+use granted_leases::HeldLease;
 use membership::Memberships;
 use read_lease::Promises;
 use replication::Append;
@@ -122,6 +130,8 @@ pub struct Raft {
     /// For how many more ticks the silence of these peers does not count.
     excused: BTreeMap<NodeId, u64>,
     promises: Promises,
+    held_lease: HeldLease,
+    announced: Announced,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
     /// More than 0: something is lost, see [`Restored::lost_in_term`].
@@ -131,11 +141,12 @@ pub struct Raft {
     log_reads: Vec<LogRead>,
     early_messages: Vec<(NodeId, Message)>,
     messages: Vec<(NodeId, Message)>,
+    notices: Vec<(NodeId, Term, Notice)>,
     confirmed_reads: Vec<ConfirmedRead>,
     aborted_reads: Vec<ReadId>,
     /// Followers that lack what they have acknowledged in this term, up to there.
     forgetful: Vec<(NodeId, Position)>,
-    /// The highest commit index that a leader has announced. What is beyond this node's own ends with
+    /// The highest commit index that a leader has reported. What is beyond this node's own ends with
     /// the term, so that a wrong one does not outlast its leader.
     heard_commit: Index,
     elections: Elections,
@@ -183,6 +194,8 @@ impl Raft {
             hurried_attempts: 0,
             excused: BTreeMap::new(),
             promises: Promises::default(),
+            held_lease: HeldLease::default(),
+            announced: Announced::default(),
             snapshot,
             lost_in_term,
             snapshot_chunks: Vec::new(),
@@ -190,6 +203,7 @@ impl Raft {
             log_reads: Vec::new(),
             early_messages: Vec::new(),
             messages: Vec::new(),
+            notices: Vec::new(),
             confirmed_reads: Vec::new(),
             aborted_reads: Vec::new(),
             forgetful: Vec::new(),

@@ -1,6 +1,6 @@
 //! Linearizable reads without a log entry: ReadIndex (thesis 6.4).
 //!
-//! The leader answers a read from the state at the commit index at which its round began. First a
+//! The leader answers a read from the state at the read index at which its round began. First a
 //! majority must answer a message that was sent *after* the read arrived. That proves that no other
 //! leader had committed anything newer before the read arrived.
 //!
@@ -157,10 +157,9 @@ impl Raft {
 
     /// The first state that may answer a read that arrives now is the one after this entry (thesis 6.4,
     /// step 2). Nothing after it is committed, unless another node leads; the round of the read will
-    /// show that. `None`: this node does not lead.
+    /// show that. A follower may have committed what was announced. `None`: this node does not lead.
     pub fn read_index(&self) -> Option<Index> {
-        let RoleState::Leader(leadership) = &self.role else { return None };
-        Some(self.commit_index.max(leadership.first_index))
+        Some(self.commit_index.max(self.first_own_index()?).max(self.announced.index))
     }
 
     /// At a leader: the first entry of its term.
@@ -175,14 +174,13 @@ impl Raft {
     /// still be in the term of its question when it gets this answer. If it does not know yet that so
     /// much is committed, it hears that in the same turn. A read lease does instead of the majority.
     pub fn read_index_for(&mut self, asker: NodeId) -> Option<Index> {
-        let suffice =
-            self.is_majority(|id| id == self.config.id || id == asker) || self.has_read_lease();
+        let suffice = self.is_majority_with(asker) || self.has_read_lease();
         let RoleState::Leader(leadership) = &self.role else { return None };
         if !suffice || !leadership.knows_commit(self.commit_index) {
             return None;
         }
         self.tell_commit(asker);
-        Some(self.commit_index)
+        self.read_index()
     }
 
     /// The next turn sends the commit index to this follower, unless it has been told already.
@@ -204,9 +202,9 @@ impl Raft {
     /// Begins a round for the waiting reads, if it is time. A leader must first have committed an entry
     /// of its term, as it does not know the newest commit index before (section 8).
     pub(super) fn begin_read_round(&mut self, waits: Waits) {
-        let (index, last_index) = (self.commit_index, self.log.last().index);
+        let (Some(index), last_index) = (self.read_index(), self.log.last().index) else { return };
         let RoleState::Leader(leadership) = &mut self.role else { return };
-        let may_begin = leadership.reads_may_begin(index, last_index, waits);
+        let may_begin = leadership.reads_may_begin(self.commit_index, last_index, waits);
         if !waits.sending {
             leadership.reads.released = last_index;
         }

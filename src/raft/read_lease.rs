@@ -1,6 +1,7 @@
 //! Lease reads (thesis 6.4.1): a leader answers reads without a round trip while it knows that no other
 //! node can have been elected. This is the only part of Raft that trusts clocks, so it is optional. A
-//! read lease has nothing to do with the leases that keys are attached to.
+//! read lease has nothing to do with the leases that keys are attached to. `granted_leases.rs` extends
+//! it to followers.
 //!
 //! The leader regularly asks each voter for a *promise*: to vote for nobody, itself included, for a
 //! while. The voter counts that while from when it has the request. The leader counts it from when it
@@ -28,30 +29,45 @@ use std::time::Duration;
 /// The longest promise, and so the time for which a restarted node does not vote. It is part of the
 /// protocol: a release that raised it could not be replaced by an older one safely.
 pub const PROMISE_MAX: Duration = Duration::from_millis(250);
-/// By how much a voter's clock may run faster than its leader's.
+/// By how much one voter's clock may run faster than another's.
 pub const CLOCK_DRIFT_PERCENT_MAX: u32 = 10;
 /// How often a leader asks within the time of a promise, so that one late answer does not end its lease.
-const REQUESTS_PER_PROMISE: u32 = 5;
+pub(super) const REQUESTS_PER_PROMISE: u32 = 5;
 
 /// This node's clock, and what it has promised.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Promises {
     /// `None` until the caller has said what time it is.
-    now: Option<Duration>,
+    pub now: Option<Duration>,
     /// How long this node's promises last. `None`: it makes none, and asks for none.
     length: Option<Duration>,
     /// It does not vote before this time.
-    until: Duration,
+    pub until: Duration,
+    /// See [`Raft::share_read_leases`].
+    pub is_shared: bool,
+}
+
+impl Promises {
+    /// The time and the length of a lease, if followers get leases too.
+    #[inline]
+    pub fn shared(&self) -> Option<(Duration, Duration)> {
+        if self.is_shared { self.now.zip(self.length) } else { None }
+    }
+}
+
+/// For how long this node may rely on a promise of this length by another clock.
+pub(super) fn certain_part(length: Duration) -> Duration {
+    length.min(PROMISE_MAX) * 100 / (100 + CLOCK_DRIFT_PERCENT_MAX)
 }
 
 /// The promises that a leader has got in its term.
 #[derive(Debug, Default)]
 pub struct ReadLease {
     /// Until when it relies on each, by its own clock.
-    ends: BTreeMap<NodeId, Duration>,
+    pub(super) ends: BTreeMap<NodeId, Duration>,
     next_request: Duration,
     /// It has told another node to begin an election.
-    is_given_up: bool,
+    pub(super) is_given_up: bool,
 }
 
 impl ReadLease {
@@ -64,6 +80,11 @@ impl Raft {
     /// Makes this node give promises of this length, at most [`PROMISE_MAX`], and use those of others.
     pub fn enable_lease_reads(&mut self, promise: Duration) {
         self.promises.length = Some(promise.min(PROMISE_MAX));
+    }
+
+    #[inline]
+    pub(crate) fn has_lease_reads(&self) -> bool {
+        self.promises.length.is_some()
     }
 
     /// Sets the time of a clock that never jumps, and that goes on while the process is paused or the
@@ -97,6 +118,7 @@ impl Raft {
         }
         lease.next_request = now + length / REQUESTS_PER_PROMISE;
         lease.ends.retain(|_, end| now < *end);
+        self.review_grants();
         Some((now, self.other_voters().collect()))
     }
 
@@ -127,9 +149,8 @@ impl Raft {
         if self.promises.now.is_none_or(|now| now < asked_at) {
             return Err(Distrust::NeverSent);
         }
-        let certain = length.min(PROMISE_MAX) * 100 / (100 + CLOCK_DRIFT_PERCENT_MAX);
         let end = leadership.lease.ends.entry(from).or_default();
-        *end = (asked_at + certain).max(*end);
+        *end = (asked_at + certain_part(length)).max(*end);
         Ok(())
     }
 
@@ -142,7 +163,7 @@ impl Raft {
 
     /// Whether it would need none at this time, if nothing happened until then.
     pub fn has_read_lease_at(&self, now: Duration) -> bool {
-        let RoleState::Leader(leadership) = &self.role else { return false };
+        let RoleState::Leader(leadership) = &self.role else { return self.holds_lease_at(now) };
         let lease = &leadership.lease;
         let is_bound =
             |id| id == self.config.id || lease.ends.get(&id).is_some_and(|end| now < *end);
@@ -157,7 +178,8 @@ impl Raft {
         let (true, RoleState::Leader(leadership)) = (self.has_read_lease(), &mut self.role) else {
             return;
         };
-        let (ids, index) = (leadership.reads.take_all(), self.commit_index);
+        let (ids, index) =
+            (leadership.reads.take_all(), self.commit_index.max(self.announced.index));
         self.confirmed_reads.extend(ids.into_iter().map(|id| ConfirmedRead { id, index }));
     }
 }

@@ -52,7 +52,7 @@ impl Raft {
                         || !waits.sending && progress.may_send_entries(last_index, &self.config)
                         || has_snapshot && progress.owes_chunk()
                 }) || leadership.reads_may_begin(self.commit_index, last_index, waits)
-                    || leadership.may_tell_successor(last_index)
+                    || self.may_tell_successor()
             }
             _ => false,
         };
@@ -61,6 +61,7 @@ impl Raft {
             || !waits.own_disk && self.log.has_unwritten()
             || !self.early_messages.is_empty()
             || !self.messages.is_empty()
+            || !self.notices.is_empty()
             || !self.snapshot_chunks.is_empty()
             || !self.confirmed_reads.is_empty()
             || !self.aborted_reads.is_empty()
@@ -92,6 +93,7 @@ impl Raft {
         self.snapshot_chunks.clear();
         self.messages.clear();
         self.early_messages.clear();
+        self.notices.clear();
     }
 
     /// All of the outstanding `Ready` is on disk.
@@ -102,6 +104,7 @@ impl Raft {
             self.count_vote(self.config.id, true);
         }
         self.advance_commit();
+        self.commit_announced();
         // The members that a read round waited for may have been removed.
         self.confirm_read_round();
         self.notice_whole();

@@ -392,21 +392,27 @@ impl Raft {
     }
 
     /// Section 5.4.2: "only log entries from the leader's current term are committed by counting
-    /// replicas"; older ones are committed with them. This node's own disk is one more replica.
+    /// replicas"; older ones are committed with them. The holders of read leases must have them too.
     pub(super) fn advance_commit(&mut self) {
-        let RoleState::Leader(leadership) = &self.role else { return };
+        let of_holders = self.lease_holders().map(|id| self.match_index(id));
+        let index = of_holders.fold(self.replicated_index(), Index::min);
+        if index > self.commit_index && self.log.term_at(index) == Some(self.hard_state.term) {
+            self.commit_to(index);
+            self.tell_commit_to_holders();
+        }
+    }
+
+    /// At the leader: the newest entry on the disks of a majority. Its own disk is one more replica.
+    pub(super) fn replicated_index(&self) -> Index {
+        let RoleState::Leader(leadership) = &self.role else { return 0 };
         let durable_index = |id: NodeId| match leadership.progress.get(&id) {
             Some(progress) => progress.match_index,
             None => self.log.durable_index(),
         };
-        let indexes: Vec<Index> = self.membership().voters().map(durable_index).collect();
-        let index = majority_index(indexes);
-        if index > self.commit_index && self.log.term_at(index) == Some(self.hard_state.term) {
-            self.commit_to(index);
-        }
+        majority_index(self.membership().voters().map(durable_index).collect())
     }
 
-    fn commit_to(&mut self, index: Index) {
+    pub(super) fn commit_to(&mut self, index: Index) {
         if index <= self.commit_index {
             return;
         }

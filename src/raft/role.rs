@@ -1,6 +1,7 @@
 //! The role of a node, with the data that only this role has, and the transitions between roles. They
 //! are those of Figure 4 of the paper, with the pre-candidate of thesis 9.6 before the candidate.
 
+use super::granted_leases::Grants;
 use super::handover::Handover;
 use super::progress::Progress;
 use super::read::Reads;
@@ -46,6 +47,7 @@ pub struct Leadership {
     pub first_index: Index,
     pub reads: Reads,
     pub lease: ReadLease,
+    pub grants: Grants,
     pub heartbeat_elapsed_ticks: u32,
     pub quorum_elapsed_ticks: u32,
     /// Payload and overhead of the entries that are proposed and not yet committed.
@@ -97,6 +99,10 @@ impl Raft {
         if leader.is_some() {
             self.hurried_attempts = 0;
         }
+        if was_leader {
+            // Its own announcement says nothing about a second disk.
+            self.announced = Default::default();
+        }
         // A newer term alone does not restart the timer, or nodes that cannot win could hold back those
         // that can. Figure 2 restarts it only when a leader is heard or a vote is given. A leader had no
         // timer running, so it starts one now.
@@ -125,6 +131,7 @@ impl Raft {
             first_index: next_index,
             reads: Reads::default(),
             lease: ReadLease::default(),
+            grants: Grants::default(),
             heartbeat_elapsed_ticks: 0,
             quorum_elapsed_ticks: 0,
             uncommitted_bytes: 0,
@@ -138,6 +145,8 @@ impl Raft {
     }
 
     fn set_term(&mut self, term: Term, voted_for: Option<NodeId>) {
+        self.announced = Default::default();
+        self.held_lease = Default::default();
         self.heard_commit = self.heard_commit.min(self.commit_index);
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;

@@ -23,6 +23,7 @@ mod declared_users;
 mod error;
 mod handlers;
 mod housekeeping;
+mod leader_priority;
 mod leaving;
 mod memory_usage;
 mod observe;
@@ -64,6 +65,7 @@ use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::requests::ReplyTo;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
+use leader_priority::Priorities;
 use leaving::LeaveStage;
 use log::{info, warn};
 use observe::Records;
@@ -93,6 +95,7 @@ pub struct Server<D: Disk> {
     admission: Admission,
     pacing: Pacing,
     disk_speeds: DiskSpeeds,
+    priorities: Priorities,
     records: Records,
     /// The latest end of the present wait.
     wakes_at: Instant,
@@ -199,6 +202,7 @@ impl<D: Disk> Server<D> {
             rest: resting::Rest::new(now),
             wakes_at: now,
             waiting: abandoned::Waiting::default(),
+            priorities: Priorities::new(Tuning::default().leader_priority.of(&config.name)),
             config,
             replica,
             net,
@@ -222,6 +226,8 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
         self.stop_delay = tuning.stop_delay;
+        self.priorities.own = tuning.leader_priority.of(&self.config.name);
+        self.replica.inputs().share_read_leases(tuning.has_follower_leases);
         self.replica.keep_for_undo(tuning.undo_time);
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
@@ -406,7 +412,7 @@ impl<D: Disk> Server<D> {
     fn tick(&mut self, now: Instant) {
         self.replica.inputs().tick();
         self.peers.end_long_turns(&mut self.net, self.replica.node().raft().is_leader(), now);
-        self.report_sync_time(now);
+        self.report_to_leader(now);
         self.peers.tick(&mut self.net, now);
         self.peers.tell_status(&mut self.net, self.records.storage.space, now);
         self.drop_not_sent();

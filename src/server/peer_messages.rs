@@ -42,6 +42,7 @@ impl<D: Disk> Server<D> {
             }
             Message::HasListeners(has_listeners) => self.peers.note_listeners(from, has_listeners),
             Message::KnownMembers(members) => self.peers.note_known_members(from, members),
+            Message::LeaderPriority(priority) => self.receive_priority(from, priority, now),
             Message::LoadedScript { flushed_at_ms, text } => {
                 self.handlers
                     .redis
@@ -96,7 +97,7 @@ impl<D: Disk> Server<D> {
         Ok(())
     }
 
-    /// Whether to carry out nothing more for a peer's clients until it has taken some of their answers.
+    /// Whether to execute nothing more for a peer's clients until it has taken some of their answers.
     fn has_enough_for(&self, peer: NodeId) -> bool {
         let node = self.replica.node();
         let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);

@@ -5,11 +5,12 @@
 //! compares it with its own.
 
 use super::Server;
+use crate::node::Service;
 use crate::protocol::binary::message::Message;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use log::warn;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// A disk is judged by the median of so many syncs, which a large entry or a pause does not move.
@@ -30,6 +31,8 @@ pub(super) struct DiskSpeeds {
     syncs: VecDeque<Duration>,
     /// For each voter, the reports in a row that have shown a far faster disk.
     faster: BTreeMap<NodeId, u32>,
+    /// The voters whose last report has shown a far slower disk.
+    slower: BTreeSet<NodeId>,
     reported_at: Option<Instant>,
     transferred_at: Option<Instant>,
 }
@@ -53,9 +56,19 @@ impl DiskSpeeds {
         self.syncs.front().map(|newest| self.median().max(*newest))
     }
 
+    pub fn is_far_slower(&self, voter: NodeId) -> bool {
+        self.slower.contains(&voter)
+    }
+
     /// Returns whether the voter should lead instead of this node.
     fn note_report(&mut self, voter: NodeId, time: Duration) -> bool {
-        if self.median() < SLOW_SYNC.max(time * SPEED_FACTOR) {
+        let is_far_longer = |one, other: Duration| one >= SLOW_SYNC.max(other * SPEED_FACTOR);
+        if self.report().is_some_and(|own| is_far_longer(time, own)) {
+            self.slower.insert(voter);
+        } else {
+            self.slower.remove(&voter);
+        }
+        if !is_far_longer(self.median(), time) {
             self.faster.remove(&voter);
             return false;
         }
@@ -67,15 +80,19 @@ impl DiskSpeeds {
 
 impl<D: Disk> Server<D> {
     /// Once a tick.
-    pub(super) fn report_sync_time(&mut self, now: Instant) {
+    pub(super) fn report_to_leader(&mut self, now: Instant) {
         let (speeds, raft) = (&mut self.disk_speeds, self.replica.node().raft());
         if raft.is_leader() || speeds.reported_at.is_some_and(|at| now < at + REPORT_EVERY) {
             return;
         }
         speeds.reported_at = Some(now);
         speeds.faster.clear();
-        if let (Some(leader), Some(time), None) = (raft.leader(), speeds.report(), &self.stopping) {
-            self.peers.send_ahead(&mut self.net, leader, &Message::SyncTime(time), now);
+        let (Some(leader), None) = (raft.leader(), &self.stopping) else { return };
+        let priority = (self.service == Service::Serving).then_some(self.priorities.own);
+        let reports =
+            [speeds.report().map(Message::SyncTime), priority.map(Message::LeaderPriority)];
+        for report in reports.iter().flatten() {
+            self.peers.send_ahead(&mut self.net, leader, report, now);
         }
     }
 

@@ -66,6 +66,8 @@ impl<D: Disk> Server<D> {
     /// A leader hands over first, and what waits is answered, for as long as that may take.
     pub(super) fn begin_to_stop(&mut self, signal: i32, now: Instant) {
         notify("STOPPING=1");
+        // Writes would wait for the end of a lease that is not returned.
+        self.replica.inputs().share_read_leases(false);
         let why = signal_name(signal);
         if self.stop_delay.is_zero() {
             return self.withdraw_and_stop(why, now);

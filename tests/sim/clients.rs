@@ -478,19 +478,14 @@ impl World {
     fn answered(&mut self, id: usize, answer: Answer) {
         let asking = self.clients.clients[id].asking.take().expect("the client asks");
         let request = &asking.request;
-        let checked = self.judge.model.check(request, &answer).and_then(|index| match answer {
+        let floor = asking.floor + u64::from(request.is_write());
+        let checked = self.check_answer(request, &answer, floor).and_then(|index| match answer {
             Answer::Digest { digest, .. } => self.judge.check_digest(index, digest).map(|()| index),
             _ => Ok(index),
         });
         let index = checked.unwrap_or_else(|wrong| {
-            panic!("client {id} asked {request:?} and was told {answer:?}, but {wrong}")
+            panic!("linearizability: client {id} asked {request:?} and was told {answer:?}, but {wrong}")
         });
-        let floor = asking.floor + u64::from(request.is_write());
-        assert!(
-            index >= floor,
-            "linearizability: {request:?} of client {id} began when {} was answered, and {answer:?}",
-            asking.floor
-        );
         let lost = [Refusal::UnknownSession, Refusal::StaleSequence].map(Outcome::Refused);
         if let Answer::Written { outcome, .. } = &answer {
             assert!(!lost.contains(outcome), "the session of client {id} is lost: {answer:?}");

@@ -176,6 +176,9 @@ impl Judge {
         let (newest, _) = self.electorates.newest_in(&view.memory).expect("it was founded");
         let before = view.members_before.filter(|before| *before != newest && newest.0 > at.0);
         let mut counts = Vec::new();
+        // A follower counts by the members of the announcement, whatever has followed that in its log.
+        let announced = self.electorates.newest_in(&view.memory[..at.0 as usize]).map(|it| it.0);
+        let before = if view.leads.is_none() { announced } else { before };
         for members_at in std::iter::once(newest).chain(before) {
             let membership = &self.electorates.known[&members_at];
             let copies = membership.voters().filter(|id| self.has_on_disk(*id, at)).count();

@@ -90,6 +90,8 @@ faults! {
     ClockJumped: "wall clock set to another time",
     KeyExpired: "seen: a key expires",
     LeaseRead: "seen: a read without a round, by a read lease",
+    FollowerHoldsLease: "seen: a follower holds a read lease",
+    FollowerCommits: "seen: a follower commits before its leader",
     LeaseRenewed: "seen: a lease is renewed",
     LeaseEnded: "seen: a lease ends, because nobody renews it",
     StampBehind: "seen: a stamp behind the time of the log",
@@ -321,6 +323,10 @@ pub struct Swarm {
     pub waiting: f64,
     /// Most processes have this option. Never beside a liar, whose TimeoutNow would break promises.
     pub lease_reads: bool,
+    /// Only together with `lease_reads`.
+    pub follower_leases: bool,
+    /// The chance that a leader's flush lets followers commit its entries.
+    pub announcing: f64,
     pub liar: Option<Liar>,
 }
 
@@ -442,6 +448,8 @@ impl Swarm {
             copies: true,
             waiting: [0.0, 0.3, 0.9][rng.usize(0..3)],
             lease_reads: rng.bool(),
+            follower_leases: rng.clone().u8(..3) > 0,
+            announcing: [0.0, 0.3, 1.0, 1.0][rng.clone().fork().usize(..4)],
             liar: Liar::draw(&mut rng.clone().fork(), nodes),
         };
         swarm.lease_reads &= swarm.liar.is_none();

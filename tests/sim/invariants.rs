@@ -277,7 +277,7 @@ impl Judge {
     fn look_at_commit(&mut self, id: NodeId, raft: &Raft) {
         let (before, commit) = (self.views[&id].commit, raft.commit_index());
         assert!(commit >= before, "node {id:x} goes back from commit index {before}");
-        // The leader is the first to know of a commit. It may have stepped down in the same turn.
+        // A leader that is the first to know of a commit may have stepped down in the same turn.
         let term_of_newest = raft.log().term_at(commit).expect("what is committed is in the log");
         if commit > self.committed() {
             let is_own =

@@ -149,7 +149,7 @@ impl World {
             self.trace.tell(self.now, || format!("{from} -> {to} is lost"));
             return self.faults.add(Fault::MessageLost);
         }
-        let is_bound = self.swarm.ordered || !matches!(message, PeerMessage::Raft(_));
+        let is_bound = self.swarm.ordered || !message.is_of_raft();
         let bytes: Rc<[u8]> = bytes.into();
         self.carry(from, addressee, is_bound.then_some(conn), bytes.clone());
         if !is_bound && self.network.rng.f64() < self.swarm.duplication {

@@ -163,7 +163,7 @@ impl World {
     }
 
     pub fn pipeline_hears(&mut self, ticket: Ticket, heard: Heard) {
-        let Some(sent) = self.pipeline.sent.get_mut(&ticket) else { return };
+        let Some(sent) = self.pipeline.sent.get(&ticket) else { return };
         match (heard, &sent.request) {
             (Heard::Answer(Answer::Failed(failure)), _) if failure.code.outcome_is_unknown() => {
                 // A change of the leader or a lost connection alone leaves no outcome unknown.
@@ -177,14 +177,9 @@ impl World {
             }
             (Heard::Answer(Answer::Failed(_)), _) => {}
             (Heard::Answer(answer), request) => {
-                let index = self.judge.model.check(request, &answer);
+                let index = self.check_answer(request, &answer, sent.floor);
                 let index = index.unwrap_or_else(|wrong| panic!("{answer:?} is wrong: {wrong}"));
-                assert!(
-                    index >= sent.floor,
-                    "{answer:?} is older than {}, in a pipeline",
-                    sent.floor
-                );
-                sent.place = Some(index);
+                self.pipeline.sent.entry(ticket).and_modify(|sent| sent.place = Some(index));
                 self.clients.was_told(index);
                 let sent = &self.pipeline.sent;
                 assert!(self.pipeline.is_in_order(), "requests of one connection: {sent:?}");

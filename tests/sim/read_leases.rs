@@ -3,12 +3,14 @@
 //! has the option, and how long its promises are.
 //!
 //! A stale read needs a client at the right node at the right moment. So the rule that is checked is
-//! stricter: no node has a lease once another has been elected in a later term.
+//! stricter: no node has a lease once another has been elected in a later term, and the log of a node
+//! with a lease has every committed entry.
 
 use super::faults::{Fault, Swarm};
 use super::world::{Ending, Event, Input, MS, Micros, Number, SECOND, World};
+use raftkv::kv::{Answer, Request};
 use raftkv::node::Node;
-use raftkv::raft::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
+use raftkv::raft::{CLOCK_DRIFT_PERCENT_MAX, Index, PROMISE_MAX};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -62,6 +64,9 @@ impl World {
         if self.swarm.lease_reads && self.rng.u32(0..PROCESSES_PER_ONE_WITHOUT) > 0 {
             let promises = [PROMISE_MAX / 5, PROMISE_MAX / 2, PROMISE_MAX, PROMISE_MAX];
             node.enable_lease_reads(promises[self.rng.usize(0..promises.len())]);
+            if self.swarm.follower_leases && self.rng.u32(0..PROCESSES_PER_ONE_WITHOUT) > 0 {
+                node.enable_follower_leases();
+            }
         }
     }
 
@@ -97,19 +102,50 @@ impl World {
         if !self.swarm.lease_reads || !self.judges_read_leases {
             return;
         }
-        let newest = self.judge.newest_term_led();
+        let (newest, committed) = (self.judge.newest_term_led(), self.judge.committed());
         for id in self.ids() {
             let Some(process) = self.process_ref(id) else { continue };
             let node = process.replica.node();
-            let term = node.raft().term();
+            let (raft, has_read) = (node.raft(), node.tally().lease_reads > 0);
+            if !raft.has_read_lease_at(self.clock(id)) {
+                continue;
+            }
+            let (term, last, is_leader) = (raft.term(), raft.log().last().index, raft.is_leader());
             assert!(
-                term >= newest || !node.raft().has_read_lease_at(self.clock(id)),
+                term >= newest,
                 "stale reads: node {id} has a lease in term {term}, and term {newest} has a leader"
             );
-            if node.tally().lease_reads > 0 && !self.faults.has(Fault::LeaseRead) {
-                self.faults.add(Fault::LeaseRead);
+            assert!(
+                last >= committed,
+                "stale reads: node {id} has a lease without entry {committed}"
+            );
+            for (is_seen, fault) in
+                [(has_read, Fault::LeaseRead), (!is_leader, Fault::FollowerHoldsLease)]
+            {
+                if is_seen && !self.faults.has(fault) {
+                    self.faults.add(fault);
+                }
             }
         }
+    }
+
+    /// Checks an answer against the log, and returns its index. With a lease, a read of named keys may
+    /// come from a state before `floor`. Then it must be the answer of that state too.
+    pub fn check_answer(
+        &self,
+        request: &Request,
+        answer: &Answer,
+        floor: Index,
+    ) -> Result<Index, String> {
+        let (own, mut later) = (self.judge.model.check(request, answer)?, answer.clone());
+        match &mut later {
+            _ if own >= floor => return Ok(own),
+            Answer::Value { index, .. } | Answer::Found { index, .. } if self.swarm.lease_reads => {
+                *index = floor;
+            }
+            _ => return Err(format!("{floor} was answered before it began")),
+        }
+        self.judge.model.check(request, &later).map(|_| own)
     }
 }
 

@@ -260,8 +260,7 @@ impl World {
     fn flush(&mut self, id: Number, ticked: bool) {
         self.look(id);
         let wanted = self.waits(ticked);
-        let may_overlap = self.rng.bool();
-        self.process(id).expect("it is its turn").replica.inputs().overlap_read_rounds(may_overlap);
+        self.pace(id);
         if self.crashes_at(id, CrashPoint::BeforeFlush, |process| process.replica.has_work()) {
             self.faults.add(Fault::CrashBeforeFlush);
             let ending = self.any_ending();
@@ -318,6 +317,17 @@ impl World {
         }
     }
 
+    /// Decides by chance what a server does only if the others are distant.
+    fn pace(&mut self, id: Number) {
+        let may_overlap = self.rng.bool();
+        let announces = self.rng.clone().f64() < self.swarm.announcing && self.swarm.liar.is_none();
+        let node = self.process(id).expect("it is its turn").replica.inputs();
+        node.overlap_read_rounds(may_overlap);
+        if announces {
+            node.announce_all();
+        }
+    }
+
     /// Decides by chance what the server leaves for a later turn, but for one tick at most.
     fn waits(&mut self, ticked: bool) -> Waits {
         if ticked || self.rng.f64() >= self.swarm.waiting {
@@ -361,6 +371,9 @@ impl World {
         let raft = process.replica.node().raft();
         if raft.is_leader() && raft.commit_index() > raft.log().durable_index() {
             self.faults.add(Fault::CommitAheadOfOwnDisk);
+        }
+        if !raft.is_leader() && raft.commit_index() > self.judge.committed() {
+            self.faults.add(Fault::FollowerCommits);
         }
         self.judge.flushed(me, &process.replica, is_struck, gave_up);
         for (to, message) in &outgoing.messages {

@@ -30,6 +30,7 @@ pub struct Mixed {
     /// They are sent together, so one wait covers all their writes. Otherwise each write has its own.
     pub is_batched: bool,
     pub placement: Placement,
+    pub write_percent: u8,
 }
 
 /// Where a client connects, and the round trip that it adds to each request. It sleeps for that time,
@@ -83,7 +84,7 @@ pub fn send(
     };
     let (batch, depth) = if load.is_batched { (load.depth, 1) } else { (1, load.depth) };
     let (value, until) = ("v".repeat(value_bytes), Instant::now() + round);
-    let plan = &Plan { batch, depth, waits, value, until };
+    let plan = &Plan { batch, depth, waits, value, until, write_percent: load.write_percent };
     let results = std::thread::scope(|scope| {
         let start = |(redis, trip)| scope.spawn(move || plan.run(redis, trip));
         let clients: Vec<_> = connections.into_iter().map(start).collect();
@@ -106,13 +107,15 @@ struct Plan {
     waits: &'static [&'static str],
     value: String,
     until: Instant,
+    write_percent: u8,
 }
 
 impl Plan {
     fn next_batch(&self) -> Vec<Words> {
         let (mut commands, mut has_write) = (Vec::new(), false);
         for _ in 0..self.batch {
-            let (number, is_write) = (fastrand::u64(..KEYS_PER_TYPE * TYPES), fastrand::bool());
+            let number = fastrand::u64(..KEYS_PER_TYPE * TYPES);
+            let is_write = fastrand::u8(..100) < self.write_percent;
             has_write |= is_write;
             commands.push(match is_write {
                 true => write(number, fastrand::u64(..1 << 32), &self.value),

@@ -143,15 +143,34 @@ fn deployed() -> Vec<Row> {
     let rows = |(prefix, safety)| {
         MIXED.map(|(name, clients, depth, is_batched, placement)| Row {
             name: format!("{prefix}-{name}"),
-            load: Load::Mixed(Mixed { clients, depth, is_batched, placement }),
+            load: Load::Mixed(Mixed { clients, depth, is_batched, placement, write_percent: 50 }),
             peer: Kind::Redis,
             setup: Setup { round_trip, nodes: Some(3), safety, ..Setup::default() },
         })
+    };
+    let mostly_reads = Row {
+        name: "waitaof-zones-64-leases".to_owned(),
+        load: Load::Mixed(Mixed {
+            clients: 64,
+            depth: 1,
+            is_batched: false,
+            placement: Placement::Zones,
+            write_percent: 10,
+        }),
+        peer: Kind::Redis,
+        setup: Setup {
+            flags: &["--lease-reads", "all"],
+            round_trip,
+            nodes: Some(3),
+            safety: Safety::Replicated,
+            ..Setup::default()
+        },
     };
     [("waitaof", Safety::Replicated), ("everysec", Safety::EverySecond)]
         .map(rows)
         .into_iter()
         .flatten()
+        .chain([mostly_reads])
         .collect()
 }
 

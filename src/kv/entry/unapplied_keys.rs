@@ -46,6 +46,13 @@ impl UnappliedKeys {
         }
     }
 
+    /// No entry after this one has been added yet.
+    pub fn add(&mut self, name: &[u8], index: Index) {
+        let hash = xxh3_64(name);
+        self.names.insert(hash, index);
+        self.order.push_back((index, hash));
+    }
+
     /// Returns false if the entry may change keys that it does not name, or the rules for scripts.
     pub fn note(&mut self, entry: &Entry) -> bool {
         let command = Envelope::command_in(&entry.payload);
@@ -62,11 +69,7 @@ impl UnappliedKeys {
         }
         let mut names_all = true;
         let mut visit = |key: UsedKey<'_>| match key {
-            UsedKey::Named(name) => {
-                let hash = xxh3_64(name);
-                self.names.insert(hash, entry.index);
-                self.order.push_back((entry.index, hash));
-            }
+            UsedKey::Named(name) => self.add(name, entry.index),
             UsedKey::Values(..) | UsedKey::Any => names_all = false,
         };
         match Command::decode(command) {
@@ -84,6 +87,29 @@ impl UnappliedKeys {
             Ok(Command::Users(_) | Command::Lease(_)) | Err(_) => return false,
         }
         names_all
+    }
+}
+
+impl Request {
+    /// Whether the reply to this read depends on nothing but named keys, of which all pass the test.
+    pub(crate) fn reads_only(&self, passes: &dyn Fn(&[u8]) -> bool) -> bool {
+        let op = match self {
+            Request::Get { key } => return passes(key),
+            Request::Read(op) if !op.is_search() => op,
+            _ => return false,
+        };
+        // Counts, digests, barriers and etcd's ranges, which report the store's revision, name no key.
+        let mut keys = Vec::new();
+        if let Some((_, command)) = op.command() {
+            let mut searches = false;
+            command.visit_keys(&mut |key| searches |= !matches!(key, UsedKey::Named(_)));
+            if !searches {
+                keys = command.keys();
+            }
+        } else {
+            op.step().op.for_each_key(|used| keys.push(used.key));
+        }
+        !keys.is_empty() && keys.into_iter().all(passes)
     }
 }
 

@@ -221,6 +221,10 @@ impl<'a> Eviction<'a> {
         Ok(Eviction(keys))
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
+        self.0.iter().map(|(_, key, _)| *key)
+    }
+
     pub(in crate::kv) fn apply(&self, store: &mut Store, at: Index) -> i64 {
         let mut evicted = 0;
         for &(db, key, modified) in &self.0 {

@@ -4,6 +4,7 @@
 //! caller, and the later requests of its client wait behind it (`scripts.rs`). A read waits for the
 //! proof that this node still leads (`node/reads/`).
 
+pub(super) mod announcing;
 pub(super) mod fences;
 mod lowering;
 pub(super) mod pending_writes;
@@ -143,6 +144,8 @@ impl Node {
         self.count_leases_anew();
         self.track_expiry_anew();
         self.reads.floor = 0;
+        self.reads.client_floors.clear();
+        self.announcing = Default::default();
         self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();

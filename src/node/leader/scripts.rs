@@ -332,7 +332,7 @@ impl Node {
     }
 
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed
-    /// one.
+    /// one. The script has seen the whole log, so it has missed no write that a follower has committed.
     pub(crate) fn read_for_script(&mut self, ticket: Ticket, read: Request, after: Index) {
         let origin = self.client_origin(ticket);
         // The script has seen only a part of the keys.

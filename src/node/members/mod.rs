@@ -143,6 +143,13 @@ impl Node {
             && self.members_and_cluster().1.transfer_leadership(Some(voter)).is_ok()
     }
 
+    /// Whether this voter would take over within an election timeout. A distant one always lags.
+    pub(crate) fn could_transfer_to(&self, voter: NodeId) -> bool {
+        !self.raft.is_handing_over()
+            && self.raft.has_caught_up(voter)
+            && transfer::may_lead(voter, &self.raft, &self.peers)
+    }
+
     pub(super) fn accept_first_entry(&mut self, first: Rc<Membership>) {
         bootstrap::accept_first_entry(first, &mut self.raft);
     }

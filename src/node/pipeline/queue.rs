@@ -47,15 +47,24 @@ pub(super) enum State {
     Sent(Attempt),
     /// The leader may never answer, so only the log tells the outcome (`recovery.rs`).
     InDoubt(Attempt),
-    /// The read waits until this node has applied the index that the leader names for it (`reads.rs`).
-    AwaitsIndex {
-        names_due_keys: bool,
-    },
+    /// The read waits until this node's state is new enough (`reads.rs`).
+    AwaitsIndex(ReadProof),
     /// The write is answered. Its slot stays between the reads around it until its entry is applied.
     AwaitsApply {
         index: Index,
         term: Term,
     },
+}
+
+/// How a follower knows that its state is new enough for a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadProof {
+    /// The leader names an index.
+    Question,
+    /// Like `Question`, but the leader first removes the due keys of the read.
+    Removal,
+    /// The state was new enough when the read came, so it waits only for its client's earlier requests.
+    Lease,
 }
 
 #[derive(Debug)]
@@ -101,13 +110,20 @@ impl Slot {
 
     #[inline]
     pub fn is_local_read(&self) -> bool {
-        matches!(self.state, State::AwaitsIndex { .. })
+        matches!(self.state, State::AwaitsIndex(_))
+    }
+
+    /// Whether it is a local read that still waits for the leader, or for entries.
+    #[inline]
+    pub fn lacks_index(&self, fresh_below: u64) -> bool {
+        matches!(self.state, State::AwaitsIndex(ReadProof::Question | ReadProof::Removal))
+            && self.id >= fresh_below
     }
 
     /// Whether the request has reached a leader, so that answers and entries may name its id.
     #[inline]
     fn has_left(&self) -> bool {
-        !matches!(self.state, State::Unsent | State::AwaitsIndex { .. })
+        !matches!(self.state, State::Unsent | State::AwaitsIndex(_))
     }
 }
 
@@ -131,7 +147,7 @@ impl Counts {
             State::Sent(_) if slot.submission.reads_state() => &mut self.sent_reads,
             State::Sent(_) => &mut self.sent_writes,
             State::InDoubt(_) => &mut self.in_doubt,
-            State::AwaitsIndex { .. } => &mut self.local_reads,
+            State::AwaitsIndex(_) => &mut self.local_reads,
             State::AwaitsApply { .. } => &mut self.answered,
         }
     }
@@ -451,8 +467,8 @@ impl Pipeline {
     pub fn next_readable(&self, from: usize, state: Freshness) -> Option<usize> {
         for at in from..self.slots.len() {
             match self.slots[at].state {
-                State::AwaitsIndex { .. } => {
-                    return (self.slots[at].id < state.fresh_below).then_some(at);
+                State::AwaitsIndex(_) => {
+                    return (!self.slots[at].lacks_index(state.fresh_below)).then_some(at);
                 }
                 State::AwaitsApply { index, .. } if index <= state.applied => {}
                 State::Unsent => break,
@@ -486,7 +502,7 @@ impl Pipeline {
         let mut from = 0;
         while let Some(at) = self.next_readable(from, state) {
             self.slots[at].id = id;
-            self.slots[at].state = State::AwaitsIndex { names_due_keys: true };
+            self.slots[at].state = State::AwaitsIndex(ReadProof::Removal);
             from = at + 1;
         }
     }

@@ -10,6 +10,8 @@
 //! another leader meanwhile. If the leader and this node are a majority, that is the whole proof, and
 //! the leader needs to ask nobody ([`Raft::read_index_for`](crate::raft::Raft::read_index_for)).
 //!
+//! With a read lease, the node asks only for the reads whose keys an unapplied entry may change.
+//!
 //! In an ordered queue, the writes go to the leader at once. A read must see the earlier ones and none
 //! of the later ones. So it waits until the earlier writes are applied, and is then executed at the
 //! first of two moments:
@@ -26,7 +28,7 @@
 //! the reads before a write to the leader, in one message per client and turn.
 
 use super::not_read;
-use super::queue::{Freshness, Slot, State};
+use super::queue::{Freshness, ReadProof, Slot, State};
 use super::route::{Leadership, ReadMode, Route};
 use super::table::Overdue;
 use crate::kv::{Answer, Failure, FailureCode, READ_KEYS_MAX, ReadOp, Request, UsedKey};
@@ -146,7 +148,16 @@ impl Announcement {
 impl Node {
     #[inline]
     pub(super) fn begin_local_read(&mut self, client: u64, request: Submitted) {
-        let slot = self.slot_for(request, State::AwaitsIndex { names_due_keys: false });
+        // A barrier also follows what the leader has sent beside its log, such as loaded scripts.
+        if request
+            .submission
+            .request()
+            .is_some_and(|it| !it.is_barrier() && self.admit_lease_read(it))
+        {
+            let slot = self.slot_for(request, State::AwaitsIndex(ReadProof::Lease));
+            return self.pipelines.put_ready(client, slot);
+        }
+        let slot = self.slot_for(request, State::AwaitsIndex(ReadProof::Question));
         self.read_indexes.note_read(slot.id, client);
         self.pipelines.put(client, slot);
     }
@@ -182,8 +193,7 @@ impl Node {
         self.read_indexes.with_due_keys.retain(|client| {
             let (before, slots) =
                 (reads.len(), self.pipelines.of(*client).map(|queue| queue.slots()));
-            let has_met =
-                |it: &&Slot| matches!(it.state, State::AwaitsIndex { names_due_keys: true });
+            let has_met = |it: &&Slot| matches!(it.state, State::AwaitsIndex(ReadProof::Removal));
             reads.extend(
                 slots
                     .into_iter()
@@ -230,10 +240,9 @@ impl Node {
 
     /// Answers the reads below this id that lack their index.
     fn fail_stale_reads(&mut self, end: u64, failure: &Failure) {
-        let stale = self.read_indexes.fresh_below..end;
+        let fresh_below = self.read_indexes.fresh_below;
         self.read_indexes.stale.retain(|(id, _)| *id >= end);
-        let reads =
-            self.pipelines.extract(&|slot| slot.is_local_read() && stale.contains(&slot.id));
+        let reads = self.pipelines.extract(&|slot| slot.lacks_index(fresh_below) && slot.id < end);
         self.fail_all(reads, failure);
     }
 
@@ -259,7 +268,7 @@ impl Node {
         }
     }
 
-    /// How often reads were carried out here, and whether fewer wait now than there were the last time.
+    /// How often reads were executed here, and whether fewer wait now than there were the last time.
     /// Then the clients that were just answered may ask again soon, and one question is enough for all.
     pub fn read_rounds(&self) -> (u64, bool) {
         let ReadIndexes { rounds, of_round, .. } = self.read_indexes;
@@ -369,7 +378,7 @@ impl Node {
             && let Some(queue) = self.pipelines.of(client)
             && queue.counts().local_reads > 0
             && let Some(read) = queue.next_readable(0, state).map(|at| &queue.slots()[at])
-            && matches!(read.state, State::AwaitsIndex { names_due_keys: false })
+            && !matches!(read.state, State::AwaitsIndex(ReadProof::Removal))
             && self.find_due_keys(read.submission.request()).is_some()
         {
             let id = self.next_id();

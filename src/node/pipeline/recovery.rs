@@ -129,7 +129,13 @@ impl Node {
             && let Ok(outcome) = envelope.script_outcome()
             && let Some(attempt) = self.pipelines.attempt_mut(envelope.id)
         {
-            attempt.logged = Some(Box::new(Answer::Written { outcome, index, leader }));
+            let answer = Answer::Written { outcome, index, leader };
+            // The leader announces no script whose messages it has yet to send.
+            if index <= self.raft.announced_index() {
+                self.end_forward(envelope.id, answer);
+            } else {
+                attempt.logged = Some(Box::new(answer));
+            }
         }
     }
 

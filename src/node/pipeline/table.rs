@@ -170,6 +170,13 @@ impl Pipelines {
         self.queues[key].put(slot, &mut self.totals);
     }
 
+    /// Like `put`, but the request needs no further event to go on.
+    pub(super) fn put_ready(&mut self, client: u64, slot: Slot) {
+        let key = self.key_or_new(client);
+        self.queues[key].put(slot, &mut self.totals);
+        self.wake(key);
+    }
+
     /// Puts the writes of a deposed leader between its reads. One by one, each would move half a queue.
     pub fn merge_returned_writes(&mut self) {
         for (client, slot) in std::mem::take(&mut self.returned_writes) {
@@ -270,7 +277,7 @@ impl Pipelines {
                 && let Some(read) = slots.iter().find(|it| it.is_local_read())
             {
                 overdue.has_reads |= is_late(&read);
-                if read.id >= fresh_below {
+                if read.lacks_index(fresh_below) {
                     let earliest = overdue.stale_read_deadline_ticks.get_or_insert(u64::MAX);
                     *earliest = read.deadline_ticks.min(*earliest);
                 }

@@ -77,7 +77,7 @@ impl Driver {
             Route::Leader { reads, .. }
                 if reads != ReadMode::AtLeader && submission.reads_state() =>
             {
-                ("ask", State::AwaitsIndex { names_due_keys: false })
+                ("ask", State::AwaitsIndex(super::queue::ReadProof::Question))
             }
             Route::Leader { to, .. } => {
                 ("send", State::Sent(Attempt { to, trace: Trace::Envelope, logged: None }))

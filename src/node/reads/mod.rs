@@ -1,6 +1,7 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
 mod commands;
+mod conflicts;
 mod stale;
 
 use super::answers::{failure, incomplete, no_memory_for_reply, overloaded};
@@ -14,7 +15,7 @@ use crate::node::pipeline::{RequestKind, Trace};
 use crate::raft::Term;
 use crate::raft::{self, Index, ReadId, number};
 use commands::{LongCommands, Unfinished};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
 /// the next turn. The last search may exceed the limit by its own cost.
@@ -39,12 +40,14 @@ pub(in crate::node) struct Reads {
     /// At the leader: the newest entry that a held read, or a read of due keys, waits for. Later reads
     /// wait for it too, because they may be the same client's, and must not see an older state.
     pub floor: Index,
+    /// Like `floor`, but for single clients. With a lease, the reads of others need not wait so long.
+    pub client_floors: BTreeMap<u64, Index>,
+    pub conflicts: conflicts::Conflicts,
     pub commands: LongCommands,
     /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.
     pub starved: LongCommands,
     /// Replies that the caller has yet to take, together with their failures.
-    pub streamed:
-        std::collections::BTreeMap<crate::node::Ticket, Box<crate::kv::redis::StreamedReply>>,
+    pub streamed: BTreeMap<crate::node::Ticket, Box<crate::kv::redis::StreamedReply>>,
     /// The hits and misses of this node's clients' commands, until the caller takes them.
     pub lookups: std::cell::Cell<(u64, u64)>,
     /// Steps that all searches together have taken.
@@ -157,11 +160,27 @@ impl Node {
             Routing::Forward { after, client } => (after, Some(client)),
             Routing::Redirect => (0, None),
         };
-        self.begin_read(origin, request, after.max(self.reads.floor), client)
+        let announced = self.announced_entry_for(&request, client);
+        self.begin_read(origin, request, after.max(self.reads.floor).max(announced), client)
     }
 
-    /// Begins a read. It sees the state after the newest committed entry, and after its client's earlier
-    /// writes. The node carries it out when exactly that much is applied, so it sees nothing that its
+    /// The entry that a read waits for because a follower may have acknowledged it. Peers and clients of
+    /// the binary protocol see the index of an answer, so they wait whatever their keys are.
+    #[inline]
+    fn announced_entry_for(&mut self, request: &Request, client: Option<u64>) -> Index {
+        let announced = self.raft.announced_index();
+        if announced <= self.raft.commit_index() {
+            return 0;
+        }
+        let Some(client) = client.filter(|_| self.raft.has_lease_reads()) else { return announced };
+        if self.reads.conflicts.affect(request, announced, &self.raft, &self.machine) {
+            self.reads.client_floors.insert(client, announced);
+        }
+        self.reads.client_floors.get(&client).copied().unwrap_or(0)
+    }
+
+    /// Begins a read. It sees the state after the newest committed entry, and after the entry
+    /// `after`. The node carries it out when exactly that much is applied, so it sees nothing that its
     /// client writes later. The answer waits until this node has proved that it still led after the read
     /// arrived, which a read lease does at once. Returns the length in bytes of the requested value.
     pub(in crate::node) fn begin_read(
@@ -176,7 +195,7 @@ impl Node {
             return 0;
         }
         let id = self.next_id();
-        let Some(read_index) = self.raft.read_index() else {
+        let Some(first_index) = self.raft.first_own_index() else {
             self.fail_not_leader(origin);
             return 0;
         };
@@ -186,7 +205,7 @@ impl Node {
         let value_bytes = self.value_bytes(&request);
         // Writes that its client made under an earlier leader may be missing from this log.
         let last_index = self.raft.log().last().index;
-        let index = read_index.max(after.min(last_index));
+        let index = first_index.max(self.raft.commit_index()).max(after.min(last_index));
         let is_applied = index == self.machine.applied();
         let found = if is_applied { self.carry_out_read(origin, &request, id) } else { None };
         let (wanted, request) = match found {

@@ -13,6 +13,7 @@ pub mod frame;
 pub mod hello;
 mod limits;
 pub(crate) mod message;
+mod notice;
 pub mod peer;
 pub mod proof;
 pub(crate) mod scripts;

@@ -6,7 +6,7 @@
 
 use super::client::{answer_kind, put_answer_body, read_answer};
 use super::hello::{put_standing, read_standing};
-use super::{MessageKind, forward};
+use super::{MessageKind, forward, notice};
 use crate::node::{Applicant, DiskSpace, NodeMessage};
 use crate::protocol::redis::CHANNEL_BYTES_MAX;
 use crate::raft::payload::{
@@ -36,6 +36,7 @@ const ACCEPTED: u8 = 1;
 pub(crate) fn put_message(message: &NodeMessage, out: &mut Vec<u8>) {
     match message {
         NodeMessage::Raft(message) => put_raft(out, message),
+        NodeMessage::Notice { term, notice } => notice::put(*term, notice, out),
         NodeMessage::Forward(request) => forward::put(request, out),
         NodeMessage::ForwardReply { id, answer } => {
             put_u8(out, MessageKind::ForwardReply as u8);
@@ -97,7 +98,7 @@ fn put_numbers(out: &mut Vec<u8>, kind: MessageKind, numbers: &[u64]) {
 }
 
 /// It is rounded down, which only shortens a read lease.
-fn micros(time: &Duration) -> u64 {
+pub(super) fn micros(time: &Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -460,12 +461,12 @@ fn read_append_outcome(reader: &mut Reader<'_>) -> Result<AppendOutcome, Malform
     }
 }
 
-fn number(reader: &mut Reader<'_>, what: &'static str) -> Result<u64, Malformed> {
+pub(super) fn number(reader: &mut Reader<'_>, what: &'static str) -> Result<u64, Malformed> {
     let value = reader.u64(what)?;
     if value <= NUMBER_MAX { Ok(value) } else { Err(Malformed(what)) }
 }
 
-fn term_of_message(reader: &mut Reader<'_>) -> Result<Term, Malformed> {
+pub(super) fn term_of_message(reader: &mut Reader<'_>) -> Result<Term, Malformed> {
     match number(reader, "term")? {
         0 => Err(Malformed("term: 0 is before any election")),
         term => Ok(term),

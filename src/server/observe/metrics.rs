@@ -145,7 +145,8 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_blocked_clients", help, view.handlers.redis.blocking.blocked_clients());
     let help = "Writes that this node, leading, has put into the log.";
     out.counter("raftkv_proposals_total", help, tally.proposals);
-    let help = "Reads that this node, leading, has begun to confirm. Pipelined GETs may be one.";
+    let help =
+        "Reads that this node has begun as the leader or by its lease. Pipelined GETs may be one.";
     out.counter("raftkv_reads_total", help, tally.reads);
     let help = "Those of them that needed no round trip, because of --lease-reads.";
     out.counter("raftkv_lease_reads_total", help, tally.lease_reads);

@@ -138,7 +138,7 @@ impl GroupCommit {
     }
 
     /// The round trip to the followers that commit, if it is long enough for groups to overlap.
-    fn distance(&self) -> Option<Duration> {
+    pub fn distance(&self) -> Option<Duration> {
         self.groups.distance(self.syncs.get())
     }
 

@@ -42,6 +42,7 @@ impl Pacing {
         let mut wanted = self.writes.wanted(node.raft(), node.tally().reads, now);
         // No entry can join the group while a script waits for it.
         wanted.sending &= !node.defers_writes();
+        wanted.own_disk &= !node.plan_announcement(self.writes.distance().is_some());
         wanted
     }
 

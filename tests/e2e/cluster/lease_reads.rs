@@ -50,6 +50,23 @@ fn a_paused_leader_does_not_answer_from_its_old_lease() {
 }
 
 #[test]
+fn a_paused_follower_does_not_answer_from_its_old_lease() {
+    let cluster = Cluster::start(3, &["--lease-reads", "all", "--election", "2s"]);
+    let leader = cluster.await_leader();
+    let (holder, mut writer) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+    assert_eq!(writer.ask("SET k 1"), "+OK");
+    await_lease(&cluster, holder, "k", "1");
+    let mut reader = Resp::connect(&cluster, holder);
+    assert_eq!(reader.ask("GET k"), "1");
+    cluster.pause(holder);
+    await_condition("the pause", || is_stopped(&cluster, holder));
+    assert_eq!(writer.ask("SET k 2"), "+OK");
+    reader.send_line("GET k");
+    cluster.resume(holder);
+    assert_eq!(reader.hear(), "2");
+}
+
+#[test]
 fn the_next_leader_has_a_lease_after_a_stop_and_after_a_kill() {
     let mut cluster = Cluster::start(3, &[&QUICK[..], &ON].concat());
     let first = cluster.await_leader();

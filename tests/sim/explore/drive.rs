@@ -1,7 +1,7 @@
 //! What each input does to a replica that runs, and what the replica then says.
 
 use super::mail::{Content, Letter, Mail};
-use super::replicas::{ELECTION_TICKS, Heard, Input, name, write_of};
+use super::replicas::{ELECTION_TICKS, Heard, Input, Notices, name, write_of};
 use crate::support::mem_disk::MemDisk;
 use raftkv::kv::{Answer, MemberRequest, Request};
 use raftkv::node::{Applicant, DiskSpace, Peer, PeerMessage, Routing, Ticket};
@@ -21,7 +21,12 @@ pub struct Said {
     pub later: Vec<(NodeId, PeerMessage)>,
     pub answers: Vec<(Ticket, Answer)>,
 }
-pub fn take_in(replica: &mut Replica<MemDisk>, input: Input, mail: &Mail) -> Said {
+pub fn take_in(
+    replica: &mut Replica<MemDisk>,
+    input: Input,
+    mail: &Mail,
+    notices: Notices,
+) -> Said {
     let ask = |replica: &mut Replica<MemDisk>, ticket, request| {
         replica.inputs().request(ticket, request, Routing::Redirect);
     };
@@ -48,6 +53,9 @@ pub fn take_in(replica: &mut Replica<MemDisk>, input: Input, mail: &Mail) -> Sai
         Input::Write(number) => {
             let command = write_of(number).into();
             ask(replica, number.into(), Request::Write { command });
+            if notices != Notices::None {
+                replica.inputs().announce_all();
+            }
         }
         Input::Read(after) => ask(replica, READS + after, Request::Get { key: b"k"[..].into() }),
         Input::Add(id) => {

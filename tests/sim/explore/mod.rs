@@ -48,6 +48,7 @@
 //!
 //! - A read or a lost disk at a node in an older term, after a newer one has begun.
 //! - Several inputs in one turn.
+//! - The end of a read lease.
 //! - Snapshots, forwarded requests, and a leader whose disk lags. So the planted bug
 //!   `own_unsynced_entry_counted` is not found here.
 
@@ -59,7 +60,7 @@ mod rules;
 mod search;
 
 use raftkv::raft::node_id;
-use replicas::{Input, next_life};
+use replicas::{Input, Notices, next_life};
 use search::{Bounds, explore};
 
 /// The bounds that `EXPLORE` asks for, such as "terms=3 writes=2", and else these.
@@ -91,6 +92,20 @@ fn two_voters() {
 fn three_voters() {
     let small = Bounds { voters: 3, terms: 2, writes: 1, ..Bounds::default() };
     explore("three voters", &wished(small));
+}
+
+#[test]
+fn followers_commit() {
+    let notices = Notices::Commits;
+    let small = Bounds { voters: 3, terms: 2, writes: 1, notices, ..Bounds::default() };
+    explore("followers commit", &wished(small));
+}
+
+#[test]
+fn a_follower_holds_a_lease() {
+    let notices = Notices::CommitsAndLease;
+    let small = Bounds { voters: 3, terms: 2, writes: 1, notices, ..Bounds::default() };
+    explore("a follower's lease", &wished(small));
 }
 
 #[test]

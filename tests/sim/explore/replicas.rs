@@ -10,17 +10,18 @@ use super::mail::{Content, Letter, Mail, MessageId, SetId};
 use super::rules::{View, check_promises};
 use crate::support::mem_disk::{Files, MemDisk};
 use raftkv::kv::{Command, Limits, WriteOp};
-use raftkv::node::{NodeConfig, Peer, PeerMessage};
+use raftkv::node::{NodeConfig, Peer, PeerMessage, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
-    Entry, FOUNDING_TERM, HardState, Index, Member, Membership, Message, NodeId, Payload,
-    RaftConfig, Role, Term, node_id, number,
+    Entry, FOUNDING_TERM, HardState, Index, Member, Membership, Message, NodeId, PROMISE_MAX,
+    Payload, RaftConfig, Role, Term, node_id, number,
 };
 use raftkv::replica::Replica;
 use raftkv::wal::{Recovered, Wal, WalConfig};
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
+use std::time::Duration;
 
 pub type StateId = u32;
 
@@ -59,6 +60,16 @@ pub enum Heard {
     Written { number: u8, index: Index },
     NotDone { number: u8 },
     Read { asked_after: Index, index: Index },
+}
+
+/// What followers may do by themselves.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Notices {
+    #[default]
+    None,
+    Commits,
+    /// The last voter also asks for a read lease. Its clock stands still, so there is only one leader.
+    CommitsAndLease,
 }
 
 /// Places for nodes. The first has number 1.
@@ -117,6 +128,7 @@ pub struct Replicas {
     awake: Option<Awake>,
     /// The numbers of the initial members.
     initial: RangeInclusive<u64>,
+    notices: Notices,
     pub mail: Mail,
 }
 
@@ -131,6 +143,17 @@ struct Awake {
 
 pub fn name(id: NodeId) -> String {
     format!("raft-{}", number(id))
+}
+
+fn peer(id: NodeId, standing: Standing) -> Peer {
+    Peer {
+        id,
+        name: name(id),
+        address: String::new(),
+        standing,
+        limits: None,
+        version: VERSION_MAX,
+    }
 }
 
 fn config(id: NodeId, initial: RangeInclusive<u64>) -> NodeConfig {
@@ -149,7 +172,7 @@ fn config(id: NodeId, initial: RangeInclusive<u64>) -> NodeConfig {
         auto_members: false,
         limits: Limits::default(),
         forward_timeout_ticks: 50,
-        tick: std::time::Duration::from_millis(10),
+        tick: Duration::from_millis(10),
         snapshot_log_bytes: 1 << 20,
         snapshot_piece_bytes: 1 << 10,
     }
@@ -187,7 +210,7 @@ pub fn write_of(number: u8) -> Vec<u8> {
 }
 
 impl Replicas {
-    pub fn new(initial: RangeInclusive<u64>) -> Replicas {
+    pub fn new(initial: RangeInclusive<u64>, notices: Notices) -> Replicas {
         Replicas {
             states: Vec::new(),
             by_fingerprint: HashMap::new(),
@@ -195,13 +218,29 @@ impl Replicas {
             steps: HashMap::new(),
             awake: None,
             initial,
+            notices,
             mail: Mail::new(),
         }
     }
 
     fn open(&self, id: NodeId, files: &Files) -> (Replica<MemDisk>, MemDisk) {
         let (disk, config) = (MemDisk::holding(files), config(id, self.initial.clone()));
-        let (replica, _) = Replica::open(config, disk.clone(), WAL).expect("a disk that works");
+        let (mut replica, _) = Replica::open(config, disk.clone(), WAL).expect("a disk that works");
+        let node = replica.inputs();
+        // Only connected peers get notices.
+        if self.notices != Notices::None {
+            for other in self.initial.clone().filter(|other| *other != number(id)) {
+                node.peer_connected(peer(node_id(other, 1), node.standing()));
+            }
+        }
+        if self.notices == Notices::CommitsAndLease
+            && [1, *self.initial.end()].contains(&number(id))
+        {
+            node.set_clock(Duration::ZERO);
+            node.set_clock(PROMISE_MAX);
+            node.enable_lease_reads(PROMISE_MAX);
+            node.enable_follower_leases();
+        }
         (replica, disk)
     }
 
@@ -261,7 +300,7 @@ impl Replicas {
             }
         };
         for input in inputs.into_iter().rev() {
-            take_in(&mut replica, input, &self.mail);
+            take_in(&mut replica, input, &self.mail, self.notices);
         }
         let text = format!("{:?}", replica.node());
         Awake { state, replica, disk, text }
@@ -270,16 +309,8 @@ impl Replicas {
     /// What a node says when it is connected to another one.
     pub fn hello(&mut self, state: StateId, to: StateId) -> MessageId {
         let View { id, standing, .. } = **self.view(state);
-        let peer = Peer {
-            id,
-            name: name(id),
-            address: String::new(),
-            standing,
-            limits: None,
-            version: VERSION_MAX,
-        };
         let to = self.view(to).id;
-        self.mail.id_of(Letter { from: id, to, content: Content::Hello(peer) })
+        self.mail.id_of(Letter { from: id, to, content: Content::Hello(peer(id, standing)) })
     }
 
     pub fn step(&mut self, state: StateId, input: Input) -> Rc<Step> {
@@ -330,7 +361,7 @@ impl Replicas {
         let is_awake = |awake: &mut Awake| awake.state == state;
         let awake = self.awake.take_if(is_awake).unwrap_or_else(|| self.run_again(state));
         let Awake { mut replica, disk, text, .. } = awake;
-        let Said { early, later, answers } = take_in(&mut replica, input, &self.mail);
+        let Said { early, later, answers } = take_in(&mut replica, input, &self.mail, self.notices);
         let from = self.view(state).id;
         let on_disk = &self.states[state as usize].on_disk;
         let has_written = disk.counts().total() > on_disk.operations;
@@ -345,8 +376,7 @@ impl Replicas {
         early.iter().for_each(|(to, message)| check_promises(self.view(state), *to, message));
         later.iter().for_each(|(to, message)| check_promises(self.view(after), *to, message));
         let letter = |(to, message)| Letter { from, to, content: Content::Message(message) };
-        let is_raft =
-            |(_, message): &(NodeId, PeerMessage)| matches!(message, PeerMessage::Raft(_));
+        let is_raft = |(_, message): &(NodeId, PeerMessage)| message.is_of_raft();
         let (early, others): (Vec<_>, Vec<_>) = early.into_iter().partition(is_raft);
         let (later, more): (Vec<_>, Vec<_>) = later.into_iter().partition(is_raft);
         let in_order = others.into_iter().chain(more);

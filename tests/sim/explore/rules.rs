@@ -26,6 +26,8 @@ pub struct View {
     pub entries: Vec<Entry>,
     pub commit: Index,
     pub applied: Index,
+    pub read_index: Option<Index>,
+    pub has_lease: bool,
     pub digest: u64,
     pub membership: Rc<Membership>,
     pub standing: Standing,
@@ -66,6 +68,8 @@ impl View {
             entries: raft.log().iter_from(1).cloned().collect(),
             commit: raft.commit_index(),
             applied: node.machine().applied(),
+            read_index: raft.read_index(),
+            has_lease: raft.has_read_lease(),
             digest: node.machine().store().digest(),
             membership: Rc::clone(raft.membership()),
             standing: node.standing(),
@@ -153,6 +157,7 @@ impl Past {
     pub fn check(&self, nodes: &[Rc<View>]) {
         for (at, one) in nodes.iter().enumerate() {
             self.check_changes(one);
+            self.check_reads(one, nodes);
             nodes[..at].iter().for_each(|other| check_log_matching(one, other));
             let founded = |view: &&Rc<View>| !view.membership.is_empty();
             let [first, second] = [nodes.iter().find(founded), nodes.iter().rfind(founded)]
@@ -171,6 +176,19 @@ impl Past {
 }
 
 impl Past {
+    /// No read may miss an entry that any node has committed. This needs no client to find a stale read.
+    fn check_reads(&self, view: &View, nodes: &[Rc<View>]) {
+        let is_newest = nodes.iter().all(|other| other.term <= view.term);
+        if let Some(index) = view.read_index.filter(|_| is_newest) {
+            assert!(
+                index >= self.committed.len() as Index,
+                "a read index misses a committed entry"
+            );
+        }
+        let is_whole = view.log.starts_with(&self.committed);
+        assert!(is_whole || !view.has_lease, "the holder of a lease lacks a committed entry");
+    }
+
     /// Members change one at a time, and only after a leader has committed an entry of its term (thesis
     /// 4.1, and the correction of 2015).
     fn check_changes(&self, view: &View) {

@@ -7,7 +7,7 @@
 //! - For the same reason, a state needs no visit if one with the same nodes and more messages had one.
 
 use super::mail::{MessageId, SetId};
-use super::replicas::{Input, Messages, NODES_MAX, Replicas, StateId, Step, next_life};
+use super::replicas::{Input, Messages, NODES_MAX, Notices, Replicas, StateId, Step, next_life};
 use super::rules::{Past, View};
 use raftkv::raft::{FOUNDING_TERM, NodeId, Term, node_id, number};
 use std::collections::HashMap;
@@ -37,6 +37,7 @@ pub struct Bounds {
     pub others: usize,
     /// All nodes are connected, and the others found a cluster.
     pub are_connected: bool,
+    pub notices: Notices,
     pub terms: Term,
     pub writes: u8,
     pub reads: u8,
@@ -166,7 +167,7 @@ pub fn explore(name: &str, bounds: &Bounds) {
 impl Search {
     fn new(bounds: Bounds) -> Search {
         let count = (bounds.voters + bounds.others) as u64;
-        let mut replicas = Replicas::new(1..=count);
+        let mut replicas = Replicas::new(1..=count, bounds.notices);
         let voters: Vec<NodeId> =
             (1..=bounds.voters as u64).map(|number| node_id(number, 1)).collect();
         let mut states = [0; NODES_MAX];

@@ -40,6 +40,7 @@ pub struct Plan {
     pub bad_clock: Option<usize>,
     pub request_timeout: Micros,
     snapshot_log_bytes: &'static str,
+    leader_priority: &'static str,
 }
 
 pub fn any<T: Copy>(choices: &[T]) -> T {
@@ -60,6 +61,7 @@ impl Plan {
             bad_clock: (fastrand::u8(..3) > 0).then(|| fastrand::usize(..swarm.nodes as usize)),
             request_timeout: any(&[SECOND, 5 * SECOND]),
             snapshot_log_bytes: any(&["16KiB", "1MiB"]),
+            leader_priority: any(&["1", "1", "raft-0=0", "raft-1=3,raft-2=2"]),
         }
     }
 
@@ -70,8 +72,10 @@ impl Plan {
     pub fn flags(&self, swarm: &Swarm, node: usize) -> Vec<String> {
         let timeout = format!("{}s", self.request_timeout / SECOND);
         let store_bytes = STORE_BYTES_MAX.to_string();
+        let leases = if swarm.follower_leases { "all" } else { "on" };
         let mut flags = vec![
-            ["--lease-reads", if swarm.lease_reads { "on" } else { "off" }],
+            ["--lease-reads", if swarm.lease_reads { leases } else { "off" }],
+            ["--leader-priority", self.leader_priority],
             ["--snapshot-log-bytes", self.snapshot_log_bytes],
             ["--request-timeout", &timeout],
             ["--notify-keyspace-events", if self.has_notifications { "KEA" } else { "Ex" }],

@@ -75,6 +75,11 @@ impl Cluster {
         self.0.tcp.borrow_mut().latency = (micros, micros);
     }
 
+    /// Segments from one node to the other take so much longer.
+    pub fn delay_link(&self, from: usize, to: usize, delay: Duration) {
+        self.0.tcp.borrow_mut().delays.insert((from, to), delay.as_micros() as Micros);
+    }
+
     /// The node's next process has these flags instead.
     pub fn set_flags(&mut self, node: usize, flags: &[&str]) {
         self.0.nodes[node].flags.replace(flags.iter().map(|it| it.to_string()).collect());

@@ -57,6 +57,8 @@ pub struct Tcp {
     pub cuts: BTreeSet<(usize, usize)>,
     pub powerless: BTreeSet<usize>,
     pub latency: (Micros, Micros),
+    /// What a segment takes on top of that, by its sender and its receiver.
+    pub delays: BTreeMap<(usize, usize), Micros>,
     pub trace: Trace,
     schedule: Schedule<EndId>,
     rng: fastrand::Rng,
@@ -69,7 +71,18 @@ pub fn address(machine: usize, port: u16) -> SocketAddr {
 impl Tcp {
     pub fn new(rng: fastrand::Rng, latency: (Micros, Micros), trace: Trace) -> Self {
         let (ends, backlogs, ready, cuts, powerless, schedule) = Default::default();
-        Tcp { ends, backlogs, ready, cuts, powerless, latency, trace, schedule, rng }
+        Tcp {
+            ends,
+            backlogs,
+            ready,
+            cuts,
+            powerless,
+            latency,
+            delays: BTreeMap::new(),
+            trace,
+            schedule,
+            rng,
+        }
     }
 
     pub fn address_of(&self, id: EndId) -> SocketAddr {
@@ -161,7 +174,9 @@ impl Tcp {
     }
 
     fn send(&mut self, id: EndId, segment: Segment, now: Micros) {
-        let due_at = now + self.rng.u64(self.latency.0..=self.latency.1);
+        let delay =
+            self.delays.get(&(self.ends[id].machine, self.ends[id ^ 1].machine)).unwrap_or(&0);
+        let due_at = now + delay + self.rng.u64(self.latency.0..=self.latency.1);
         self.ends[id].in_flight.push_back(InFlight { segment, sent_at: now, due_at });
         self.schedule.add(due_at, id);
     }

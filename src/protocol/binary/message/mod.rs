@@ -16,7 +16,7 @@ pub(crate) use bodies::{
 pub(crate) use counters::{Counter, CounterKind, Counters};
 pub(crate) use surveys::{Finding, ListenerEvent, Query, SlowEntry};
 
-use super::{forward, peer};
+use super::{forward, notice, peer};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 use crate::node::{CacheReport, NodeMessage};
 use crate::raft::Membership;
@@ -49,6 +49,8 @@ pub(crate) enum Message {
     HasListeners(bool),
     /// Tells a node whose log is behind at which addresses it finds the newer members.
     KnownMembers(Rc<Membership>),
+    /// From a follower that is fit to lead, to its leader: its `--leader-priority`.
+    LeaderPriority(u8),
     Listener {
         listener: u64,
         event: ListenerEvent,
@@ -104,6 +106,8 @@ macro_rules! newer_kinds {
 
 newer_kinds! {
     ForwardNamed = 0x5f, since 10;
+    Notice = 0x60, since 10;
+    LeaderPriority = 0x61, since 10;
     AskClock = 0x66, since 10;
     Clock = 0x67, since 10;
     HasListeners = 0x68, since 10;
@@ -142,6 +146,7 @@ impl Message {
             Message::Durability(Durability::Has(_)) => NewerKind::Durable,
             Message::HasListeners(_) => NewerKind::HasListeners,
             Message::KnownMembers(_) => NewerKind::KnownMembers,
+            Message::LeaderPriority(_) => NewerKind::LeaderPriority,
             Message::LoadedScript { .. } => NewerKind::LoadedScript,
             Message::LongTurn(_) => NewerKind::LongTurn,
             Message::Memory(MemoryReport::Limit(_)) => NewerKind::MemoryLimit,
@@ -180,6 +185,7 @@ impl Message {
             }
             Message::HasListeners(has_listeners) => put_bool(out, *has_listeners),
             Message::KnownMembers(membership) => put_membership(out, membership),
+            Message::LeaderPriority(priority) => put_u8(out, *priority),
             Message::LoadedScript { flushed_at_ms, text } => {
                 put_u64(out, *flushed_at_ms);
                 put_option(out, text.as_deref(), put_blob);
@@ -230,6 +236,8 @@ impl Message {
             NewerKind::ForwardNamed => {
                 Message::Node(NodeMessage::Forward(forward::read_named(reader)?))
             }
+            NewerKind::Notice => Message::Node(notice::read(reader)?),
+            NewerKind::LeaderPriority => Message::LeaderPriority(reader.u8("leader priority")?),
             NewerKind::AskClock => Message::Clock(ClockMessage::Ask {
                 asked_at_ms: reader.u64("time of the question")?,
             }),

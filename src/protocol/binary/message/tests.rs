@@ -37,6 +37,7 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
             Message::Clock(ClockMessage::Answer(reading)),
             b"\x67\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\0",
         ),
+        (Message::LeaderPriority(3), b"\x61\x03"),
         (Message::HasListeners(true), b"\x68\x01"),
         (Message::Durability(Durability::Ask(7)), b"\x6d\0\0\0\0\0\0\0\x07"),
         (Message::Durability(Durability::Has(7)), b"\x6e\0\0\0\0\0\0\0\x07"),
@@ -79,6 +80,24 @@ fn the_messages_of_surveys_have_their_documented_bytes() {
         (Message::Listener { listener: 7, event }, 0x6c, b"\0\0\0\0\x01\0\0\0\x01k"),
     ] {
         assert_only_encoding(message, &[&[kind][..], &7u64.to_be_bytes(), body].concat());
+    }
+}
+
+#[test]
+fn notices_have_their_documented_bytes() {
+    use crate::raft::Notice::*;
+    let (long, time) = (u64::to_be_bytes, Duration::from_micros);
+    let grant = GrantLease { asked_at: time(1), length: time(2), floor: 3 };
+    for (notice, kind, body) in [
+        (Synced { index: 1, holders: vec![2] }, 0, [&long(1)[..], &[1], &long(2)].concat()),
+        (HolderSynced { index: 1 }, 1, long(1).into()),
+        (RequestLease { asked_at: time(1) }, 2, long(1).into()),
+        (grant, 3, [1, 2, 3].map(long).concat()),
+        (RecallLease, 4, Vec::new()),
+        (ReturnLease { at: time(1) }, 5, long(1).into()),
+    ] {
+        let message = Message::Node(NodeMessage::Notice { term: 7, notice });
+        assert_only_encoding(message, &[&[0x60][..], &long(7), &[kind], &body].concat());
     }
 }
 

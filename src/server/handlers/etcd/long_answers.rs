@@ -388,7 +388,7 @@ impl EtcdClient {
     ) -> DispatchResult {
         self.may(context, id, &request)?;
         self.expect_long(context, id, Wanted::Read(request));
-        if !is_local {
+        if !is_local && !context.node.admit_lease_read(&Request::barrier()) {
             return self.submit(context, id, 0, Request::barrier());
         }
         context.shared.etcd.long_answers.fresh.push_back((context.conn, id));

@@ -22,3 +22,4 @@ mod tracking;
 mod users;
 mod wait;
 mod watch;
+mod zones;

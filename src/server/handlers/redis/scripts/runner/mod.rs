@@ -680,8 +680,11 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
         || (!needs_entry && watched().any(|seen| Some(seen.db) != first_db))
 }
 
-/// What an entry carries to the node that has forwarded the script.
-fn logged_reply(request: &ScriptRequest, end: &mut ScriptEnd, node: &Node) -> Option<Outcome> {
+/// What the next entry carries to the node that has forwarded the script.
+fn logged_reply(request: &ScriptRequest, end: &mut ScriptEnd, node: &mut Node) -> Option<Outcome> {
+    if !end.published.is_empty() {
+        node.withhold_next_entry();
+    }
     request.is_traced().then(|| {
         end.is_reply_logged =
             end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX && node.has(Feature::LoggedReplies);

@@ -1,0 +1,97 @@
+//! Which entries followers may commit by themselves (`raft/follower_commit.rs`).
+//!
+//! An announcement costs the leader a prompt sync, and makes its reads wait. So it announces only up to
+//! the newest forwarded write, and only while its caller finds the followers distant.
+//!
+//! The leader also admits requests by its applied state, without a read index: by its users, settings
+//! and free space, for example. A client must not hear of a change of those before the leader has
+//! applied it. So announcements stop before any entry that changes more than data.
+
+use crate::kv::{Command, EntryKind, Envelope, QueuesChange};
+use crate::node::{Feature, Node};
+use crate::raft::{Index, Payload};
+
+/// Each term of a leader begins with the default.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Announcing {
+    is_distant: bool,
+    /// The unapplied entries up to this one change only data.
+    checked: Index,
+    /// The newest of them that a follower waits for.
+    awaited: Index,
+    /// No further entry is checked until this one is applied.
+    paused_until: Index,
+}
+
+fn changes_only_data(payload: &Payload) -> bool {
+    let command = Envelope::command_in(payload);
+    match EntryKind::of(command) {
+        EntryKind::Command => {
+            matches!(payload, Payload::Command(_)) && !Command::changes_users(command)
+        }
+        EntryKind::Queues => !QueuesChange::changes_patterns(command),
+        EntryKind::Eviction | EntryKind::RemoveDue => true,
+        EntryKind::Envelope
+        | EntryKind::Functions
+        | EntryKind::Load
+        | EntryKind::Settings
+        | EntryKind::TimeShift => false,
+    }
+}
+
+impl Node {
+    /// Call this before a flush. Returns whether a follower waits for the sync of this leader's disk.
+    #[inline]
+    pub(crate) fn plan_announcement(&mut self, is_distant: bool) -> bool {
+        self.announcing.is_distant = is_distant;
+        is_distant && self.find_awaited_entry() > self.raft.log().durable_index()
+    }
+
+    /// The next entry's answer has to follow something that the leader sends when it applies that entry.
+    pub(crate) fn withhold_next_entry(&mut self) {
+        self.announcing.paused_until = self.raft.log().last().index + 1;
+    }
+
+    /// The flush has synced the log.
+    #[inline]
+    pub(in crate::node) fn announce_synced(&mut self) {
+        if self.announcing.is_distant {
+            let awaited = self.find_awaited_entry();
+            self.raft.announce(awaited);
+        }
+    }
+
+    /// The next flush announces all that it may, as if followers had forwarded every write.
+    #[cfg(feature = "simulation")]
+    pub fn announce_all(&mut self) {
+        self.plan_announcement(true);
+        self.announcing.awaited = self.announcing.checked;
+    }
+
+    fn find_awaited_entry(&mut self) -> Index {
+        let applied = self.machine.applied();
+        // A delete may end the refusals of a full store, and a load those of an incomplete one.
+        if self.raft.first_own_index().is_none_or(|first| applied < first)
+            || applied < self.announcing.paused_until
+            || self.no_growth().is_some()
+            || self.machine.is_incomplete()
+        {
+            return 0;
+        }
+        let mut checked = self.announcing.checked.max(applied);
+        while let Some(entry) = self.raft.log().get(checked + 1)
+            && changes_only_data(&entry.payload)
+        {
+            checked += 1;
+            if let Payload::Command(command) = &entry.payload
+                && let Some(Envelope { node, .. }) = Envelope::of(command)
+                && self.peer_has(node, Feature::Notices)
+                && self.raft.is_majority_with(node)
+            {
+                self.announcing.awaited = checked;
+            }
+        }
+        self.announcing.checked = checked;
+        self.announcing.awaited
+    }
+}

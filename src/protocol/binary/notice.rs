@@ -1,0 +1,60 @@
+//! The bytes of Raft's notices.
+
+use super::message::NewerKind;
+use super::peer::{micros, number, term_of_message};
+use crate::node::NodeMessage;
+use crate::raft::{Notice, Term};
+use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use std::time::Duration;
+
+const SYNCED: u8 = 0;
+const HOLDER_SYNCED: u8 = 1;
+const REQUEST_LEASE: u8 = 2;
+const GRANT_LEASE: u8 = 3;
+const RECALL_LEASE: u8 = 4;
+const RETURN_LEASE: u8 = 5;
+
+pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
+    let (kind, numbers): (u8, &[u64]) = match notice {
+        Notice::Synced { index, .. } => (SYNCED, &[*index]),
+        Notice::HolderSynced { index } => (HOLDER_SYNCED, &[*index]),
+        Notice::RequestLease { asked_at } => (REQUEST_LEASE, &[micros(asked_at)]),
+        Notice::GrantLease { asked_at, length, floor } => {
+            (GRANT_LEASE, &[micros(asked_at), micros(length), *floor])
+        }
+        Notice::RecallLease => (RECALL_LEASE, &[]),
+        Notice::ReturnLease { at } => (RETURN_LEASE, &[micros(at)]),
+    };
+    put_u8(out, NewerKind::Notice as u8);
+    put_u64(out, term);
+    put_u8(out, kind);
+    numbers.iter().for_each(|number| put_u64(out, *number));
+    if let Notice::Synced { holders, .. } = notice {
+        put_u8(out, u8::try_from(holders.len()).expect("a cluster has fewer members"));
+        holders.iter().for_each(|id| put_u64(out, *id));
+    }
+}
+
+/// Reads what follows the type of the message.
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<NodeMessage, Malformed> {
+    let time = |reader: &mut Reader<'_>| reader.u64("time of a lease").map(Duration::from_micros);
+    let term = term_of_message(reader)?;
+    let notice = match reader.u8("kind of notice")? {
+        SYNCED => {
+            let (index, count) = (number(reader, "log index")?, reader.u8("number of holders")?);
+            let holders = (0..count).map(|_| reader.u64("holder")).collect::<Result<_, _>>()?;
+            Notice::Synced { index, holders }
+        }
+        HOLDER_SYNCED => Notice::HolderSynced { index: number(reader, "log index")? },
+        REQUEST_LEASE => Notice::RequestLease { asked_at: time(reader)? },
+        GRANT_LEASE => Notice::GrantLease {
+            asked_at: time(reader)?,
+            length: time(reader)?,
+            floor: number(reader, "log index")?,
+        },
+        RECALL_LEASE => Notice::RecallLease,
+        RETURN_LEASE => Notice::ReturnLease { at: time(reader)? },
+        _ => return Err(Malformed("kind of notice")),
+    };
+    Ok(NodeMessage::Notice { term, notice })
+}
