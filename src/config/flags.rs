@@ -1,9 +1,9 @@
 //! Every flag with name, default, help, and the place of its value.
 
 use super::Password;
+use super::by_node::{ByNode, LeaseReads, parse_lease_reads, parse_priority};
 use super::parse::*;
 use super::ports::parse_optional_port;
-use super::priority::LeaderPriority;
 use super::redis::RedisValues;
 use crate::kv::Protected;
 use crate::kv::{Evictable, EvictionPolicy};
@@ -52,9 +52,8 @@ pub struct Raw {
     pub log_level: Option<log::LevelFilter>,
     pub heartbeat: Duration,
     pub election: Duration,
-    pub lease_reads: bool,
-    pub has_follower_leases: bool,
-    pub(crate) leader_priority: LeaderPriority,
+    pub(crate) lease_reads: ByNode<LeaseReads>,
+    pub(crate) leader_priority: ByNode<u8>,
     pub request_timeout: Duration,
     pub script_timeout: Duration,
     pub stop_delay: Duration,
@@ -373,19 +372,14 @@ pub const FLAGS: &[Flag] = &[
         value: "on/off/all",
         default: "off",
         help: "the leader, or all voters, read without a round trip; no clock may run over 10% faster",
-        set: |raw, text| {
-            raw.has_follower_leases = text.eq_ignore_ascii_case("all");
-            raw.lease_reads = raw.has_follower_leases
-                || parse_switch(text).map_err(|_| "neither on nor off nor all")?;
-            Ok(())
-        },
+        set: set!(lease_reads, parse_lease_reads),
     },
     Flag {
         name: "leader-priority",
         value: "N",
         default: "1",
         help: "0 to 255, or NAME=N,...; leadership moves to the healthy voter with the highest number",
-        set: set!(leader_priority, LeaderPriority::parse),
+        set: set!(leader_priority, parse_priority),
     },
     Flag {
         name: "request-timeout",

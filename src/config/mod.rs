@@ -4,6 +4,7 @@
 //! Every flag is a row of `flags::FLAGS`. A default is parsed like a given value, and `--help` prints
 //! the same row. So flag, default and help cannot disagree.
 
+pub(crate) mod by_node;
 mod file;
 mod flags;
 mod habits;
@@ -14,7 +15,6 @@ mod memory_limit;
 mod parse;
 mod password;
 mod ports;
-mod priority;
 mod process;
 mod recover;
 mod redis;
@@ -323,6 +323,7 @@ impl Raw {
         let unserved_bytes_max = part(self.unserved_bytes_max);
         Ok(Config {
             data_dir: self.data_dir.unwrap_or_else(|| PathBuf::from("data").join(&name)),
+            lease_reads: self.lease_reads.of(&name) >= Some(by_node::LeaseReads::On),
             name,
             number: id,
             cluster: self.cluster,
@@ -343,7 +344,6 @@ impl Raw {
             log_level: self.log_level,
             heartbeat: self.heartbeat,
             election: self.election,
-            lease_reads: self.lease_reads,
             request_timeout: self.request_timeout,
             snapshot_log_bytes: self.snapshot_log_bytes,
             segment_bytes: self.segment_bytes.max(SEGMENT_BYTES_MIN),

@@ -1,8 +1,8 @@
 //! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
 //! more.
 
+use super::by_node::{ByNode, LeaseReads};
 use super::flags::Raw;
-use super::priority::LeaderPriority;
 use super::typed::{Dialect, Typed};
 use super::{DeclaredUser, Password, ProcessSettings, RedisPorts, UsageError, read_node, users};
 use crate::kv::{Evictable, EvictionPolicy, Protected};
@@ -17,9 +17,8 @@ pub struct Tuning {
     pub(crate) evictable: Evictable,
     pub(crate) eviction_policy: EvictionPolicy,
     pub(crate) stop_delay: Duration,
-    /// `--lease-reads all`.
-    pub(crate) has_follower_leases: bool,
-    pub(crate) leader_priority: LeaderPriority,
+    pub(crate) lease_reads: ByNode<LeaseReads>,
+    pub(crate) leader_priority: ByNode<u8>,
     pub(crate) undo_time: Duration,
     pub(crate) protected_queues: Vec<Protected>,
     /// From `--requirepass`, or from `password_file`.
@@ -104,7 +103,7 @@ impl Tuning {
             evictable: raw.evictable.clone(),
             eviction_policy: raw.eviction_policy,
             stop_delay: raw.stop_delay,
-            has_follower_leases: raw.has_follower_leases,
+            lease_reads: raw.lease_reads.clone(),
             leader_priority: raw.leader_priority.clone(),
             undo_time: raw.undo_time,
             protected_queues: raw.protect_queues.clone(),

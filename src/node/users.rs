@@ -11,7 +11,7 @@
 use super::answers::{failure, users_have_changed};
 use super::snapshot::entry_at;
 use super::{Feature, Node, Origin, Routing, Submission, Submitted, Ticket};
-use crate::kv::{Command, Envelope, Failure, FailureCode, FeatureLevel, Grant, User};
+use crate::kv::{Command, Envelope, Failure, FailureCode, FeatureLevel, Grant, Request, User};
 use crate::raft::Index;
 
 /// Whether a user may send a request. Only the protocols know what rules mean.
@@ -78,6 +78,28 @@ impl Node {
     pub(crate) fn has_applied_all_answered(&self) -> bool {
         let is_applied = |index| index <= self.machine.applied();
         self.term_in_charge().is_some() && self.raft.read_index().is_some_and(is_applied)
+    }
+
+    /// Whether this node leads, and a follower may have acknowledged a write that changes this read.
+    pub(crate) fn misses_announced(&mut self, read: &Request) -> bool {
+        self.raft.is_leader()
+            && self.reads.conflicts.affect(
+                read,
+                self.raft.announced_index(),
+                &self.raft,
+                &self.machine,
+            )
+    }
+
+    /// Like `has_applied_all_answered`, but for the writes that change this read.
+    pub(crate) fn has_applied_all_for(&mut self, read: &Request) -> bool {
+        match self.raft.read_index() {
+            Some(index) => {
+                self.term_in_charge().is_some()
+                    && !self.reads.conflicts.affect(read, index, &self.raft, &self.machine)
+            }
+            None => self.admit_lease_read(read),
+        }
     }
 
     /// Whether this node may lack an acknowledged write. A leader may have been deposed without knowing.

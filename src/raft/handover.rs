@@ -13,6 +13,8 @@ use std::fmt;
 
 /// How often the leader tells one successor before it tries another.
 const TOLD_MAX: u32 = 2;
+/// The priority of a node that reports none.
+pub(crate) const DEFAULT_PRIORITY: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Handover {
@@ -98,12 +100,21 @@ impl Raft {
         matches!(&self.role, RoleState::Leader(leadership) if leadership.handover.is_some())
     }
 
-    /// The voter whose log lacks least, among those heard from lately.
+    pub(crate) fn note_priority(&mut self, follower: NodeId, priority: u8) {
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.progress.entry(follower).and_modify(|peer| peer.priority = priority);
+        }
+    }
+
+    /// Among the voters heard from lately: the one with the highest priority, whose log lacks least.
     fn best_successor(&self, passed_over: &[NodeId]) -> Option<NodeId> {
         let RoleState::Leader(leadership) = &self.role else { return None };
         self.other_voters()
             .filter(|id| self.was_heard_lately(*id) && !passed_over.contains(id))
-            .max_by_key(|id| leadership.progress.get(id).map(|progress| progress.match_index))
+            .max_by_key(|id| {
+                let peer = leadership.progress.get(id)?;
+                Some((self.has_caught_up(*id).then_some(peer.priority), peer.match_index))
+            })
     }
 
     pub(super) fn tick_handover(&mut self) {
@@ -112,6 +123,16 @@ impl Raft {
             handover.elapsed_ticks += 1;
             handover.elapsed_ticks >= self.config.election_ticks_max
         });
+        // A failed transfer has ended the read lease for this term, so the leader succeeds itself.
+        if leadership.lease.is_given_up
+            && leadership.handover.is_none()
+            && self.has_lease_reads()
+            && self.is_majority(|id| self.was_heard_lately(id))
+            && self.may_campaign()
+        {
+            self.become_follower(self.hard_state.term, None);
+            self.campaign(true);
+        }
     }
 
     /// Tells the successor to begin its election, as soon as it has the whole log on disk.

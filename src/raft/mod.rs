@@ -56,6 +56,7 @@ mod snapshot;
 pub use bytes::Bytes;
 pub use config::RaftConfig;
 pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};
+pub(crate) use handover::DEFAULT_PRIORITY;
 pub use handover::HandoverError;
 pub use log::{Evicted, Log, Position};
 pub use membership::{

@@ -299,3 +299,26 @@ fn a_holder_that_lags_again_and_again_is_barred_for_ever_longer() {
         assert!(it.renew(2));
     }
 }
+
+#[test]
+fn leases_return_after_a_failed_transfer() {
+    let mut it = Cluster::new(3);
+    it.nodes[0].hand_over(Some(1)).unwrap();
+    it.flush(0, true);
+    it.nodes[0].peer_unreachable(1);
+    assert!(!it.renew(2), "TimeoutNow may still arrive");
+    it.nodes[0].tick();
+    it.settle(&[0, 2]);
+    assert!(it.renew(2));
+    it.settle(&[0, 1, 2]);
+    assert_eq!((it.nodes[1].leader(), it.nodes[1].term()), (Some(0), 2));
+}
+
+#[test]
+fn a_leader_chooses_its_successor_by_priority() {
+    for (shunned, successor) in [(1, 2), (2, 1)] {
+        let mut it = Cluster::new(3);
+        it.nodes[0].note_priority(shunned, 0);
+        assert_eq!(it.nodes[0].hand_over(None), Ok(successor));
+    }
+}

@@ -152,6 +152,8 @@ pub struct Progress {
     pub told_commit: Index,
     /// The next turn sends it a message even without entries: a heartbeat or a read round.
     pub owes_message: bool,
+    /// Of the followers that have caught up, the one with the highest is the best successor.
+    pub priority: u8,
 }
 
 impl Progress {
@@ -166,6 +168,7 @@ impl Progress {
             round: 0,
             told_commit: 0,
             owes_message: true,
+            priority: super::DEFAULT_PRIORITY,
         }
     }
 

@@ -81,6 +81,7 @@ impl Priorities {
 impl<D: Disk> Server<D> {
     pub(super) fn receive_priority(&mut self, from: NodeId, priority: u8, now: Instant) {
         let node = self.replica.inputs();
+        node.note_priority(from, priority);
         // A voter with little disk space, or with a slow disk, would pass the leadership on again.
         if node.could_transfer_to(from)
             && !self.disk_speeds.is_far_slower(from)

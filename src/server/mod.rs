@@ -44,6 +44,7 @@ mod sockets;
 mod stopping;
 mod surveys;
 
+use crate::config::by_node::LeaseReads;
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::Answer;
@@ -52,6 +53,7 @@ use crate::net::tls::TlsPort;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Service, Ticket, TurnOutput};
 use crate::protocol::binary::message::LongTurn;
+use crate::raft::DEFAULT_PRIORITY;
 use crate::replica::{Replica, SendPoint};
 use crate::takeover::expected_dump;
 use crate::util::stamp::unix_ms;
@@ -202,7 +204,7 @@ impl<D: Disk> Server<D> {
             rest: resting::Rest::new(now),
             wakes_at: now,
             waiting: abandoned::Waiting::default(),
-            priorities: Priorities::new(Tuning::default().leader_priority.of(&config.name)),
+            priorities: Priorities::new(DEFAULT_PRIORITY),
             config,
             replica,
             net,
@@ -226,8 +228,7 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
         self.stop_delay = tuning.stop_delay;
-        self.priorities.own = tuning.leader_priority.of(&self.config.name);
-        self.replica.inputs().share_read_leases(tuning.has_follower_leases);
+        self.tune_by_name(tuning);
         self.replica.keep_for_undo(tuning.undo_time);
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
@@ -253,6 +254,21 @@ impl<D: Disk> Server<D> {
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());
         self.peers.follow(&mut self.net, self.replica.node(), now);
+    }
+
+    /// Follows the flags whose values may name nodes.
+    fn tune_by_name(&mut self, tuning: &Tuning) {
+        let (own, node) = (&self.config.name, self.replica.inputs());
+        self.priorities.own = tuning.leader_priority.of(own).unwrap_or(DEFAULT_PRIORITY);
+        node.share_read_leases(tuning.lease_reads.of(own) == Some(LeaseReads::All));
+        for name in tuning.leader_priority.names().chain(tuning.lease_reads.names()) {
+            let is_initial = node.config().initial.values().any(|it| it == name);
+            if name != own && !is_initial && node.raft().membership().named(name).is_none() {
+                warn!(
+                    "--leader-priority or --lease-reads names {name:?}, which is no known member"
+                );
+            }
+        }
     }
 
     /// Runs until a signal asks it to stop.

@@ -53,7 +53,8 @@ impl UnappliedKeys {
         self.order.push_back((index, hash));
     }
 
-    /// Returns false if the entry may change keys that it does not name, or the rules for scripts.
+    /// Returns false if the entry may change keys that it does not name, or the rules for scripts. The
+    /// caller asks `Queues::may_take_back` too, which depends on the state.
     pub fn note(&mut self, entry: &Entry) -> bool {
         let command = Envelope::command_in(&entry.payload);
         // A script that meets a due key has it removed first, so it never depends on such a removal.
@@ -61,11 +62,7 @@ impl UnappliedKeys {
             return !matches!(entry.payload, Payload::Members(_));
         }
         if EntryKind::of(command) == EntryKind::Queues {
-            return match QueuesChange::decode(command) {
-                Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
-                Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),
-                _ => false,
-            };
+            return QueuesChange::only_confirms(command);
         }
         let mut names_all = true;
         let mut visit = |key: UsedKey<'_>| match key {
@@ -87,6 +84,17 @@ impl UnappliedKeys {
             Ok(Command::Users(_) | Command::Lease(_)) | Err(_) => return false,
         }
         names_all
+    }
+}
+
+impl QueuesChange {
+    /// Whether the entry ends holds or deliveries, and returns nothing.
+    pub(crate) fn only_confirms(command: &[u8]) -> bool {
+        match QueuesChange::decode(command) {
+            Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
+            Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),
+            _ => false,
+        }
     }
 }
 

@@ -5,8 +5,10 @@ use super::hold::Place;
 use super::jobs::{self, JobId};
 use super::{COUNTED_ELEMENTS_MAX, HeldPop, Holder, Queues};
 use crate::kv::collections::Type;
+use crate::kv::entry::op::Op;
 use crate::kv::redis::{Db, Invocation, read_db};
-use crate::kv::{EntryMoment, Store};
+use crate::kv::{Command, EntryMoment, Envelope, Store};
+use crate::raft::Entry;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// A returned job lies at the end that workers take from, behind those that have returned later. So many
@@ -85,6 +87,25 @@ impl Queues {
                 copy.take_back(id, store, at);
             }
         });
+    }
+
+    /// Whether an unapplied entry may take back a copy, and so change a key that it does not name. No
+    /// unapplied entry before it may return a job.
+    pub(crate) fn may_take_back(&self, entry: &Entry) -> bool {
+        let mut takes_back = false;
+        if !self.copies.is_empty()
+            && let Ok(Command::Write { op, .. }) =
+                Command::decode(Envelope::command_in(&entry.payload))
+        {
+            op.ops().for_each_step(|step| {
+                if let Op::Command(command) = step.op {
+                    jobs::visit_recorded(step.db, &command, |id| {
+                        takes_back |= self.copies.contains_key(&id)
+                    });
+                }
+            });
+        }
+        takes_back
     }
 
     pub(super) fn note_copy(&mut self, returned: &HeldPop) {

@@ -5,7 +5,8 @@
 //!
 //! The leader also admits requests by its applied state, without a read index: by its users, settings
 //! and free space, for example. A client must not hear of a change of those before the leader has
-//! applied it. So announcements stop before any entry that changes more than data.
+//! applied it. So announcements stop before any entry that changes more than data, or that changes a
+//! queue which it does not name.
 
 use crate::kv::{Command, EntryKind, Envelope, QueuesChange};
 use crate::node::{Feature, Node};
@@ -29,7 +30,7 @@ fn changes_only_data(payload: &Payload) -> bool {
         EntryKind::Command => {
             matches!(payload, Payload::Command(_)) && !Command::changes_users(command)
         }
-        EntryKind::Queues => !QueuesChange::changes_patterns(command),
+        EntryKind::Queues => QueuesChange::only_confirms(command),
         EntryKind::Eviction | EntryKind::RemoveDue => true,
         EntryKind::Envelope
         | EntryKind::Functions
@@ -81,12 +82,15 @@ impl Node {
         let mut checked = self.announcing.checked.max(applied);
         while let Some(entry) = self.raft.log().get(checked + 1)
             && changes_only_data(&entry.payload)
+            && !self.machine.queues().may_take_back(entry)
         {
             checked += 1;
             if let Payload::Command(command) = &entry.payload
-                && let Some(Envelope { node, .. }) = Envelope::of(command)
+                && let Some(Envelope { node, command, .. }) = Envelope::of(command)
                 && self.peer_has(node, Feature::Notices)
                 && self.raft.is_majority_with(node)
+// All of etcd's reads would wait for the entry, and leases are chosen for the sake of reads.
+&& !(self.raft.has_lease_reads() && Command::needs_versions(command))
             {
                 self.announcing.awaited = checked;
             }

@@ -143,6 +143,11 @@ impl Node {
             && self.members_and_cluster().1.transfer_leadership(Some(voter)).is_ok()
     }
 
+    /// At the leader: a follower has reported its `--leader-priority`.
+    pub(crate) fn note_priority(&mut self, follower: NodeId, priority: u8) {
+        self.raft.note_priority(follower, priority);
+    }
+
     /// Whether this voter would take over within an election timeout. A distant one always lags.
     pub(crate) fn could_transfer_to(&self, voter: NodeId) -> bool {
         !self.raft.is_handing_over()

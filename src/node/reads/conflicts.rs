@@ -40,9 +40,14 @@ impl Conflicts {
         if upto > self.noted + NOTED_ENTRIES_MAX {
             return true;
         }
-        while self.noted < upto {
+        // What later entries change may depend on the state after an unnamed one.
+        while self.noted < upto && self.unnamed <= applied {
             self.noted += 1;
-            if !raft.log().get(self.noted).is_some_and(|entry| self.note(entry)) {
+            if !raft
+                .log()
+                .get(self.noted)
+                .is_some_and(|it| !machine.queues().may_take_back(it) && self.note(it))
+            {
                 self.unnamed = self.noted;
             }
         }

@@ -395,7 +395,9 @@ impl RedisHandler {
         format: Format,
     ) -> Step {
         context.shared.requests.work += format.work() as u64;
+        // Cluster clients send `READONLY` to a master too, and expect no stale reply from it.
         if self.info.read_only
+            && !context.node.misses_announced(&request)
             && let Some(answer) = read_locally(context, &request)
         {
             context.shared.counts.read(&answer);

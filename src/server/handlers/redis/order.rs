@@ -11,7 +11,7 @@ use super::pending::Pending;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
-use crate::raft::Index;
+use crate::raft::{Index, Raft};
 use crate::server::admission::Pause;
 use crate::server::handlers::context::Context;
 
@@ -94,12 +94,12 @@ impl RedisHandler {
             return self.await_messages(context, bytes, barrier);
         }
         // A barrier brings scripts only from another leader, and would delay the survey for them.
-        let raft = context.node.raft();
-        let needs_barrier =
-            || raft.leader().is_some() && (!raft.is_leader() || matches!(action, Action::Local(_)));
+        let needs_barrier = |raft: &Raft| {
+            raft.leader().is_some() && (!raft.is_leader() || matches!(action, Action::Local(_)))
+        };
         if caught_up.is_none()
             && (self.must_catch_up(context, action)
-                || (self.may_lack_script(context, action) && needs_barrier()))
+                || (self.may_lack_script(context, action) && needs_barrier(context.node.raft())))
         {
             self.catch_up(context);
             return Err(self.stall());
@@ -128,12 +128,12 @@ impl RedisHandler {
 
     /// Whether the command depends on entries that this node may not have applied. A follower gets the
     /// answer to a write before it learns that the entry is committed.
-    fn must_catch_up(&self, context: &Context<'_>, action: &Action) -> bool {
+    fn must_catch_up(&self, context: &mut Context<'_>, action: &Action) -> bool {
         let lacks_own_write = self.written > context.node.machine().applied();
         match action {
             Action::Transaction(TransactionCommand::Exec(_)) => {
-                let may_lack_any = !context.node.has_applied_all_answered();
-                (self.collected.watches_absent_keys() && may_lack_any)
+                (self.collected.watches_absent_keys()
+                    && !context.node.has_applied_all_for(&self.collected.read_of_watched()))
                     || (self.collected.has_dependent_commands() && lacks_own_write)
             }
             Action::Store { request, .. } => {

@@ -69,6 +69,40 @@ fn the_leader_enforces_what_a_followers_client_has_just_changed() {
 }
 
 #[test]
+fn a_record_that_takes_back_a_returned_job_hides_it_at_once_at_all_nodes() {
+    const MESSAGE: &str = r#"{"headers":{"task":"add"},"properties":{"delivery_tag":"t"}}"#;
+    let (cluster, [leader, near, far], mut clients) =
+        zones(3, &["--protect-queues", "celery", ALL[0], ALL[1]]);
+    cluster.delay_link(near, leader, ROUND_TRIP);
+    cluster.delay_link(leader, far, ROUND_TRIP);
+    for reader in [0, 2] {
+        for read in ["LLEN celery", "EVAL_RO return(redis.call('llen','celery')) 0"] {
+            clients[1].ask(&format!("LPUSH celery {MESSAGE}"));
+            Resp::connect(&cluster, near).ask("BRPOP celery 1");
+            await_condition("the return", || clients[1].ask("LLEN celery") == ":1");
+            clients[1].ask("HSET unacked t job");
+            assert_eq!(clients[reader].ask(read), ":0", "{reader}: {read}");
+        }
+    }
+}
+
+#[test]
+fn at_the_leader_watch_and_readonly_wait_for_a_followers_write_only_if_it_has_their_key() {
+    let (_cluster, _, [mut at_leader, mut at_follower, _]) = zones(3, &[]);
+    for (key, round_trips, is_executed) in [("other", 1.2, true), ("absent", 2.2, false)] {
+        at_leader.pipeline(&["WATCH absent", "MULTI", "SET k 1"]);
+        at_follower.pipeline(&[&format!("SET {key} 1"), &format!("DEL {key}")]);
+        let began = unix_time();
+        assert_eq!(at_leader.ask("EXEC") == "[+OK]", is_executed);
+        assert!(unix_time() - began <= ROUND_TRIP.mul_f64(round_trips));
+    }
+    at_leader.expect(&[("READONLY", "+OK")]);
+    at_follower.expect(&[("SET k 2", "+OK")]);
+    expect_within(0.2, &mut at_leader, "EXISTS other", ":0");
+    at_leader.expect(&[("GET k", "2")]);
+}
+
+#[test]
 fn a_direct_message_of_a_script_stays_ahead_of_its_clients_next_one() {
     let (cluster, nodes, [_, mut client, _]) = zones(3, &["--direct-messages", "on"]);
     let mut subscriber = Resp::connect(&cluster, nodes[1]);

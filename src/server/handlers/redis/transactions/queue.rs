@@ -4,7 +4,7 @@
 use super::apart::QueuedWords;
 use crate::kv::redis::Db;
 use crate::kv::{
-    CreationWatch, Machine, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
+    CreationWatch, Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
 };
 use crate::node::{Node, RequestKind};
 use crate::protocol::acl::{readmit_ops, readmit_row};
@@ -220,6 +220,13 @@ impl Collected {
 
     pub fn watches_absent_keys(&self) -> bool {
         !self.absent.is_empty()
+    }
+
+    /// A read of the names of the watched keys, whatever their databases are.
+    pub fn read_of_watched(&self) -> Request {
+        Request::Read(ReadOp::Versions(
+            self.watched_keys.iter().map(|key| key[1..].into()).collect(),
+        ))
     }
 
     /// Makes the transaction conflict if a watched key that did not exist has been created since, or if

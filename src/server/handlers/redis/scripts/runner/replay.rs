@@ -23,8 +23,10 @@ impl ScriptRunner {
 
     /// Takes note of new entries. Returns [`ScriptRunner::knows_log`].
     pub(super) fn follow_log(&mut self, node: &Node) -> bool {
-        let log = node.raft().log();
-        self.unapplied.follow_log(log.last().index, |index| log.get(index));
+        let (log, queues) = (node.raft().log(), node.machine().queues());
+        self.unapplied.follow_log(log.last().index, |index| {
+            log.get(index).filter(|it| !queues.may_take_back(it))
+        });
         self.knows_log(node)
     }
 
