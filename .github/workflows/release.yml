@@ -37,10 +37,15 @@ jobs:
       - run: |
           RAFTKV_BIN=$(scripts/profile.sh)
           RAFTKV_BIN=$RAFTKV_BIN scripts/package.sh
+          install -D --target-directory target/programs "$RAFTKV_BIN"/{srvraft,cltraft}
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ runner.arch }}
           path: target/dist/*
+      - uses: actions/upload-artifact@v4
+        with:
+          name: programs-${{ runner.arch }}
+          path: target/programs/*
 
   images:
     needs: [package, upgrade]
@@ -57,13 +62,16 @@ jobs:
       - run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
-      - name: Push the images for this architecture
+      - uses: actions/download-artifact@v4
+        with:
+          name: programs-${{ runner.arch }}
+          path: target/programs
+      - name: Push the images for this architecture, with the programs of the packages
         run: |
-          for target in server client redis; do
-            image=$REGISTRY/${GITHUB_REPOSITORY,,}/$target:${GITHUB_REF_NAME#v}-${RUNNER_ARCH,,}
-            docker build --file docker/Dockerfile --target "$target" --tag "$image" \
-              --build-arg "VERSION=${GITHUB_REF_NAME#v}" --build-arg "REVISION=${GITHUB_SHA::12}" \
-              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          images=$(scripts/release_images.sh target/programs "$REGISTRY/${GITHUB_REPOSITORY,,}" \
+            "${GITHUB_REF_NAME#v}-${RUNNER_ARCH,,}" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY")
+          for image in $images; do
             docker push "$image"
           done
 
@@ -103,6 +111,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
+          pattern: dist-*
           path: dist
           merge-multiple: true
       - run: gh release create "$GITHUB_REF_NAME" --draft --notes "See CHANGELOG.md." dist/*
