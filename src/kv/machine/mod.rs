@@ -536,7 +536,8 @@ impl Machine {
 
     /// See [`Store::evacuate`].
     pub(crate) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
-        self.store.evacuate(budget_bytes)
+        // The history shares all values of an unfinished entry, and moving would copy them.
+        self.store.evacuate(budget_bytes, !self.is_applying())
     }
 
     /// Begins a `KEYS` on the present state.

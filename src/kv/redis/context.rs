@@ -104,6 +104,9 @@ pub(super) struct Mailbox {
     /// The question and the answer of [`Context::exchange_tables`].
     pub wanted_exchange: Option<[Db; 2]>,
     pub has_exchanged: Option<bool>,
+    /// The tree of a command that pauses in [`Edit::step`]. Between two slices, the store has that tree,
+    /// and this is its placeholder.
+    pub paused_edit: Option<(Key, Collection)>,
     /// Collections that may be large, and that the store should free.
     pub discarded: Vec<Collection>,
 }
@@ -597,7 +600,7 @@ impl Drop for Built<'_> {
 pub(super) struct Edit<'a> {
     context: &'a Context,
     key: &'a [u8],
-    /// `None` only while it is dropped.
+    /// `None` only while it is dropped, or pauses in [`Edit::step`].
     collection: Option<Collection>,
     stay: Stay,
     /// These two are from before the command.
@@ -627,6 +630,35 @@ impl Edit<'_> {
         if has_happened {
             self.note(event);
         }
+    }
+
+    /// A [`Context::step`] for commands that add at scattered places. Their leaves change size classes
+    /// and leave gaps, so the tree spends each pause in the store, where a defragmentation finds it.
+    pub fn step(&mut self, bytes: usize) -> impl Future<Output = ()> {
+        self.context.add_work(ELEMENT_WORK + bytes as u64 / BYTES_PER_WORK);
+        poll_fn(move |_| self.poll_pause())
+    }
+
+    /// The same for [`Context::search`].
+    pub fn search_step(&mut self, bytes: usize) -> impl Future<Output = ()> {
+        self.context.add_searches(1);
+        self.step(bytes)
+    }
+
+    #[inline(never)]
+    fn poll_pause(&mut self) -> Poll<()> {
+        let Context { mailbox, pause_at, is_read, .. } = self.context;
+        if self.collection.is_none() {
+            self.collection = mailbox.borrow_mut().paused_edit.take().map(|(_, tree)| tree);
+        }
+        if self.context.all_work() < pause_at.get() {
+            return Poll::Ready(());
+        }
+        if self.was_tree && self.is_tree() && !is_read {
+            mailbox.borrow_mut().paused_edit =
+                self.collection.take().map(|tree| (self.key.into(), tree));
+        }
+        Poll::Pending
     }
 
     /// Removes the elements with these ranks.

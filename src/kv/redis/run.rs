@@ -344,6 +344,9 @@ impl Run {
     }
 
     fn advance(&mut self, keyspace: &mut dyn Keyspace) -> Result<Poll<()>, String> {
+        if self.has_written {
+            self.exchange_paused_edit(keyspace)?;
+        }
         loop {
             let polled = self.command.as_mut().poll(&mut task::Context::from_waker(Waker::noop()));
             // Every replica gives up before the same write, or at the same end, however it has paused.
@@ -364,7 +367,10 @@ impl Run {
                         *mailbox.has_exchanged.insert(keyspace.exchange_tables(dbs));
                     continue;
                 }
-                let Some((db, from)) = mailbox.wanted_from.take() else { return Ok(Poll::Pending) };
+                let Some((db, from)) = mailbox.wanted_from.take() else {
+                    drop(mailbox);
+                    return self.exchange_paused_edit(keyspace).map(|()| Poll::Pending);
+                };
                 let first =
                     |store: &Store| Some(store.keys_of_all_types(&from, None).next()?.0.into());
                 mailbox.found_key = Some(keyspace.to_search(db)?.and_then(first));
@@ -374,6 +380,17 @@ impl Run {
             let given = self.fetch(keyspace, &wanted)?;
             self.context.mailbox.borrow_mut().given = Some(given);
         }
+    }
+
+    /// See [`Mailbox::paused_edit`].
+    #[cold]
+    fn exchange_paused_edit(&self, keyspace: &mut dyn Keyspace) -> Result<(), String> {
+        let paused = &mut self.context.mailbox.borrow_mut().paused_edit;
+        if let Some((key, one)) = paused.take() {
+            let other = keyspace.to_write(self.context.db, &key)?.0.exchange_lent(&key, one);
+            *paused = Some((key, other));
+        }
+        Ok(())
     }
 
     fn fetch(

@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// Goes on with the present round of `evacuation.rs`. Returns whether that round has ended.
-    pub(in crate::kv) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
+    pub(in crate::kv) fn evacuate(&mut self, budget_bytes: &mut usize, with_history: bool) -> bool {
         let Reclaimed { evacuation, evacuated: (number, part), history_page, .. } =
             &mut self.reclaimed;
         let others = self.others.0.iter_mut().flat_map(|it| [&mut it.strings, &mut it.collections]);
@@ -161,10 +161,11 @@ impl Store {
             }
             *number += 1;
         }
-        if !self.history.evacuate(history_page, evacuation) {
+        if with_history && !self.history.evacuate(history_page, evacuation) {
             return false;
         }
         *number = 0;
+        *history_page = None;
         *budget_bytes = evacuation.budget_bytes;
         evacuation.end_round();
         true

@@ -116,6 +116,15 @@ impl Store {
         })
     }
 
+    /// Puts a lent tree in the place of its placeholder, or the other way round. Returns what was there.
+    pub(in crate::kv) fn exchange_lent(&mut self, key: &[u8], new: Collection) -> Collection {
+        let lookup = self.collections.look_up(key);
+        match self.collections.exchange(lookup, key, Data::Collection(new)) {
+            Some(Data::Collection(old)) => old,
+            _ => unreachable!("nothing else changes the store while a command pauses"),
+        }
+    }
+
     /// Exchanges the collection of a key. That does not count as a change.
     pub(in crate::kv) fn take_back(&mut self, key: &[u8], collection: Collection) {
         if let Some(slot) = self.collection(key) {

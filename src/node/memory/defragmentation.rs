@@ -1,5 +1,6 @@
 //! Decides when the store moves its blocks together (`kv/store/evacuation.rs`), and how fast. Every node
-//! does that for itself, also as a follower and while it replays its log.
+//! does that for itself, also as a follower, while it replays its log, and between the slices of an
+//! entry.
 //!
 //! *Overhead* is the resident memory that nothing accounts for. When it has risen, a pass goes through
 //! the heap, a little in each tick. Once memory is scarce, a pass is *urgent*: writes pay for it with
@@ -37,6 +38,8 @@ pub(in crate::node) struct HeapUsage {
     pub data_bytes: usize,
     pub overhead_bytes: usize,
     pub is_scarce: bool,
+    /// Apply waits for the end of the pass, so no write pays for it.
+    pub is_awaited: bool,
 }
 
 impl Defragmentation {
@@ -64,7 +67,11 @@ impl Defragmentation {
             (self.rounds_left, self.is_urgent) = (STRIPES, usage.is_scarce);
             (self.floor_bytes, self.data_bytes) = (usage.overhead_bytes, usage.data_bytes);
         }
-        let moved_bytes = usize::from(is_new_tick) * BYTES_PER_TICK + work * BYTES_PER_WORK;
+        let moved_bytes = if usage.is_awaited {
+            BYTES_PER_TURN_MAX
+        } else {
+            usize::from(is_new_tick) * BYTES_PER_TICK + work * BYTES_PER_WORK
+        };
         // A round looks at all blocks, and moves those of one stripe.
         let mut budget_bytes = moved_bytes.min(BYTES_PER_TURN_MAX) * STRIPES;
         while self.is_running() && budget_bytes > 0 && machine.evacuate(&mut budget_bytes) {

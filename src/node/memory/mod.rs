@@ -230,12 +230,12 @@ impl Node {
 
     /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
     pub(crate) fn defragment(&mut self, held_bytes: usize) {
+        let is_awaited = self.awaits_defragmentation();
         let Some(memory) = &mut self.capacity.memory else { return };
         let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
         // Gaps are not worth any time while nearly all memory is free.
         let is_ample = resident_bytes < memory.limit_bytes / 8;
-        // A pass would miss the collections that a running command has taken out of the store.
-        if (is_ample && !memory.defragmentation.is_running()) || self.machine.is_applying() {
+        if is_ample && !memory.defragmentation.is_running() {
             return;
         }
         let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
@@ -245,6 +245,7 @@ impl Node {
             data_bytes,
             overhead_bytes: resident_bytes.saturating_sub(known_bytes),
             is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
+            is_awaited,
         };
         memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
     }
@@ -264,6 +265,14 @@ impl Node {
 
     pub(super) fn hurries_defragmentation(&self) -> bool {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_urgent())
+    }
+
+    /// Whether the rest of an entry waits for the end of a pass, because it could use up the memory.
+    #[inline]
+    pub(super) fn awaits_defragmentation(&self) -> bool {
+        self.machine.is_applying()
+            && self.hurries_defragmentation()
+            && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
     }
 
     /// The memory that large work may still take. Without a measurement, nothing limits it.
@@ -290,8 +299,16 @@ impl Node {
 
     /// Whether nothing is free until a client has read what its transaction has removed.
     #[inline]
-    pub(super) fn awaits_reader(&self) -> bool {
+    pub(super) fn is_used_up_by_reader(&self) -> bool {
         self.capacity.memory.as_ref().is_some_and(|it| it.sends_removed && it.free_bytes() == 0)
+    }
+
+    /// Whether even removals have to wait for that client.
+    pub(super) fn is_at_last_reserve(&self) -> bool {
+        self.capacity
+            .memory
+            .as_ref()
+            .is_some_and(|it| it.resident_bytes.get() > it.limit_bytes / 32 * 31)
     }
 
     /// What connections have to give back, so that something is free again.

@@ -4,7 +4,9 @@
 //! While memory is short, entries must not overtake them. Otherwise a node that catches up would fill
 //! its store again beside the keys that it has just deleted, or that a client is still being sent.
 
+use crate::kv::{Command, EntryKind, Envelope};
 use crate::node::Node;
+use crate::node::snapshot::entry_at;
 use crate::raft::Waits;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
@@ -25,20 +27,39 @@ impl Node {
     /// The bytes of log and the work after which this turn applies no further entry.
     #[inline]
     pub(in crate::node) fn apply_limits(&self) -> (usize, u64) {
-        if self.awaits_reader() {
+        let is_reclaiming = self.is_short_of_memory() && self.is_reclaiming_memory();
+        // One entry can copy much of a collection, which a snapshot releases only at its end.
+        if (is_reclaiming && self.is_memory_critical())
+            || self.awaits_reader()
+            || self.awaits_defragmentation()
+        {
             return (0, 0);
         }
-        if self.is_short_of_memory() && self.is_reclaiming_memory() {
-            // One entry can copy much of a collection, which a snapshot releases only at its end.
-            return match self.is_memory_critical() {
-                true => (0, 0),
-                false => (THROTTLED_BYTES_PER_TURN, THROTTLED_WORK_PER_TURN),
-            };
+        if self.is_used_up_by_reader() {
+            // Only the next entry is known to add nothing.
+            return (1, THROTTLED_WORK_PER_TURN);
         }
-        if self.hurries_defragmentation() {
-            return (APPLY_BYTES_PER_TURN, THROTTLED_WORK_PER_TURN);
+        if is_reclaiming {
+            return (THROTTLED_BYTES_PER_TURN, THROTTLED_WORK_PER_TURN);
         }
         (APPLY_BYTES_PER_TURN, self.affordable_work().min(APPLY_WORK_PER_TURN))
+    }
+
+    /// Whether the next entry waits until a client has read what it has removed. The leader refuses
+    /// growth meanwhile, so that concerns only entries that were in flight.
+    #[inline]
+    pub(in crate::node) fn awaits_reader(&self) -> bool {
+        self.is_used_up_by_reader() && (self.is_at_last_reserve() || self.may_next_entry_grow())
+    }
+
+    #[cold]
+    fn may_next_entry_grow(&self) -> bool {
+        // Decoding a long entry for each of its slices would take quadratic time.
+        let entry = entry_at(&self.raft, &self.reread, self.machine.applied() + 1);
+        let Some(entry) = entry.filter(|_| !self.machine.is_applying()) else { return false };
+        let bytes = Envelope::command_in(&entry.payload);
+        EntryKind::of(bytes) == EntryKind::Load
+            || Command::decode(bytes).is_ok_and(|it| it.growth_bytes(self.machine.store()) > 0)
     }
 
     /// Both kinds of work end by themselves, without any further entry.
@@ -49,6 +70,9 @@ impl Node {
     /// The work for which this turn has memory, be it of many entries or of one.
     #[inline]
     pub(in crate::node) fn affordable_work(&self) -> u64 {
+        if self.hurries_defragmentation() {
+            return THROTTLED_WORK_PER_TURN;
+        }
         ((self.unused_memory_bytes() / UNUSED_BYTES_PER_WORK) as u64).max(THROTTLED_WORK_PER_TURN)
     }
 
@@ -170,6 +194,38 @@ mod tests {
         node.begin_snapshot();
         measure(&mut node, 119);
         assert_eq!(turn(&mut node), 1);
+    }
+
+    #[test]
+    fn a_pass_begins_within_an_entry_which_waits_for_it_near_the_limit() {
+        let mut node = leader();
+        add_sorted_sets(&mut node, 300);
+        node.limit_entry_work(10_000);
+        send(&mut node, "zpopmin z0 900");
+        turn(&mut node);
+        let work = node.machine().store().work();
+        measure(&mut node, 119);
+        assert!(node.machine().is_applying() && node.is_defragmenting());
+        while node.is_defragmenting() {
+            turn(&mut node);
+            measure(&mut node, 119);
+        }
+        assert_eq!(node.machine().store().work(), work);
+        finish(&mut node);
+    }
+
+    #[test]
+    fn only_growth_waits_for_a_client_that_reads_what_it_has_removed() {
+        for (resident_mib, expected) in [(121, 2), (125, 0)] {
+            let mut node = leader();
+            add_sorted_sets(&mut node, 1);
+            for line in ["zpopmin z0", "zpopmin z0", "rpush l job"] {
+                send(&mut node, line);
+            }
+            measure(&mut node, resident_mib);
+            node.capacity.memory.as_mut().unwrap().sends_removed = true;
+            assert_eq!((0..9).map(|_| turn(&mut node)).sum::<Index>(), expected);
+        }
     }
 
     /// Overwrites all of 300 lists, with a measurement after each turn. Returns how many turns that

@@ -156,7 +156,7 @@ impl<'a> Claim<'a> {
     /// Claims an entry that exists, and adds it to the reply. Returns whether it could be claimed.
     async fn take(&self, cx: &Context, stream: &mut Edit<'_>, id: EntryId) -> bool {
         let Claim { group, consumer, delivered_ms, .. } = *self;
-        cx.step(4 * (group.len() + consumer.len())).await;
+        stream.step(4 * (group.len() + consumer.len())).await;
         let before = match stream.pending(group, id) {
             Some(pending) if idle_ms(cx, &pending) >= self.idle_ms_min => pending.deliveries,
             None if self.is_forced => 1,

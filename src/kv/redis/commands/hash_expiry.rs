@@ -226,7 +226,7 @@ pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
                 SET
             }
         });
-        cx.step(4 * field.len() + bytes.unwrap_or(0)).await;
+        hash.step(4 * field.len() + bytes.unwrap_or(0)).await;
     }
     event.into_iter().for_each(|event| hash.note(event));
     Ok(Replied)
@@ -358,7 +358,7 @@ async fn hgetex(cx: &Context, mut args: Args<'_>) -> Done {
             }
         };
         event = event.or(changed);
-        cx.search(4 * field.len()).await;
+        hash.search_step(4 * field.len()).await;
     }
     event.into_iter().for_each(|event| hash.note(event));
     Ok(Replied)
@@ -398,7 +398,7 @@ async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
                 hash.set_field(field, value);
             }
         }
-        cx.step(4 * field.len() + value.len()).await;
+        hash.step(4 * field.len() + value.len()).await;
     }
     hash.note("hset");
     event.into_iter().for_each(|event| hash.note(event));

@@ -89,7 +89,7 @@ pub async fn hset(cx: &Context, mut args: Args<'_>) -> Done {
     for [field, value] in pairs {
         hash.persist_field(field);
         added += usize::from(hash.set_field(field, value));
-        cx.step(field.len() + value.len()).await;
+        hash.step(field.len() + value.len()).await;
     }
     hash.note("hset");
     Ok(if args.name == "hmset" { cx.ok() } else { cx.count(added) })

@@ -86,7 +86,7 @@ pub async fn sadd(cx: &Context, mut args: Args<'_>) -> Done {
     let (mut set, mut added) = (cx.edit(key, Type::Set).await?, 0);
     for member in args.rest() {
         added += usize::from(set.set_field(member, &[]));
-        cx.step(member.len()).await;
+        set.step(member.len()).await;
     }
     set.note_if(added > 0, "sadd");
     Ok(cx.count(added))

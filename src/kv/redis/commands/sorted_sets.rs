@@ -115,7 +115,7 @@ pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
     let mut set = cx.edit(key, Type::SortedSet).await?;
     let (mut added, mut updated, mut last) = (0, 0, None);
     for ([_, member], score) in pairs.iter().zip(scores) {
-        cx.search(2 * member.len()).await;
+        set.search_step(2 * member.len()).await;
         let old = set.score(member);
         if if old.is_some() { nx } else { xx } {
             continue;

@@ -337,3 +337,19 @@ fn the_expected_size_of_a_snapshot_is_its_size() {
     let (expected, real) = (machine.snapshot_bytes(), snapshot(&mut machine).len());
     assert!((real..real + real / 100).contains(&expected), "{expected} for {real}");
 }
+
+#[test]
+fn a_tree_that_grows_is_in_the_store_during_each_pause_and_may_be_moved() {
+    let (mut whole, mut paused) = (with_jobs(), with_jobs());
+    paused.limit_entry_work(50_000);
+    for (head, form) in [("hset h", " x# @"), ("sadd s", " x#"), ("zadd z", " # x@")] {
+        let (command, mut pauses) = (single(0, &repeated(head, form, 1000)), 0);
+        let outcome = apply_pausing(&mut paused, &command, |machine| {
+            assert!(size(machine, &head[5..]) >= 15_000, "{head}");
+            assert!(machine.evacuate(&mut { usize::MAX }));
+            pauses += 1;
+        });
+        assert!(pauses > 30 && outcome == apply(&mut whole, &command), "{head}");
+    }
+    assert!(snapshot(&mut paused) == snapshot(&mut whole));
+}

@@ -114,7 +114,7 @@ async fn geoadd(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let (mut set, mut added, mut moved) = (cx.edit(key, Type::SortedSet).await?, 0, 0);
     for ([.., member], score) in triples.iter().zip(scores) {
-        cx.search(2 * member.len()).await;
+        set.search_step(2 * member.len()).await;
         let old = set.score(member);
         let is_refused = if old.is_some() { nx } else { xx };
         if !is_refused && old != Some(score) {
