@@ -170,6 +170,11 @@ impl Collection {
         packed::totals(bytes).snapshot_bytes()
     }
 
+    /// See [`packed::share_of_unpacking`].
+    pub fn share_of_unpacking(bytes: &[u8], arguments: usize, added_bytes: usize) -> usize {
+        packed::share_of_unpacking(bytes, arguments, added_bytes)
+    }
+
     pub fn loaded_bytes_of_packed(bytes: &[u8]) -> usize {
         packed::totals(bytes).loaded_bytes()
     }

@@ -32,6 +32,20 @@ pub(super) fn fits_easily(layout: Layout, totals: Totals) -> bool {
     totals.bytes <= REPACKED_BYTES_MAX && totals.len <= elements_max(layout) / 2
 }
 
+/// What a command with so many arguments and bytes adds to the store by bringing the collection closer
+/// to a tree, in which numbers take several times as much. The shares of all commands that reach the
+/// tree together add up to its whole cost, although none sees the others.
+pub(super) fn share_of_unpacking(bytes: &[u8], arguments: usize, added_bytes: usize) -> usize {
+    let (layout, totals) = (layout(bytes), totals(bytes));
+    if matches!(layout, Layout::List | Layout::Stream) {
+        return 0;
+    }
+    let whole = (totals.snapshot_bytes() / 4 * 5).saturating_sub(bytes.len());
+    let share = |added: usize, left: usize| whole * added.min(left + 1) / (left + 1);
+    share(arguments, elements_max(layout) - totals.len)
+        .max(share(added_bytes, PACKED_BYTES_MAX - bytes.len()))
+}
+
 fn block_start(layout: u8) -> usize {
     HEAD_BYTES + if layout == Layout::List as u8 { ORDER_BYTES } else { 0 }
 }

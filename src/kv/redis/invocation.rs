@@ -223,11 +223,17 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    /// The most that the elements in its request take besides their bytes.
-    pub fn element_bytes(&self) -> usize {
+    /// The most that the elements in its request take in this database besides their bytes.
+    pub fn element_bytes(&self, store: Option<&Store>) -> usize {
         let adds_elements =
             self.adds_bookkeeping() || (self.grows && matches!(self.row.growth, Growth::Request));
-        if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
+        if !adds_elements {
+            return 0;
+        }
+        let count = self.argument_count().saturating_sub(1);
+        let packed = || store?.collections().get(self.arguments().next()?)?.packed_collection();
+        let unpacking = |bytes| Collection::share_of_unpacking(bytes, count, self.words.len());
+        count * ELEMENT_BYTES + packed().map_or(0, unpacking)
     }
 
     /// Whether it may remove many members that it does not name from one of its keys.
@@ -264,7 +270,7 @@ impl<'a> Invocation<'a> {
         };
         let made = match self.row.growth {
             Growth::None | Growth::Bookkeeping => 0,
-            Growth::Request => self.element_bytes(),
+            Growth::Request => self.element_bytes(store),
             Growth::FirstKey => copies(0, 1),
             Growth::Sources => copies(1, SOURCES_MAX),
             Growth::Estimate(bytes) => {

@@ -373,6 +373,11 @@ impl<'a> KeyRecord<'a> {
         Item { value: self.value(), modified, created, version, stay, hash, hash_by_blocks }
     }
 
+    /// The bytes of a collection that is packed into the record.
+    pub fn packed_collection(&self) -> Option<&'a [u8]> {
+        (self.is_collection() && self.shared.is_none()).then_some(self.body)
+    }
+
     /// The collection, unless it is packed into the record.
     pub fn shared_collection(&self) -> Option<&'a Collection> {
         if let Some(Data::Collection(collection)) = self.shared { Some(collection) } else { None }

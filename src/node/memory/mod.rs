@@ -458,7 +458,7 @@ impl Node {
                 }
                 built_bytes += match step.op {
                     Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
-                    Op::Command(command) => step_bytes + command.element_bytes(),
+                    Op::Command(command) => step_bytes + command.element_bytes(store),
                     Op::Watch { .. } => 0,
                     _ => step_bytes,
                 };
@@ -552,6 +552,19 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use crate::node::testing::*;
+
+    #[test]
+    fn a_write_that_turns_a_packed_set_into_a_tree_counts_as_that_tree() {
+        let mut node = leader();
+        let members: String = (0..512).map(|number| format!(" {number}")).collect();
+        send_many(&mut node, 100, |number| format!("sadd s{number}{members}"));
+        finish(&mut node);
+        let limit = node.machine().store().stored_bytes() + 100_000;
+        node.limit_store(Some(limit));
+        send_many(&mut node, 100, |number| format!("sadd s{number} 512"));
+        finish(&mut node);
+        assert!((limit - 70_000..limit + 10_000).contains(&node.machine().store().stored_bytes()));
+    }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
     #[test]
