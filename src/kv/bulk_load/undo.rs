@@ -324,7 +324,7 @@ impl PatchElement<'_> {
                 let present = collection.score(name);
                 let bytes = present.map(f64::to_be_bytes);
                 let score = self.merged(Type::SortedSet, bytes.as_ref().map(|it| &it[..]))?;
-                collection.set_score(name, present, score_of(&score));
+                collection.set_score(name, score_of(&score));
             }
             Type::Stream => collection.merge_element(name, value),
             Type::String | Type::List => unreachable!("their elements have no names"),

@@ -156,7 +156,10 @@ impl<'a> StoredElement<'a> {
     #[inline]
     fn compare(self, key: &[u8], head: u64) -> Ordering {
         if let Some((own, _)) = self.plain() {
-            return own.cmp(key);
+            return match own.first_chunk().map(|own| u64::from_be_bytes(*own)) {
+                Some(own_head) if own_head != head => own_head.cmp(&head),
+                _ => own.cmp(key),
+            };
         }
         match self {
             StoredElement::Long(long) => long.compare(key, head),

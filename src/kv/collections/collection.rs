@@ -14,7 +14,7 @@ use super::entry_words::FieldNames;
 use super::leaf::{NewElement, Splice, shared_bytes};
 use super::long::LongElement;
 use super::order::OrderHash;
-use super::packed;
+use super::packed::{self, Packer};
 use super::record::Encoded;
 use super::totals::{Footprint, RawPair, TREE_SHORT_PAIR_BYTES_MAX, Totals};
 use crate::kv::store::evacuation::Evacuation;
@@ -197,6 +197,10 @@ impl Collection {
 impl Collection {
     pub fn new(layout: Layout) -> Self {
         Collection(Form::Packed(packed::empty(layout)))
+    }
+
+    pub(super) fn of_packer(packer: &mut Packer) -> Option<Self> {
+        packer.finish().map(|bytes| Collection(Form::Packed(bytes)))
     }
 
     pub fn layout(&self) -> Layout {
@@ -394,7 +398,7 @@ impl Collection {
     }
 
     /// Removes the element at this rank if `removes`, and then inserts `new` there.
-    fn splice(&mut self, rank: usize, removes: bool, new: Option<RawPair<'_>>) {
+    pub(super) fn splice(&mut self, rank: usize, removes: bool, new: Option<RawPair<'_>>) {
         if let Form::Packed(bytes) = &self.0 {
             match packed::splice(bytes, rank, removes, new) {
                 Some(bytes) => return self.0 = Form::Packed(bytes),
@@ -414,11 +418,10 @@ impl Collection {
 
     #[cold]
     fn to_packed(&self) -> Option<Rc<[u8]>> {
-        let mut bytes = packed::empty(self.layout());
-        for (rank, (key, value)) in self.iter(0..self.len()).enumerate() {
-            bytes = packed::splice(&bytes, rank, false, Some((&key, &value)))?;
-        }
-        Some(bytes)
+        let mut packer = Packer::default();
+        packer.begin(self.layout());
+        let fits = self.iter(0..self.len()).all(|(key, value)| packer.push((&key, &value)));
+        if fits { packer.finish() } else { None }
     }
 
     #[cold]

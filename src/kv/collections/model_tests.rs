@@ -222,7 +222,7 @@ fn integers_and_the_entries_of_streams_take_less_than_their_text() {
         assert_eq!(bytes_each(Layout::SmallSet, count, |set, _, id| _ = set.set_field(id, b"")), 5);
     }
     assert_eq!(bytes_each(Layout::List, 20_000, |list, _, id| list.push(b"", id)), 6);
-    assert_eq!(bytes_each(Layout::SortedSet, 50, |set, _, id| set.set_score(id, None, 1.79e9)), 18);
+    assert_eq!(bytes_each(Layout::SortedSet, 50, |set, _, id| set.set_score(id, 1.79e9)), 18);
     let of_entry = bytes_each(Layout::Stream, 5000, |stream, number, id| {
         let words = [b"event", &b"completed"[..], b"jobId", id, b"prev", b"active"].map(Vec::from);
         stream.add_entry(EntryId::new(1_790_000_000_000 + number, 1), &entry_of(&words));

@@ -93,6 +93,55 @@ pub(super) fn block(bytes: &[u8]) -> Block<'_> {
     Block::new(&bytes[block_start(bytes[0])..], totals(bytes).len, &[])
 }
 
+/// Packs elements that come in order, and writes each of them once.
+#[derive(Debug, Default)]
+pub(super) struct Packer {
+    bytes: Vec<u8>,
+    sizes: Vec<u8>,
+    totals: Totals,
+    order: u64,
+}
+
+impl Packer {
+    pub fn begin(&mut self, layout: Layout) {
+        self.bytes.clear();
+        self.bytes.resize(block_start(layout as u8), 0);
+        self.bytes[0] = layout as u8;
+        self.sizes.clear();
+        self.totals = Totals::default();
+        self.order = 0;
+    }
+
+    /// Returns false, and changes nothing, if the result would be too large to be packed.
+    pub fn push(&mut self, pair: RawPair<'_>) -> bool {
+        let (layout, start, rank) = (layout(&self.bytes), self.bytes.len(), self.sizes.len());
+        let record = Encoded::for_packed(layout, pair);
+        let fits = |size: &u8| {
+            start + span(*size) + rank < PACKED_BYTES_MAX && rank < elements_max(layout)
+        };
+        let Some(size) = size_of_record(&record).filter(fits) else { return false };
+        self.bytes.resize(start + span(size), 0);
+        write_record(&mut self.bytes[start..], &record);
+        self.sizes.push(size);
+        let footprint = Footprint::of(pair);
+        self.totals.exchange(None, Some(footprint));
+        if layout == Layout::List {
+            self.order = OrderHash::joined(self.order, rank, footprint.hash);
+        }
+        true
+    }
+
+    /// `None`: the totals do not fit into the head.
+    pub fn finish(&mut self) -> Option<Rc<[u8]>> {
+        write_totals(&mut self.bytes[..HEAD_BYTES], self.totals)?;
+        if layout(&self.bytes) == Layout::List {
+            self.bytes[HEAD_BYTES..][..ORDER_BYTES].copy_from_slice(&self.order.to_be_bytes());
+        }
+        self.bytes.append(&mut self.sizes);
+        Some(self.bytes[..].into())
+    }
+}
+
 /// Removes the element at this rank if `removes`, and then inserts `new` there. `None`: the result would
 /// be too large to be packed.
 pub(super) fn splice(

@@ -6,6 +6,8 @@
 //!   for each: key (length 4, bytes), value (length 4, bytes)
 //! ```
 
+use super::packed::Packer;
+use super::totals::RawPair;
 use super::{Collection, Layout, Slot};
 use crate::kv::entry::blobs::next_field;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
@@ -50,6 +52,7 @@ impl CollectionSaver {
 pub(in crate::kv) struct CollectionLoader {
     /// The key that is being read, and how many elements it will have.
     unfinished: Option<(Slot, u64)>,
+    packer: Packer,
 }
 
 impl CollectionLoader {
@@ -60,12 +63,11 @@ impl CollectionLoader {
     /// Reads the next key from the front of `bytes`. `None`: it continues in the next piece.
     pub fn feed(&mut self, bytes: &mut &[u8]) -> Result<Option<Slot>, Malformed> {
         if self.unfinished.is_none() {
-            self.unfinished = read_head(bytes)?;
+            self.unfinished = read_beginning(bytes, &mut self.packer)?;
         }
         let Some((slot, elements)) = &mut self.unfinished else { return Ok(None) };
         while (slot.collection.len() as u64) < *elements {
-            let Some((key, rest)) = next_field(bytes)? else { return Ok(None) };
-            let Some((value, rest)) = next_field(rest)? else { return Ok(None) };
+            let Some(((key, value), rest)) = next_element(bytes)? else { return Ok(None) };
             slot.collection.push(key, value);
             *bytes = rest;
         }
@@ -73,14 +75,66 @@ impl CollectionLoader {
     }
 }
 
-/// `None` if it is not complete yet.
-fn read_head(bytes: &mut &[u8]) -> Result<Option<(Slot, u64)>, Malformed> {
+/// An element and the bytes after it. `None` if it is not complete yet.
+#[inline]
+fn next_element(bytes: &[u8]) -> Result<Option<(RawPair<'_>, &[u8])>, Malformed> {
+    let Some((key, rest)) = next_field(bytes)? else { return Ok(None) };
+    Ok(next_field(rest)?.map(|(value, rest)| ((key, value), rest)))
+}
+
+/// Reads the head of a key, and the elements that have arrived and fit into a packed collection. `None`
+/// if the head is not complete yet.
+fn read_beginning(
+    bytes: &mut &[u8],
+    packer: &mut Packer,
+) -> Result<Option<(Slot, u64)>, Malformed> {
     let Some((key, rest)) = next_field(bytes)? else { return Ok(None) };
     let Some((numbers, rest)) = rest.split_at_checked(8 + 8 + 1 + 8) else { return Ok(None) };
     let mut reader = Reader::new(numbers);
     let (modified, expires_at) = (reader.u64("index")?, reader.u64("expiry time")?);
     let layout = Layout::from_byte(reader.u8("layout")?).ok_or(Malformed("snapshot: layout"))?;
-    let slot = Slot { key: key.into(), collection: Collection::new(layout), modified, expires_at };
-    *bytes = rest;
-    Ok(Some((slot, reader.u64("number of elements")?)))
+    let (elements, mut unpacked) = (reader.u64("number of elements")?, rest);
+    packer.begin(layout);
+    for _ in 0..elements {
+        match next_element(unpacked)? {
+            Some((pair, after)) if packer.push(pair) => unpacked = after,
+            _ => break,
+        }
+    }
+    let packed = Collection::of_packer(packer);
+    *bytes = if packed.is_some() { unpacked } else { rest };
+    let collection = packed.unwrap_or_else(|| Collection::new(layout));
+    Ok(Some((Slot { key: key.into(), collection, modified, expires_at }, elements)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loaded_collection_has_the_form_that_single_pushes_give_wherever_its_piece_ends() {
+        for (layout, width) in [(Layout::List, 1), (Layout::List, 130), (Layout::SmallHash, 5)] {
+            let mut collection = Collection::new(layout);
+            for number in 0..530 {
+                collection.push(&[], format!("{number:0width$}").as_bytes());
+                let slot = Slot {
+                    key: b"k"[..].into(),
+                    collection: collection.clone(),
+                    modified: 1,
+                    expires_at: 0,
+                };
+                let mut saved = Vec::new();
+                CollectionSaver::new(slot.clone()).take(&mut saved, usize::MAX);
+                for end in [saved.len() / 2, saved.len()] {
+                    let (mut loader, mut piece) = (CollectionLoader::default(), &saved[..end]);
+                    let first = loader.feed(&mut piece).unwrap();
+                    let loaded = first
+                        .or_else(|| loader.feed(&mut &saved[end - piece.len()..]).unwrap())
+                        .unwrap();
+                    assert_eq!(loaded.digests(), slot.digests());
+                    assert_eq!(loaded.collection.packed(), collection.packed());
+                }
+            }
+        }
+    }
 }

@@ -47,22 +47,45 @@ pub(crate) fn scored<'a>((key, value): Pair<'a>) -> Scored<'a> {
     (key.skip(skipped), score)
 }
 
+/// Where the second element of a member is or belongs, until the set changes.
+pub(crate) struct MemberPlace {
+    key: Vec<u8>,
+    rank: usize,
+    /// `None`: the set does not have the member.
+    pub score: Option<f64>,
+}
+
 impl Collection {
+    pub fn find_member(&self, member: &[u8]) -> MemberPlace {
+        let key = hashed_key(BY_MEMBER, member);
+        let (rank, score) = match self.search(&key) {
+            Ok((rank, element)) => (rank, Some(score_at(&element.value(FieldNames::NONE), 0))),
+            Err(rank) => (rank, None),
+        };
+        MemberPlace { key, rank, score }
+    }
+
     pub fn score(&self, member: &[u8]) -> Option<f64> {
-        self.get(&hashed_key(BY_MEMBER, member)).map(|score| score_at(&score, 0))
+        self.find_member(member).score
     }
 
     pub fn member_at(&self, rank: usize) -> Scored<'_> {
         self.at(rank).map(scored).unwrap_or_default()
     }
 
-    /// `old` is the present score of the member.
-    pub fn set_score(&mut self, member: &[u8], old: Option<f64>, score: f64) {
+    pub fn set_score(&mut self, member: &[u8], score: f64) {
+        self.set_score_at(self.find_member(member), member, score);
+    }
+
+    pub fn set_score_at(&mut self, place: MemberPlace, member: &[u8], score: f64) {
+        let MemberPlace { key, rank, score: old } = place;
+        self.splice(rank, old.is_some(), Some((&key, &ordered(score).to_be_bytes())));
+        // A long member would otherwise be in memory once more.
+        drop(key);
         if let Some(old) = old {
             self.delete(&score_key(ordered(old), member));
         }
         self.put_by_score(member, score);
-        self.put_by_member(member, score);
     }
 
     /// One of the two elements of a member. The set is whole once each member has both.
@@ -77,9 +100,12 @@ impl Collection {
 
     /// Returns whether the member was there.
     pub fn remove_member(&mut self, member: &[u8]) -> bool {
-        let Some(score) = self.score(member) else { return false };
+        let MemberPlace { rank, score: Some(score), .. } = self.find_member(member) else {
+            return false;
+        };
+        self.remove_at(rank);
         self.delete(&score_key(ordered(score), member));
-        self.delete(&hashed_key(BY_MEMBER, member))
+        true
     }
 
     /// Returns the length of the member, in bytes.

@@ -50,7 +50,7 @@ impl Footprint {
     }
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
     pub digest: u64,
     pub len: usize,

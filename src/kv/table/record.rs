@@ -429,6 +429,8 @@ impl<'a> KeyRecord<'a> {
 
     fn digests_of_collection(&self) -> Digests {
         let (layout, digest, order_hash) = match self.shared_collection() {
+            // Only the placeholder of a lent tree is packed and shared, and nobody sees its digest.
+            Some(it) if !it.is_tree() => return Digests::default(),
             Some(it) => (it.layout(), it.digest(), it.order_hash()),
             None => Collection::summary_of_packed(self.body),
         };

@@ -337,11 +337,7 @@ impl Piece<'_> {
             Question::SortedSet(first) => {
                 for [member, score] in reply.pairs()? {
                     let member = member.bytes()?;
-                    self.collection.set_score(
-                        member,
-                        self.collection.score(member),
-                        score.number()?,
-                    );
+                    self.collection.set_score(member, score.number()?);
                 }
                 self.pace.note_piece(reply.pairs()?.len(), total_bytes(reply));
                 self.go_on(reply.pairs()?.len(), Some(Question::SortedSet(first + self.count)));

@@ -237,7 +237,7 @@ mod tests {
             set.put_by_member(member(number).as_bytes(), 1.0);
             set.put_by_score(member(number).as_bytes(), 1.0);
         }
-        (0..1500).for_each(|it| set.set_score(member(it).as_bytes(), Some(1.0), f64::from(it)));
+        (0..1500).for_each(|it| set.set_score(member(it).as_bytes(), f64::from(it)));
         let mut loaded = Collection::new(Layout::SortedSet);
         set.iter(0..6000).for_each(|(key, value)| loaded.push(&key, &value));
         let mut evacuation = Evacuation::default();

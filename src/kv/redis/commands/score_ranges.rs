@@ -286,7 +286,7 @@ pub async fn range(
     };
     let mut result = cx.begin_collection(Layout::SortedSet);
     for (member, score) in set.iter(ranks).map(scored) {
-        result.set_score(&member, None, score);
+        result.set_score(&member, score);
         cx.build_scored(member.len());
         cx.search(2 * member.len()).await;
     }

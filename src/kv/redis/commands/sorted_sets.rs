@@ -116,7 +116,8 @@ pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
     let (mut added, mut updated, mut last) = (0, 0, None);
     for ([_, member], score) in pairs.iter().zip(scores) {
         set.search_step(2 * member.len()).await;
-        let old = set.score(member);
+        let place = set.find_member(member);
+        let old = place.score;
         if if old.is_some() { nx } else { xx } {
             continue;
         }
@@ -129,7 +130,7 @@ pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
         }
         last = Some(score);
         if old != Some(score) {
-            set.set_score(member, old, score);
+            set.set_score_at(place, member, score);
             *if old.is_some() { &mut updated } else { &mut added } += 1;
         }
     }

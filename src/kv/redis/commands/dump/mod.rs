@@ -348,7 +348,7 @@ impl Member {
             _ if (1..=cx.now_ms).contains(expires_at) => {}
             Type::List => collection.push(&[], name),
             Type::SortedSet if collection.score(name).is_some() => return Err(BAD_FORMAT),
-            Type::SortedSet => collection.set_score(name, None, *score),
+            Type::SortedSet => collection.set_score(name, *score),
             _ if !collection.set_field(name, value) => return Err(BAD_FORMAT),
             _ if *expires_at > 0 => collection.expire_field(name, *expires_at),
             _ => {}

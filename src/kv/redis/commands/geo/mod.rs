@@ -115,10 +115,11 @@ async fn geoadd(cx: &Context, mut args: Args<'_>) -> Done {
     let (mut set, mut added, mut moved) = (cx.edit(key, Type::SortedSet).await?, 0, 0);
     for ([.., member], score) in triples.iter().zip(scores) {
         set.search_step(2 * member.len()).await;
-        let old = set.score(member);
+        let place = set.find_member(member);
+        let old = place.score;
         let is_refused = if old.is_some() { nx } else { xx };
         if !is_refused && old != Some(score) {
-            set.set_score(member, old, score);
+            set.set_score_at(place, member, score);
             *if old.is_some() { &mut moved } else { &mut added } += 1;
         }
     }

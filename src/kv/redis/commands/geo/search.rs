@@ -234,7 +234,7 @@ pub async fn search(cx: &Context, mut args: Args<'_>, form: Form, may_store: boo
         let position = Position::of_score(score);
         let distance = area.center.distance(position) / area.unit;
         if let Some((_, stored)) = &mut result {
-            stored.set_score(&member, None, if query.stores_distances { distance } else { score });
+            stored.set_score(&member, if query.stores_distances { distance } else { score });
             cx.build_scored(member.len());
         } else {
             (query.facts() > 0).then(|| cx.array(1 + query.facts()));
