@@ -21,15 +21,7 @@ impl<'a> Blobs<'a> {
     }
 
     pub fn to_bytes<'b>(items: impl IntoIterator<Item = &'b [u8]>) -> Vec<u8> {
-        Self::to_bytes_within(0, items)
-    }
-
-    /// [`Blobs::to_bytes`] for a result whose length is known.
-    pub(crate) fn to_bytes_within<'b>(
-        bytes: usize,
-        items: impl IntoIterator<Item = &'b [u8]>,
-    ) -> Vec<u8> {
-        let mut out = Vec::with_capacity(bytes);
+        let mut out = Vec::new();
         put_u32(&mut out, 0);
         let mut count = 0u32;
         for item in items {

@@ -5,13 +5,13 @@
 
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
-use super::{Reading, Row, commands, extent};
+use super::{Db, Reading, RedisOp, Row, Writing, commands, extent};
 use crate::kv::collections::Collection;
 use crate::kv::{
-    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS, NEWEST_LEVEL,
-    ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS,
+    NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
 };
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
+use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
 
 /// How many sources of a command count for the estimate of its result.
@@ -53,7 +53,8 @@ pub(crate) struct Invocation<'a> {
     pub holder: Option<&'a [u8; 32]>,
     /// The leader pops for a client that waits at the holder's node (`kv/queues/deliveries/`).
     pub is_delivery: bool,
-    /// The name in lower case and the arguments, as [`Blobs`]. Only the command itself decodes them.
+    /// The name in lower case and the arguments, as [`crate::kv::Blobs`]. Only the command itself
+    /// decodes them.
     pub words: &'a [u8],
 }
 
@@ -305,10 +306,36 @@ impl<'a> Invocation<'a> {
         arguments.next().zip(arguments.next())
     }
 
-    pub fn encode_words<'b>(name: &'b str, args: &[&'b [u8]]) -> Vec<u8> {
-        let bytes = args.iter().map(|arg| size_of::<u32>() + arg.len()).sum::<usize>();
-        let words = std::iter::once(name.as_bytes()).chain(args.iter().copied());
-        Blobs::to_bytes_within(2 * size_of::<u32>() + name.len() + bytes, words)
+    pub fn encode_words(name: &str, args: &[&[u8]]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(words_bytes(name, args));
+        put_words(&mut out, name, args);
+        out
+    }
+
+    /// The command for the log, with these words in place of its own, so that they are encoded once.
+    pub fn to_entry(self, db: Db, name: &str, args: &[&[u8]]) -> Vec<u8> {
+        const HEAD_BYTES: usize = 24;
+        let op = RedisOp::to_write(db, Writing::Command(Invocation { words: &[], ..self }));
+        let mut out = Vec::with_capacity(HEAD_BYTES + words_bytes(name, args));
+        Command::Write { request: None, op }.encode(&mut out);
+        // The length of the words is the last field.
+        out.truncate(out.len() - size_of::<u32>());
+        put_sized(&mut out, |out| put_words(out, name, args));
+        out
+    }
+}
+
+fn words_bytes(name: &str, args: &[&[u8]]) -> usize {
+    (2 + args.len()) * size_of::<u32>()
+        + name.len()
+        + args.iter().map(|arg| arg.len()).sum::<usize>()
+}
+
+fn put_words(out: &mut Vec<u8>, name: &str, args: &[&[u8]]) {
+    put_u32(out, 1 + args.len() as u32);
+    put_blob(out, name.as_bytes());
+    for arg in args {
+        put_blob(out, arg);
     }
 }
 

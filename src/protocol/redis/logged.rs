@@ -1,13 +1,13 @@
 //! The rows of the commands that the state machine executes from their words. `kv/redis/commands/`
 //! declares them, and the table has each of them without a line in `commands/`.
 
-use super::action::{Action, Parsed, ask, read, write};
+use super::action::{Action, Parsed, ask, read};
 use super::args::Args;
 use super::reply::Shape;
 use super::resp::Version;
 use super::table::{Call, Flag, Handler, Row};
-use crate::kv::redis::{self, FAMILIES, Invocation, RedisOp, Writing};
-use crate::kv::{FIRST_LEVEL, Failure, Limits, ReadOp};
+use crate::kv::redis::{self, FAMILIES, Invocation};
+use crate::kv::{FIRST_LEVEL, Failure, Limits, ReadOp, Request};
 
 const COUNT: usize = {
     let (mut families, mut count) = (FAMILIES, 0);
@@ -92,12 +92,13 @@ impl Call<'_> {
 /// The request that has the words of the command.
 pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
     let Args { call, limits, scope, .. } = *args;
-    let words = &Invocation::encode_words(call.row.name, call.args);
-    let (invocation, needs_entry) = call.invocation(words, scope.version, limits)?;
-    match needs_entry {
-        true => write(RedisOp::to_write(scope.db, Writing::Command(invocation)), Shape::Plain),
-        false => read(ReadOp::of_command(scope.db, &invocation), Shape::Plain),
+    let (invocation, needs_entry) = call.invocation(&[], scope.version, limits)?;
+    if needs_entry {
+        let command = invocation.to_entry(scope.db, call.row.name, call.args).into();
+        return ask(Request::Write { command }, Shape::Plain);
     }
+    let words = &Invocation::encode_words(call.row.name, call.args);
+    read(ReadOp::of_command(scope.db, &Invocation { words, ..invocation }), Shape::Plain)
 }
 
 fn too_large(failure: Failure) -> String {

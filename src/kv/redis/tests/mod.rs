@@ -223,3 +223,9 @@ fn the_differential_test_sends_every_command() {
     let unsent: Vec<&str> = names.filter(|name| !is_sent(name)).collect();
     assert!(unsent.is_empty(), "{path} has no template for {unsent:?}");
 }
+
+#[test]
+fn words_that_are_encoded_into_their_entry_give_the_same_bytes() {
+    let entry = with_words("hset h f v", |it| it.to_entry(2, "hset", &[b"h", b"f", b"v"]));
+    assert_eq!(entry, single(2, "hset h f v"));
+}
