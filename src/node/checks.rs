@@ -3,7 +3,7 @@
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
     LeaseRequest, MemberRequest, Needs, ReadOp, Request, RequestId, STORE_IS_FULL, SettingChange,
-    USERS_LEVEL, WriteOp,
+    TimedOp, USERS_LEVEL, WriteOp,
 };
 use crate::node::answers::{failure, incomplete, overloaded};
 use crate::node::memory::growth::counted_bytes;
@@ -34,6 +34,14 @@ pub(super) struct Checked {
     pub earliest_expiry_ms: Option<u64>,
     /// The write has the effects of a script.
     pub is_of_script: bool,
+    /// The write is a short transaction that adds nothing to the store.
+    pub may_drain: bool,
+}
+
+fn is_short_transaction(op: &WriteOp<'_>, encoded: &[u8]) -> bool {
+    const SHORT_BYTES_MAX: usize = 512 * 1024;
+    matches!(op, WriteOp::Timed { op: TimedOp::Transaction(_), .. })
+        && encoded.len() <= SHORT_BYTES_MAX
 }
 
 impl Node {
@@ -263,6 +271,7 @@ impl Node {
                     doubtful_bytes,
                     earliest_expiry_ms,
                     is_of_script,
+                    may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),
                     ..checked
                 }
             }

@@ -93,12 +93,7 @@ impl Node {
         if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }
-        let allowance_bytes = if checked.is_of_script {
-            self.script_allowance_bytes()
-        } else {
-            self.allowance_bytes()
-        };
-        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes };
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_for(checked) };
         if let Caller::Peer { node, id, term, .. } = caller
             && !self.may_append_for(node, id, term)
         {

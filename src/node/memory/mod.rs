@@ -20,6 +20,7 @@ pub(super) mod throttling;
 pub(super) mod undo_copies;
 
 use super::answers::failure;
+use super::checks::Checked;
 use super::memory::defragmentation::{Defragmentation, HeapUsage};
 use super::memory::undo_copies::{UndoneRecords, copies_for_undo};
 use super::{Feature, Node};
@@ -357,9 +358,28 @@ impl Node {
         )
     }
 
+    /// A transaction that drains the store may use memory up to 31/32 of the limit, like a script. That
+    /// counts from the growth mark, which is all that the leader knows of its followers.
+    #[inline]
+    pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
+        if write.is_of_script {
+            return self.script_allowance_bytes();
+        }
+        let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
+        let mark = growth_mark(memory.lowest_limit_bytes);
+        let are_all_below = memory.resident_bytes.get() < mark && !self.is_short_of_memory();
+        if !(write.may_drain && are_all_below && self.applies_in_place()) {
+            return Some(usual);
+        }
+        Some(
+            ((memory.lowest_limit_bytes / 32 * 31 - mark) / 2)
+                .clamp(usual, Stamp::ALLOWANCE_BYTES_MAX),
+        )
+    }
+
     /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
     /// [`Node::script_memory_bytes`], it lets scripts drain a store when nothing is free.
-    pub(super) fn script_allowance_bytes(&self) -> Option<usize> {
+    fn script_allowance_bytes(&self) -> Option<usize> {
         if self.applies_in_place() {
             return Some(Stamp::MEASURED_BYTES);
         }

@@ -104,13 +104,24 @@ pub fn end_write(
 }
 
 pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
-    let mut values = Vec::new();
-    for key in args.rest() {
-        let value = string(cx, key).await.ok().and_then(|(value, _)| value);
-        cx.keep_operand(values.len(), value.as_ref().map_or(0, Value::len));
-        values.push(value);
+    // The store does not change while an entry pauses, so an entry needs no copies beside its reply.
+    let replies_at_once = !cx.is_read && cx.agreed_level >= LEVEL_10;
+    let (keys, mut values) = (args.rest(), Vec::new());
+    if replies_at_once {
+        cx.array(keys.len());
     }
-    cx.array(values.len());
+    for key in keys {
+        let value = string(cx, key).await.ok().and_then(|(value, _)| value);
+        if replies_at_once {
+            cx.value(value.as_deref()).await;
+        } else {
+            cx.keep_operand(values.len(), value.as_ref().map_or(0, Value::len));
+            values.push(value);
+        }
+    }
+    if !replies_at_once {
+        cx.array(values.len());
+    }
     for value in values {
         cx.value(value.as_deref()).await;
     }

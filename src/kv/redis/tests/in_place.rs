@@ -353,3 +353,12 @@ fn a_tree_that_grows_is_in_the_store_during_each_pause_and_may_be_moved() {
     }
     assert!(snapshot(&mut paused) == snapshot(&mut whole));
 }
+
+#[test]
+fn values_that_a_transaction_reads_and_deletes_need_only_the_memory_of_their_reply() {
+    let mut machine = machine_at(LEVEL_10);
+    assert!(is_done_within(&mut machine, &repeated("llen l", "; SET # @@@@@", 4500), 64 * MIB));
+    let commands = repeated("mget", " #", 4500) + &repeated("", "; DEL #", 4500);
+    assert!(is_done_within(&mut machine, &commands, 4 * MIB));
+    assert_eq!(machine.store().key_count(), 0);
+}
