@@ -3,6 +3,7 @@
 
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
+Last, single entries grow a nearly full store all over, directly after a start from a snapshot.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -126,6 +127,14 @@ LACKS_MEMORY = ("OOM", "ERR the transaction is too much work")
 # With --short, only these writes get large keys, and only in MULTI.
 ALWAYS_LARGE = ("XGROUP DELCONSUMER ", "ZREM ", "LPOP ", "SUNIONSTORE ")
 
+# Each pair fills the store with the first command, and then sends the second for elements all over it.
+# That moves most leaves to a larger size class, or turns packed sets into trees.
+SCATTERED = {
+    "hash": ("HSET key [f{n} {member}]", "HSET key [x{n} " + "v" * 60 + "]"),
+    "list": ("RPUSH key [{member}]", "LSET key {n} {member}" + "v" * 30),
+    "small sets": ("EVAL {add_sets} 0 {step}", "SADD s{step} 512"),
+}
+
 KEYS = "MSET [k{n} {member}]"
 HASH = "HSET key [f{n} {member}]"
 STREAM = ["EVAL {add_entries} 1 key {n} {end} {member}"]
@@ -153,6 +162,9 @@ DATA = {
 SOURCES = {
     "add_entries": """
         for n = ARGV[1], ARGV[2] - 1 do redis.call('XADD', KEYS[1], n .. '-1', 'f', ARGV[3]) end""",
+    "add_sets": """
+        for n = 0, 511 do redis.call('SADD', 'model', n) end
+        for n = 0, 199 do redis.call('COPY', 'model', 's' .. ARGV[1] * 200 + n) end""",
     "library": "#!lua name=large\n"
     + "".join(f"redis.register_function('f{n}', function() return {n} end)\n" for n in range(1000)),
 }
@@ -456,6 +468,33 @@ class Run:
         sizes = f"stored {self.store.prepared_bytes // MIB}, peak {self.store.peak()} MiB"
         print(f"{name}: {outcome}; {sizes}", flush=True)
 
+    def run_scattered(self, name: str) -> None:
+        """Sends ever shorter requests, to find about the longest one that the leader accepts."""
+        store, (build, grow) = self.store, SCATTERED[name]
+        store.leader.require(("FLUSHALL",))
+        store.restart()
+        end = 0
+        while store.used_bytes() < store.capacity - 2 * MIB:
+            store.leader.require(tuple(expand(build, range(end, end + 1000), 1000, end // 1000)))
+            end += 1000
+        for node in store.nodes:
+            Connection(node.port).require(("SAVE",))
+        store.restart()
+        for count in (int(50_000 * 0.8**attempt) for attempt in range(20)):
+            if "[" in grow:
+                commands = [expand(grow, range(count), count)]
+            else:
+                starts = enumerate(range(0, end, 2 * end // count))
+                steps = [expand(grow, range(n, n + 1), 1, step) for step, n in starts]
+                commands = [["MULTI"], *steps, ["EXEC"]]
+            if not errors_in(store.follower.pipeline([encoded(tuple(words)) for words in commands])):
+                break
+        else:
+            self.fault(f"scattered growth, {name}: is always refused")
+        store.follower.digest()
+        self.check_peak(f"scattered growth, {name}")
+        print(f"scattered growth, {name}: done; peak {store.peak()} MiB", flush=True)
+
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
         suits_half_full = bool(case.names() & {"flushall", *self.denied_when_full})
@@ -471,7 +510,7 @@ class Run:
             raise Failure(f"add these writes to CASES: {' '.join(sorted(missing))}")
         if only := set(self.arguments.only):
             cases = [case for case in cases if only & {case.data, *case.names()}]
-        if not cases:
+        if not cases and "scattered" not in only:
             raise Failure("--only matches no case")
         for percent in self.arguments.full:
             chosen = [case for case in cases if self.runs_at(case, percent)]
@@ -480,6 +519,9 @@ class Run:
                 if not following or (following.data != case.data and not self.arguments.short):
                     self.store.restart()
                     self.check_peak(f"{percent} % full, the restart after {case.template}")
+        if not only or "scattered" in only:
+            for name in SCATTERED:
+                self.run_scattered(name)
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")
@@ -490,7 +532,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=formatter)
     parser.add_argument("srvraft", help="a release build")
     parser.add_argument("--short", action="store_true", help="each case once, most with small keys")
-    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help="commands, or their data")
+    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help="commands, data, scattered")
     parser.add_argument("--full", nargs="+", default=[50, 100], type=int, metavar="PERCENT")
     parser.add_argument("--limit", type=int, default=128, metavar="MIB")
     parser.add_argument("--cgroup", type=Path, help="the memory cgroup to make those of the nodes in")

@@ -16,12 +16,15 @@ const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
 impl<D: Disk> Server<D> {
     pub(super) fn measure_memory(&mut self, buffers: Buffers) {
         let Server { config, replica, net, peers, admission, handlers, .. } = self;
-        let Some((limit_bytes, own_bytes)) =
+        let Some((limit_bytes, mut own_bytes)) =
             config.memory_limit.zip(admission.memory.meter.bytes())
         else {
             return;
         };
         admission.memory.purging.adapt(own_bytes, limit_bytes);
+        if admission.memory.purging.purge_if_risen(own_bytes, limit_bytes) {
+            own_bytes = admission.memory.meter.bytes().unwrap_or(own_bytes);
+        }
         let (held_bytes, kernel_bytes) =
             (buffers.total(), net.connections_known() * KERNEL_SOCKET_BYTES);
         replica.inputs().set_memory(MemoryUsage {

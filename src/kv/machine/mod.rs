@@ -234,6 +234,12 @@ impl Machine {
         self.resumer.digest_before().is_some()
     }
 
+    /// Whether an entry is partly applied that may leave gaps in the heap all over a collection.
+    #[inline]
+    pub(crate) fn is_adding_elements(&self) -> bool {
+        self.resumer.is_adding_elements()
+    }
+
     /// Sets how much work a turn spends on one large entry.
     pub fn limit_entry_work(&mut self, work_per_turn: u64) {
         self.resumer.work_per_turn = work_per_turn;

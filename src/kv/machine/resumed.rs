@@ -104,6 +104,13 @@ impl Resumer {
         *self = Resumer { unfinished: None, ..old };
     }
 
+    /// See [`Execution::adds_elements`]. False unless an entry is partly applied.
+    #[inline]
+    pub fn is_adding_elements(&self) -> bool {
+        let task = self.unfinished.as_ref().map(|it| &it.task);
+        matches!(task, Some(Task::Redis(it)) if it.adds_elements == Some(true))
+    }
+
     pub fn await_reply(&mut self, tag: u64) -> AwaitedReply {
         while self.awaited.first_key_value().is_some_and(|(_, slot)| slot.strong_count() == 0) {
             self.awaited.pop_first();

@@ -6,7 +6,7 @@
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Writing, commands, extent};
-use crate::kv::collections::Collection;
+use crate::kv::collections::{Collection, Type};
 use crate::kv::{
     COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, NEVER_MS,
     NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
@@ -232,9 +232,15 @@ impl<'a> Invocation<'a> {
             return 0;
         }
         let count = self.argument_count().saturating_sub(1);
-        let packed = || store?.collections().get(self.arguments().next()?)?.packed_collection();
-        let unpacking = |bytes| Collection::share_of_unpacking(bytes, count, self.words.len());
-        count * ELEMENT_BYTES + packed().map_or(0, unpacking)
+        let record =
+            store.zip(self.arguments().next()).and_then(|(it, key)| it.collections().get(key));
+        let of_key = record.map_or(0, |record| match record.packed_collection() {
+            Some(bytes) => Collection::share_of_unpacking(bytes, count, self.words.len()),
+            None if matches!(record.key_type(), Type::List | Type::Stream) => 0,
+            // Each element may take another leaf to the next size class, until all leaves are there.
+            None => (count * ELEMENT_BYTES).min(record.heap_bytes() / 16),
+        });
+        count * ELEMENT_BYTES + of_key
     }
 
     /// Whether it may remove many members that it does not name from one of its keys.

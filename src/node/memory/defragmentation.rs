@@ -11,6 +11,8 @@ use crate::kv::{Machine, STRIPES};
 
 /// A pass begins when the overhead has risen by this part of the resident memory.
 const RISE_PART: usize = 16;
+/// The same within an entry that has little memory left, because nothing can refuse its rest.
+const TIGHT_RISE_PART: usize = 64;
 /// The allocator's own pages make a smaller rise meaningless.
 const RISE_BYTES_MIN: usize = 4 * 1024 * 1024;
 /// The bytes that are moved in a tick, for a unit of a write's work, and at most in one turn.
@@ -38,6 +40,8 @@ pub(in crate::node) struct HeapUsage {
     pub data_bytes: usize,
     pub overhead_bytes: usize,
     pub is_scarce: bool,
+    /// See [`TIGHT_RISE_PART`].
+    pub is_tight: bool,
     /// Apply waits for the end of the pass, so no write pays for it.
     pub is_awaited: bool,
 }
@@ -56,7 +60,11 @@ impl Defragmentation {
         let work_before = std::mem::replace(&mut self.work, machine.store().work());
         let work =
             if self.is_urgent() { self.work.saturating_sub(work_before) as usize } else { 0 };
-        let rise_max = (usage.resident_bytes / RISE_PART).max(RISE_BYTES_MIN);
+        let rise_max = if usage.is_tight {
+            usage.resident_bytes / TIGHT_RISE_PART
+        } else {
+            (usage.resident_bytes / RISE_PART).max(RISE_BYTES_MIN)
+        };
         self.floor_bytes = self.floor_bytes.min(usage.overhead_bytes);
         // Writes may have overtaken a pass that was not urgent, so its floor says nothing.
         let is_due = match usage.is_scarce && !self.is_urgent {

@@ -236,7 +236,10 @@ impl Node {
         let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
         // Gaps are not worth any time while nearly all memory is free.
         let is_ample = resident_bytes < memory.limit_bytes / 8;
-        if is_ample && !memory.defragmentation.is_running() {
+        // The overhead of any other entry is its reply, its result or its undo, and no gaps. A pass
+        // would only take memory beside those.
+        let is_in_vain = self.machine.is_applying() && !self.machine.is_adding_elements();
+        if (is_ample && !memory.defragmentation.is_running()) || is_in_vain {
             return;
         }
         let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
@@ -246,6 +249,7 @@ impl Node {
             data_bytes,
             overhead_bytes: resident_bytes.saturating_sub(known_bytes),
             is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
+            is_tight: self.machine.is_applying() && resident_bytes > memory.limit_bytes / 16 * 14,
             is_awaited,
         };
         memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
@@ -271,7 +275,7 @@ impl Node {
     /// Whether the rest of an entry waits for the end of a pass, because it could use up the memory.
     #[inline]
     pub(super) fn awaits_defragmentation(&self) -> bool {
-        self.machine.is_applying()
+        self.machine.is_adding_elements()
             && self.hurries_defragmentation()
             && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
     }
@@ -584,6 +588,17 @@ mod tests {
         send_many(&mut node, 100, |number| format!("sadd s{number} 512"));
         finish(&mut node);
         assert!((limit - 70_000..limit + 10_000).contains(&node.machine().store().stored_bytes()));
+    }
+
+    #[test]
+    fn a_transaction_that_drains_gets_more_memory_only_below_the_growth_mark() {
+        let mut node = leader();
+        let allowances = [(103, false), (103, true), (106, true)].map(|(mib, may_drain)| {
+            measure(&mut node, mib);
+            node.allowance_for(&super::Checked { may_drain, ..Default::default() })
+                .map(|it| it / MIB)
+        });
+        assert_eq!(allowances, [8, 10, 7].map(Some));
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.

@@ -42,6 +42,9 @@ impl Node {
         if is_reclaiming {
             return (THROTTLED_BYTES_PER_TURN, THROTTLED_WORK_PER_TURN);
         }
+        if self.hurries_defragmentation() {
+            return (APPLY_BYTES_PER_TURN, THROTTLED_WORK_PER_TURN);
+        }
         (APPLY_BYTES_PER_TURN, self.affordable_work().min(APPLY_WORK_PER_TURN))
     }
 
@@ -70,7 +73,7 @@ impl Node {
     /// The work for which this turn has memory, be it of many entries or of one.
     #[inline]
     pub(in crate::node) fn affordable_work(&self) -> u64 {
-        if self.hurries_defragmentation() {
+        if self.hurries_defragmentation() && self.machine.is_adding_elements() {
             return THROTTLED_WORK_PER_TURN;
         }
         ((self.unused_memory_bytes() / UNUSED_BYTES_PER_WORK) as u64).max(THROTTLED_WORK_PER_TURN)
@@ -201,7 +204,11 @@ mod tests {
         let mut node = leader();
         add_sorted_sets(&mut node, 300);
         node.limit_entry_work(10_000);
-        send(&mut node, "zpopmin z0 900");
+        let members: String = (0..900).map(|number| format!(" {number:0400}")).collect();
+        send(&mut node, &format!("sadd s{members}"));
+        finish(&mut node);
+        send(&mut node, &format!("sadd s{}", members.replace(' ', " x")));
+        turn(&mut node);
         turn(&mut node);
         let work = node.machine().store().work();
         measure(&mut node, 119);

@@ -17,7 +17,10 @@ fn set_keeps_blocks(keeps: bool) {
 }
 
 #[derive(Debug, Default)]
-pub struct PurgePolicy {}
+pub struct PurgePolicy {
+    /// The lowest resident size since the last [`PurgePolicy::purge_if_risen`] that has purged.
+    lowest_bytes: usize,
+}
 
 impl PurgePolicy {
     pub fn adapt(&mut self, resident_bytes: usize, limit_bytes: usize) {
@@ -27,6 +30,19 @@ impl PurgePolicy {
         if keeps != kept && !is_simulated() {
             set_keeps_blocks(keeps);
         }
+    }
+
+    /// The copies of a long request stay resident until the allocator next uses their segment. Near the
+    /// limit, they must not count as used. Returns whether the resident size may have fallen.
+    pub(crate) fn purge_if_risen(&mut self, resident_bytes: usize, limit_bytes: usize) -> bool {
+        let mark = (self.lowest_bytes + limit_bytes / 64).max(limit_bytes / 4 * 3);
+        self.lowest_bytes = self.lowest_bytes.min(resident_bytes);
+        if resident_bytes <= mark {
+            return false;
+        }
+        self.lowest_bytes = resident_bytes;
+        purge();
+        true
     }
 
     /// The allocator looks at the time only when it frees another block, which an idle node never does.

@@ -77,6 +77,8 @@ pub(in crate::kv) struct Execution {
     steps: Option<Box<StepsDone>>,
     /// It was given up, and has this outcome once its changes are undone.
     given_up: Option<Outcome>,
+    /// Whether a step has elements for a collection in its request. `None` until the first pause.
+    pub adds_elements: Option<bool>,
 }
 
 struct StepsDone {
@@ -123,6 +125,7 @@ impl Execution {
             present: PresentStep::default(),
             steps: None,
             given_up: None,
+            adds_elements: None,
         }
     }
 
@@ -171,6 +174,9 @@ impl Execution {
                 Ops::One(step) => self.present.keys.resume(store, step, at, until),
                 Ops::Transaction(transaction) => self.transact(store, *transaction, at, until),
             };
+            if ended.is_none() {
+                self.adds_elements.get_or_insert_with(|| adds_elements(ops));
+            }
             if self.given_up.is_none() {
                 return ended;
             }
@@ -259,6 +265,15 @@ impl Execution {
         self.give_up(store, outcome);
         None
     }
+}
+
+#[cold]
+fn adds_elements(ops: &Ops<'_>) -> bool {
+    let mut adds = false;
+    ops.for_each_step(|step| {
+        adds |= matches!(step.op, Op::Command(it) if it.element_bytes(None) > 0)
+    });
+    adds
 }
 
 /// The time and the random seed of a command.
