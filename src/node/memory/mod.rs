@@ -363,22 +363,20 @@ impl Node {
     }
 
     /// A transaction that drains the store may use memory up to 31/32 of the limit, like a script. That
-    /// counts from the growth mark, which is all that the leader knows of its followers.
+    /// counts from the growth mark at least, because followers report nothing below it.
     #[inline]
     pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
         if write.is_of_script {
             return self.script_allowance_bytes();
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
-        let mark = growth_mark(memory.lowest_limit_bytes);
-        let are_all_below = memory.resident_bytes.get() < mark && !self.is_short_of_memory();
-        if !(write.may_drain && are_all_below && self.applies_in_place()) {
+        if !(write.may_drain && self.applies_in_place()) {
             return Some(usual);
         }
-        Some(
-            ((memory.lowest_limit_bytes / 32 * 31 - mark) / 2)
-                .clamp(usual, Stamp::ALLOWANCE_BYTES_MAX),
-        )
+        let of_followers = growth_mark(memory.lowest_limit_bytes) + memory.voters_pressure_bytes;
+        let used = memory.resident_bytes.get().max(of_followers);
+        let free = (memory.lowest_limit_bytes / 32 * 31).saturating_sub(used);
+        Some((free / 2).clamp(usual, Stamp::ALLOWANCE_BYTES_MAX))
     }
 
     /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
@@ -591,14 +589,14 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_drains_gets_more_memory_only_below_the_growth_mark() {
+    fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
         let mut node = leader();
         let allowances = [(103, false), (103, true), (106, true)].map(|(mib, may_drain)| {
             measure(&mut node, mib);
             node.allowance_for(&super::Checked { may_drain, ..Default::default() })
                 .map(|it| it / MIB)
         });
-        assert_eq!(allowances, [8, 10, 7].map(Some));
+        assert_eq!(allowances, [8, 10, 9].map(Some));
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
