@@ -324,7 +324,7 @@ class SharedValues(unittest.TestCase):
 
 class Upgrade(unittest.TestCase):
     def test_the_values_of_0_4_are_enough_and_keep_names_and_volumes(self):
-        same = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": "Always"}}
+        same = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": "Always"}, "service": {"trafficDistribution": ""}}
         with tempfile.TemporaryDirectory() as directory:
             copy = shutil.copytree(chart.CHART, Path(directory, "chart"))
             (copy / "values.yaml").write_text(DEFAULTS_OF_0_4)
