@@ -591,6 +591,9 @@ mod tests {
     #[test]
     fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
         let mut node = leader();
+        let level = crate::kv::MemberRequest::Level { level: crate::kv::LEVEL_10 };
+        node.request(1, crate::kv::Request::Member(level), crate::node::Routing::Redirect);
+        finish(&mut node);
         let allowances = [(103, false), (103, true), (106, true)].map(|(mib, may_drain)| {
             measure(&mut node, mib);
             node.allowance_for(&super::Checked { may_drain, ..Default::default() })
