@@ -1,7 +1,7 @@
 //! Which entries followers may commit by themselves (`raft/follower_commit.rs`).
 //!
-//! An announcement costs the leader a prompt sync, and makes its reads wait. So it announces only up to
-//! the newest forwarded write, and only while its caller finds the followers distant.
+//! An announcement costs the leader a prompt sync, and makes its reads wait. So it announces only the
+//! syncs with a forwarded write, and only while its caller finds the followers distant.
 //!
 //! The leader also admits requests by its applied state, without a read index: by its users, settings
 //! and free space, for example. A client must not hear of a change of those before the leader has
@@ -56,9 +56,9 @@ impl Node {
     /// The flush has synced the log.
     #[inline]
     pub(in crate::node) fn announce_synced(&mut self) {
-        if self.announcing.is_distant {
-            let awaited = self.find_awaited_entry();
-            self.raft.announce(awaited);
+        // The pops that a push serves lie behind it, and its client's next read must see them too.
+        if self.announcing.is_distant && Some(self.find_awaited_entry()) > self.raft.read_index() {
+            self.raft.announce(self.announcing.checked);
         }
     }
 
