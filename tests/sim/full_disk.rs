@@ -9,6 +9,7 @@ const DOWN_MAX: u64 = 5 * SECOND;
 
 #[test]
 fn a_follower_without_room_for_a_snapshot_keeps_running_and_takes_it_later() {
+    let mut given_up = 0;
     for seed in SEEDS {
         let mut rng = fastrand::Rng::with_seed(seed);
         let swarm = Swarm {
@@ -27,7 +28,9 @@ fn a_follower_without_room_for_a_snapshot_keeps_running_and_takes_it_later() {
         // If the disk copied on write, the process could not start.
         world.host(id).disk.write_in_place();
         world.fill_disk(id, u64::MAX);
-        world.wait_for("a snapshot", |world| world.faults.has(Fault::IncomingGivenUp));
+        // A node that already waits for disk space does not begin to receive.
+        world.run_until(world.now + 2 * DOWN_MAX, |world| world.faults.has(Fault::IncomingGivenUp));
+        given_up += u32::from(world.faults.has(Fault::IncomingGivenUp));
         let process = world.process_of(id);
         let then = world.judge.committed();
         world.wait_for("commits", |world| world.judge.committed() > then + 50);
@@ -37,5 +40,7 @@ fn a_follower_without_room_for_a_snapshot_keeps_running_and_takes_it_later() {
         world.space_again(id);
         world.wait_for("the snapshot", |world| world.applied(id) > then + 50);
         assert!(world.is_process(id, process), "it needs no restart");
+        assert!(world.faults.has(Fault::SnapshotInstalled));
     }
+    assert!(given_up > 0, "no follower has begun to receive");
 }
