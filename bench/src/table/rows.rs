@@ -163,7 +163,6 @@ fn deployed() -> Vec<Row> {
             round_trip,
             nodes: Some(3),
             safety: Safety::Replicated,
-            ..Setup::default()
         },
     };
     [("waitaof", Safety::Replicated), ("everysec", Safety::EverySecond)]
