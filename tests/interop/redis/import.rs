@@ -165,7 +165,7 @@ fn an_import_with_tls_and_a_user_who_may_not_read_all_changes_nothing() {
     assert_eq!(contents(&mut Resp::connect(&cluster, 0), false), contents(&mut redis, false));
 }
 
-fn info_number(redis: &mut Resp, name: &str) -> u64 {
+pub(super) fn info_number(redis: &mut Resp, name: &str) -> u64 {
     let info = redis.ask("INFO");
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.and_then(|it| it.trim().parse().ok()).expect("the field is a number")

@@ -4,13 +4,14 @@ mod gate;
 mod losses;
 mod replica;
 
+use super::import::info_number;
 use crate::support::processes::{
     Cluster, QUICK, STEADY, await_condition, free_ports, run, wait_for_exit,
 };
 use crate::support::redis_data::{contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use crate::support::valkey::Valkey;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -52,7 +53,12 @@ impl Background {
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).expect("the process is ours");
+        let pid = Pid::from_child(&self.process);
+        kill_process(pid, signal).expect("the process is ours");
+        // Its other threads go on until one has taken the signal.
+        if signal == Signal::STOP {
+            waitpid(Some(pid), WaitOptions::UNTRACED).expect("it stops");
+        }
     }
 
     fn expect_exit(&mut self, status: i32) {
@@ -305,9 +311,11 @@ fn a_gap_means_a_new_copy() {
     let mut follower = moving.follow();
     follower.signal(Signal::STOP);
     redis.expect(&[("CLIENT KILL TYPE replica", ":1"), ("DEL old", ":1")]);
-    for _ in 0..10 {
+    let missed = info_number(&mut redis, "master_repl_offset");
+    await_condition("Redis to trim its backlog", || {
         succeed(&mut redis, &format!("SET new {}", "x".repeat(50_000)));
-    }
+        info_number(&mut redis, "repl_backlog_first_byte_offset") > missed
+    });
     follower.signal(Signal::CONT);
     follower.await_words("the copy begins again");
     await_condition("the new copy", || ours.ask("KEYS *") == "[new]");
