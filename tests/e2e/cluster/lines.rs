@@ -1,7 +1,7 @@
 //! Real processes whose standard output or error takes nothing: the disk is full, the reader of the pipe
 //! has exited, or nobody reads. A lost log line harms no process, and no data is lost silently.
 
-use crate::support::processes::{Cluster, QUICK, await_condition, free_ports, run, wait_for_exit};
+use crate::support::processes::{Cluster, QUICK, await_condition, free_ports, wait_for_exit};
 use raftkv::config::cluster_id;
 use raftkv::lines;
 use raftkv::node::Standing;
@@ -19,6 +19,12 @@ const FILLING: u8 = b'#';
 
 fn full_disk() -> OwnedFd {
     File::options().write(true).open("/dev/full").expect("Linux has it").into()
+}
+
+/// Returns the exit status and the standard error.
+fn run_into(output: OwnedFd, command: &mut Command) -> (Option<i32>, String) {
+    let ended = command.stdin(Stdio::null()).stdout(output).output().expect("the program starts");
+    (ended.status.code(), String::from_utf8_lossy(&ended.stderr).into_owned())
 }
 
 fn pipe_without_reader() -> OwnedFd {
@@ -242,10 +248,9 @@ fn a_panic() {
 fn help_is_printed_as_far_as_somebody_reads_it() {
     let srvraft = || Command::new(env!("CARGO_BIN_EXE_srvraft"));
     for words in [&["--help"][..], &["--version"]] {
-        let (status, _, said) =
-            run(srvraft().args(words).stdout(Stdio::from(pipe_without_reader())));
+        let (status, said) = run_into(pipe_without_reader(), srvraft().args(words));
         assert_eq!((status, said.as_str()), (Some(0), ""));
-        let (status, _, said) = run(srvraft().args(words).stdout(Stdio::from(full_disk())));
+        let (status, said) = run_into(full_disk(), srvraft().args(words));
         assert_eq!(status, Some(1));
         assert!(said.starts_with("srvraft: cannot write to standard output: No space"), "{said}");
     }
@@ -408,13 +413,12 @@ fn data_that_cannot_be_written_is_an_error() {
     cluster.await_leader();
     assert_eq!(cluster.nc(0, "SET a 1\n"), "+OK\r\n");
     for words in [&["get", "a"][..], &["scan"], &["backup", "-"], &["changes", "--from", "1"]] {
-        let (status, _, said) = run(cltraft(&cluster, words).stdout(Stdio::from(full_disk())));
+        let (status, said) = run_into(full_disk(), &mut cltraft(&cluster, words));
         assert_eq!(status, Some(3), "{words:?}: {said}");
         assert!(said.contains("No space left on device"), "{words:?}: {said}");
     }
     // Half a backup is an error, even if its reader has exited.
-    let (status, _, said) =
-        run(cltraft(&cluster, &["backup", "-"]).stdout(Stdio::from(pipe_without_reader())));
+    let (status, said) = run_into(pipe_without_reader(), &mut cltraft(&cluster, &["backup", "-"]));
     assert_eq!(status, Some(3), "{said}");
     assert!(said.contains("no backup was made"), "{said}");
 }

@@ -492,6 +492,7 @@ fn a_page_whose_node_is_gone_says_so_links_to_the_others_and_keeps_asking() {
         }
     });
     let seen = browse(&format!("http://{address}/"), 15_000, &[]);
+    await_condition("the second status", || passing.is_finished());
     passing.join().expect("all was passed on");
     assert_eq!(seen.inside("headline"), "raft-0 does not answer.");
     let details = seen.inside("details");

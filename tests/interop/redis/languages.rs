@@ -4,8 +4,8 @@
 //! Debian has the first three as ruby-redis, php-redis and golang-gopkg-redis.v5-dev.
 
 use crate::support::processes::redis::{killing_the_leader, sentinel_client_survives_the_leader};
-use crate::support::processes::{Cluster, QUICK};
-use std::process::{Command, Stdio};
+use crate::support::processes::{Cluster, Program, QUICK};
+use std::process::Command;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/redis/languages");
 
@@ -29,9 +29,9 @@ fn count_under_a_lock(program: &[&str], file: &str) {
         client
     };
     let [one, other] = [1, 2].map(|after| cluster.port((leader + after) % 3));
-    let other = client(other).stdout(Stdio::piped()).spawn().expect("the client starts");
+    let other = Program::start(&mut client(other));
     let said = killing_the_leader(&mut cluster, leader, &mut client(one));
-    let said = said + &String::from_utf8_lossy(&other.wait_with_output().expect("it ends").stdout);
+    let said = said + &other.finish().1;
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let &[done, failed, counter, also_done, also_failed, also_counter] = &numbers[..] else {
         panic!("{said}")

@@ -7,9 +7,11 @@ pub mod archiver;
 pub mod forger;
 pub mod http;
 mod observed;
+mod program;
 pub mod redis;
 
 pub use observed::{Info, QUICK, STEADY};
+pub use program::Program;
 pub use std::net::TcpStream as Stream;
 
 use raftkv::client::{Client, ClientConfig};
@@ -330,9 +332,8 @@ pub fn wait_for_exit(child: &mut Child) -> ExitStatus {
 
 /// Runs a command to its end. Returns exit status, standard output and standard error.
 pub fn run(command: &mut Command) -> (Option<i32>, String, String) {
-    let output = command.stdin(Stdio::null()).output().expect("the program starts");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
+    let (status, output, errors) = Program::start(command).finish();
+    (status.code(), output, errors)
 }
 
 /// A developer's machine may lack what a test needs. In CI, every test has to run.

@@ -1,20 +1,15 @@
 //! Redis's libraries as clients of a cluster whose leader dies.
 
-use super::{Cluster, QUICK};
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Command, Stdio};
+use super::{Cluster, Program, QUICK};
+use std::process::Command;
 
 /// Kills the leader once the client says `writing`. Returns the rest of the client's output.
 pub fn killing_the_leader(cluster: &mut Cluster, leader: usize, client: &mut Command) -> String {
-    let mut client = client.stdout(Stdio::piped()).spawn().expect("the client starts");
-    let mut output = BufReader::new(client.stdout.take().expect("it is piped"));
-    let mut line = String::new();
-    output.read_line(&mut line).expect("it says that it begins");
-    assert_eq!(line, "writing\n");
+    let mut client = Program::start(client);
+    client.expect("writing\n");
     cluster.kill(leader);
-    let mut said = String::new();
-    output.read_to_string(&mut said).expect("it writes");
-    assert!(client.wait().expect("it ends").success());
+    let (status, said, errors) = client.finish();
+    assert!(status.success(), "{said}{errors}");
     said
 }
 
