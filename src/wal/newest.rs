@@ -36,9 +36,10 @@ impl Newest {
 
     /// Drops the entry at an index and all after it.
     pub fn truncate_from(&mut self, index: Index) {
-        let kept = self.entries.partition_point(|entry| entry.index < index);
-        let dropped = self.entries.drain(kept..);
-        self.bytes -= dropped.map(|entry| entry.cost_bytes()).sum::<usize>();
+        while let Some(last) = self.entries.back().filter(|last| last.index >= index) {
+            self.bytes -= last.cost_bytes();
+            self.entries.pop_back();
+        }
         while self.members.pop_if(|last| last.index >= index).is_some() {}
     }
 }

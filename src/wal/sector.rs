@@ -57,12 +57,12 @@ impl Sectors {
         let count = bytes.len().div_ceil(SECTOR_BYTES);
         let mut sectors =
             Sectors { data: Vec::with_capacity(count * DATA_BYTES), states: Vec::new() };
-        for (number, sector) in (first..).zip(bytes.chunks(SECTOR_BYTES)) {
-            let mut whole = [0; SECTOR_BYTES];
-            whole[..sector.len()].copy_from_slice(sector);
+        let ((complete, rest), mut last) = (bytes.as_chunks(), [0; SECTOR_BYTES]);
+        last[..rest.len()].copy_from_slice(rest);
+        for (number, whole) in (first..).zip(complete.iter().chain([&last]).take(count)) {
             let (data, crc) = whole.split_at(DATA_BYTES);
             let is_sealed_with = |salt| checksum(salt, number, data).to_be_bytes() == crc;
-            let state = if whole == [0; SECTOR_BYTES] {
+            let state = if *whole == [0; SECTOR_BYTES] {
                 SectorState::Empty
             } else if is_sealed_with(salt) {
                 SectorState::Valid
