@@ -190,6 +190,8 @@ impl Node {
         self.machine.set_affordable_work(self.affordable_work());
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
         let work_before = self.machine.store().work();
+        self.answers
+            .reserve(self.writes.len().min(upto.saturating_sub(self.machine.applied()) as usize));
         // A turn that completes a large entry begins no other. So readers and snapshots get their turn.
         let mut upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto

@@ -37,6 +37,13 @@ fn sends_lines(handler: &Handler) -> bool {
     matches!(handler, Handler::Redis(client) if client.info.sends_lines)
 }
 
+impl Waiting {
+    #[inline]
+    pub fn has_backlog(&self) -> bool {
+        self.backlog_until.is_some()
+    }
+}
+
 impl<D: Disk> Server<D> {
     /// A tick has come so much too late.
     pub(super) fn note_lateness(&mut self, late: Duration, now: Instant) {
@@ -49,7 +56,7 @@ impl<D: Disk> Server<D> {
     /// Whether the client has left while this node stood still, so that its requests must stay unread.
     #[inline]
     pub(super) fn has_left_unread(&self, conn: ConnId, handler: &Handler) -> bool {
-        self.waiting.backlog_until.is_some()
+        self.waiting.has_backlog()
             && matches!(handler, Handler::Redis(_) | Handler::Binary(_) | Handler::Etcd(_))
             && !sends_lines(handler)
             && self.net.has_hung_up_by_now(conn)

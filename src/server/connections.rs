@@ -98,7 +98,7 @@ impl<D: Disk> Server<D> {
         self.net.inbox(conn).map_or(0, <[u8]>::len)
     }
 
-    /// The next message of a client, if it has a share of the turn left.
+    /// The next messages of a client, if it has a share of the turn left.
     fn hear_client(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
@@ -116,8 +116,6 @@ impl<D: Disk> Server<D> {
         };
         let is_encrypted = net.is_encrypted(conn);
         let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted };
-        let (searched, awaited) = (replica.node().search_steps(), handlers.requests.awaited_bytes);
-        let work = handlers.work();
         let mut out = std::mem::take(&mut handlers.scratch);
         let mut context = Context {
             conn,
@@ -142,10 +140,9 @@ impl<D: Disk> Server<D> {
             about: &about,
             now,
         };
-        let step = handler.receive(&mut context);
+        let step = receive_all(handler, &mut context, self.waiting.has_backlog());
         let Context { consumed, has_spoken, has_more, .. } = context;
-        let said = out.len();
-        if said > 0
+        if !out.is_empty()
             && let Some(outbox) = net.outbox(conn)
         {
             outbox.append(&mut out);
@@ -161,12 +158,7 @@ impl<D: Disk> Server<D> {
         if has_more {
             net.tell_when_drained(conn);
         }
-        step?;
-        let searched = replica.node().search_steps() - searched;
-        let search_steps = (searched + handlers.work() - work) as usize;
-        let awaited = handlers.requests.awaited_bytes.saturating_sub(awaited);
-        admission.served(consumed, Cost { bytes: consumed + said, awaited, search_steps });
-        Ok(())
+        step
     }
 
     /// The next message on a connection to another node. The cluster depends on it, so it has no share.
@@ -408,6 +400,31 @@ impl<D: Disk> Server<D> {
         for id in self.peers.take_not_sent() {
             self.replica.inputs().forward_not_sent(id);
         }
+    }
+}
+
+/// Takes in one message, or a Redis client's commands up to the first that has its reply at once. With
+/// a backlog, the caller checks before each command whether the client has left.
+#[inline]
+fn receive_all(handler: &mut Handler, context: &mut Context<'_>, has_backlog: bool) -> Step {
+    let is_pipeline = matches!(handler, Handler::Redis(_)) && !has_backlog;
+    let work = |context: &Context<'_>| context.node.search_steps() + context.shared.work();
+    loop {
+        let (consumed, worked) = (context.consumed, work(context));
+        let awaited = context.shared.requests.awaited_bytes;
+        handler.receive(context)?;
+        let taken = context.consumed - consumed;
+        let cost = Cost {
+            bytes: taken + context.out.len(),
+            awaited: context.shared.requests.awaited_bytes.saturating_sub(awaited),
+            search_steps: (work(context) - worked) as usize,
+        };
+        context.admission.served(taken, cost);
+        let has_more = is_pipeline && !context.unread.is_empty() && context.admission.has_share();
+        if !has_more || !context.out.is_empty() {
+            return Ok(());
+        }
+        context.is_silent = false;
     }
 }
 

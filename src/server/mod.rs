@@ -519,7 +519,7 @@ impl<D: Disk> Server<D> {
 
     /// Scripts that end with one of these answers are answered in the same turn.
     fn answer_all(&mut self, answers: Vec<(Ticket, Answer)>, now: Instant) {
-        let mut has_scripts = false;
+        let (mut has_scripts, mut answered) = (false, None);
         for (ticket, answer) in answers {
             self.handlers.redis.note_answer(&answer);
             if ScriptRunner::owns(ticket) {
@@ -530,9 +530,14 @@ impl<D: Disk> Server<D> {
                 self.handlers.redis.held_pops.note_settled();
             } else if ticket == settings::SETTINGS_TICKET {
                 self.has_own_write = false;
-            } else {
-                self.answer(ticket, answer, now);
+            } else if let Some(conn) = self.answer(ticket, answer, now)
+                && let Some(earlier) = answered.replace(conn).filter(|earlier| *earlier != conn)
+            {
+                self.note_answered(earlier);
             }
+        }
+        if let Some(conn) = answered {
+            self.note_answered(conn);
         }
         if has_scripts {
             self.send_published();
@@ -546,12 +551,11 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// The node has answered a request.
-    fn answer(&mut self, ticket: Ticket, answer: Answer, now: Instant) {
+    /// The node has answered a request. Returns the connection that has got the answer.
+    #[inline]
+    fn answer(&mut self, ticket: Ticket, answer: Answer, now: Instant) -> Option<ConnId> {
         let (node, net, admission) = (self.replica.inputs(), &mut self.net, &mut self.admission);
-        let Some(answer) = self.handlers.resume_deferred(ticket, answer, node, net) else {
-            return;
-        };
+        let answer = self.handlers.resume_deferred(ticket, answer, node, net)?;
         let recipient = self.handlers.answer(ticket, answer, node, net, admission);
         // Waiting for an element is no latency.
         if !matches!(recipient.reply, ReplyTo::Parked(_)) {
@@ -561,8 +565,13 @@ impl<D: Disk> Server<D> {
             self.records.meters.answered(took);
             self.records.samples.requests.observe(took);
         }
-        self.admission.note(recipient.conn);
-        self.close_if_done(recipient.conn);
+        Some(recipient.conn)
+    }
+
+    /// Once for each run of answers to one connection.
+    fn note_answered(&mut self, conn: ConnId) {
+        self.admission.note(conn);
+        self.close_if_done(conn);
     }
 
     /// Sends what clients get without asking: changes, messages, news of old keys.

@@ -230,7 +230,7 @@ impl<D: Disk> Server<D> {
                 (FailureCode::ShuttingDown, "the node stops; nothing was done, ask another node")
             };
             let failure = Failure { code, message: message.to_string(), leader: None };
-            self.answer(ticket, Answer::Failed(failure), host::now());
+            self.answer_all(vec![(ticket, Answer::Failed(failure))], host::now());
         }
         self.send_last_counters(host::now());
         self.push();

@@ -50,6 +50,7 @@ impl Login {
 impl Handlers {
     /// Returns the answer for the client. `None`: it answered the barrier of a deferred request,
     /// which the node now has under the same ticket.
+    #[inline]
     pub fn resume_deferred(
         &mut self,
         ticket: Ticket,
