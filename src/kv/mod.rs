@@ -68,6 +68,7 @@ pub use costs::limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 #[cfg(feature = "server")]
 pub(crate) use costs::units::EXPIRY_BYTES;
 pub use costs::units::{FreeBudget, ITEM_BYTES};
+pub(crate) use costs::work::NeedsSum;
 pub use costs::work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
 pub use entry::blobs::Blobs;
 pub use entry::command::{Command, Condition, RequestId, WriteOp};

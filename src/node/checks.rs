@@ -2,8 +2,8 @@
 
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
-    LeaseRequest, MemberRequest, Needs, ReadOp, Request, RequestId, STORE_IS_FULL, SettingChange,
-    TimedOp, USERS_LEVEL, WriteOp,
+    LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
+    STORE_IS_FULL, SettingChange, TimedOp, USERS_LEVEL, WriteOp,
 };
 use crate::node::answers::{failure, incomplete, overloaded};
 use crate::node::memory::growth::counted_bytes;
@@ -223,7 +223,14 @@ impl Node {
         measured_growth: Option<usize>,
     ) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
-        let command = limits.decode_with(bytes, self.counts())?;
+        let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
+        let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
+        let command = limits.decode_visiting(bytes, self.counts(), |step| {
+            of_steps.add(step, store);
+            if let Some(times) = times {
+                earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
+            }
+        })?;
         // Apply would refuse it too. A node that is behind may have missed the cut-over.
         if let Some(refusal) = self.machine.refusal_by_load(&command)
             && let Some(failure) = Failure::of_refusal(&refusal)
@@ -246,8 +253,11 @@ impl Node {
         }
         // A follower needs them only to charge the client for its work.
         let is_heavy = Command::may_be_heavy(bytes);
-        let needs =
-            if is_heavy || self.raft.is_leader() { command.needs(store) } else { Needs::default() };
+        let needs = match command {
+            Command::Write { .. } => of_steps.total(),
+            _ if is_heavy || self.raft.is_leader() => command.needs(store),
+            _ => Needs::default(),
+        };
         let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
         let heavy_work = if is_heavy { needs.work } else { 0 };
         let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
@@ -255,8 +265,6 @@ impl Node {
             Command::Write { request: id, op } => {
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
-                let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
-                let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
                 // Only a caller that runs scripts releases deferred writes.
                 let doubtful_bytes = match measured_growth {
                     None if self.scripts.is_enabled => {
@@ -264,13 +272,12 @@ impl Node {
                     }
                     _ => 0,
                 };
-                let is_of_script = measured_growth.is_some();
                 Checked {
                     answer_bytes,
                     id,
                     doubtful_bytes,
-                    earliest_expiry_ms,
-                    is_of_script,
+                    earliest_expiry_ms: times.map(|_| earliest_ms),
+                    is_of_script: measured_growth.is_some(),
                     may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),
                     ..checked
                 }

@@ -160,10 +160,17 @@ impl Limits {
         self.decode_with(command, Counts::Limited)
     }
 
-    pub(crate) fn decode_with<'a>(
+    fn decode_with<'a>(&self, command: &'a [u8], counts: Counts) -> Result<Command<'a>, Failure> {
+        self.decode_visiting(command, counts, |_| {})
+    }
+
+    /// Also shows each step of a write to `visit`. Every further pass would decode all steps again.
+    #[inline]
+    pub(crate) fn decode_visiting<'a>(
         &self,
         command: &'a [u8],
         counts: Counts,
+        visit: impl FnMut(&Step<'_>),
     ) -> Result<Command<'a>, Failure> {
         let command = Command::decode(command)
             .map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))?;
@@ -173,7 +180,7 @@ impl Limits {
                 let what = "sequence: 0 is none, the first one is 1".to_string();
                 return Err(refused(FailureCode::Malformed, what));
             }
-            self.check_write(op, counts)?;
+            self.check_write(op, counts, visit)?;
         }
         if let Command::Txn(txn) = &command {
             let (key_bytes, value_bytes) = txn.longest();
@@ -204,19 +211,22 @@ impl Limits {
         within("value", bytes, self.value_bytes_max.max(self.key_bytes_max))
     }
 
-    fn check_write(&self, op: &WriteOp<'_>, counts: Counts) -> Result<(), Failure> {
+    #[inline]
+    fn check_write(
+        &self,
+        op: &WriteOp<'_>,
+        counts: Counts,
+        mut visit: impl FnMut(&Step<'_>),
+    ) -> Result<(), Failure> {
         let ops = op.ops();
         let (mut longest, mut reads) = (Longest::default(), Ok(()));
-        match &ops {
-            Ops::One(_) => longest = ops.longest(),
-            // One pass serves both checks, because each decodes all steps.
-            Ops::Transaction(transaction) => transaction.for_each_step(|step| {
-                longest.include(step.op.longest());
-                if reads.is_ok() {
-                    reads = self.check_read(step, counts);
-                }
-            }),
-        }
+        ops.for_each_step(|step| {
+            longest.include(step.op.longest());
+            if step.op.is_read() && reads.is_ok() {
+                reads = self.check_read(step, counts);
+            }
+            visit(step);
+        });
         within("key", longest.key_bytes, self.key_bytes_max)?;
         within("value", longest.value_bytes, self.value_bytes_max)?;
         match ops {

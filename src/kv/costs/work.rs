@@ -6,10 +6,11 @@
 //! it does not name.
 
 use super::units::{BYTES_PER_WORK, OP_WORK};
-use crate::kv::entry::op::{Longest, Op, Ops, Step};
+use crate::kv::entry::op::{Longest, Op, Step};
+use crate::kv::redis::Db;
 use crate::kv::strings::integer::INTEGER_BYTES_MAX;
 use crate::kv::{BUFFER_BYTES_MIN, Key};
-use crate::kv::{Command, RANGE_WORK_MAX, Range, ReadOp, Store, Transaction};
+use crate::kv::{Command, RANGE_WORK_MAX, Range, ReadOp, Store};
 use std::collections::BTreeSet;
 
 /// A step of a search is one unit.
@@ -62,24 +63,12 @@ impl Command<'_> {
             Command::Lease(change) => Needs { work: change.work(store), copies: 0 },
             Command::Txn(txn) => Needs { work: txn.work(store), copies: 0 },
             Command::Compact { .. } => Needs::op(0),
-            Command::Write { op, .. } => match op.ops() {
-                Ops::One(step) => step.needs(store),
-                Ops::Transaction(transaction) => transaction.needs(store),
-            },
+            Command::Write { op, .. } => {
+                let mut sum = NeedsSum::default();
+                op.ops().for_each_step(|step| sum.add(step, store));
+                sum.total()
+            }
         }
-    }
-}
-
-impl Step<'_> {
-    #[inline(always)]
-    fn needs(&self, store: &Store) -> Needs {
-        let mut needs = self.op.own_needs();
-        if let Op::Append { key, .. } = self.op
-            && let Some(store) = store.database(self.db)
-        {
-            needs.add(Needs::hash(store.append_reads(key)));
-        }
-        needs
     }
 }
 
@@ -108,28 +97,41 @@ impl Op<'_> {
     }
 }
 
-impl Transaction<'_> {
-    fn needs(&self, store: &Store) -> Needs {
-        let mut needs = Needs::ops(self.watched.count(), 0);
-        let mut searched = 0;
-        let mut appended = BTreeSet::new();
-        for step in self.steps.iter() {
-            let Step { db, op, .. } = step.step();
-            needs.add(op.own_needs());
-            match (op, store.database(db)) {
-                (Op::Read(read, _), Some(store)) => searched += read.search_work(store),
-                (Op::Append { key, .. }, Some(store)) => {
-                    let bytes = store.append_reads(key);
-                    if bytes >= BUFFER_BYTES_MIN && appended.insert((db, Key::from(key))) {
-                        needs.add(Needs::hash(bytes));
-                    }
-                }
-                _ => {}
+/// What the steps of one write need together.
+#[derive(Default)]
+pub(crate) struct NeedsSum {
+    needs: Needs,
+    searched: usize,
+    /// Only the first append to a key hashes its value.
+    appended: Option<BTreeSet<(Db, Key)>>,
+}
+
+impl NeedsSum {
+    #[inline(always)]
+    pub fn add(&mut self, step: &Step<'_>, store: &Store) {
+        self.needs.add(step.op.own_needs());
+        match step.op {
+            Op::Read(read, _) => {
+                self.searched += store.database(step.db).map_or(0, |it| read.search_work(it));
             }
+            Op::Append { key, .. } => self.add_append(step.db, key, store),
+            _ => {}
         }
-        // All searches of a transaction share this.
-        needs.work += searched.min(RANGE_WORK_MAX) as u64;
-        needs
+    }
+
+    fn add_append(&mut self, db: Db, key: &[u8], store: &Store) {
+        let bytes = store.database(db).map_or(0, |it| it.append_reads(key));
+        if bytes >= BUFFER_BYTES_MIN
+            && self.appended.get_or_insert_default().insert((db, key.into()))
+        {
+            self.needs.add(Needs::hash(bytes));
+        }
+    }
+
+    #[inline]
+    pub fn total(&self) -> Needs {
+        // All searches of a transaction share this limit.
+        Needs { work: self.needs.work + self.searched.min(RANGE_WORK_MAX) as u64, ..self.needs }
     }
 }
 

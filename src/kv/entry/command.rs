@@ -200,6 +200,7 @@ impl<'a> WriteOp<'a> {
     }
 
     /// Reads an operation that has no timestamp.
+    #[inline(always)]
     pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let expected = |reader: &mut Reader<'a>| {
             reader.option("expected value", |reader| reader.blob("expected value"))
@@ -402,6 +403,7 @@ impl<'a> Command<'a> {
         Ok(command)
     }
 
+    #[inline(always)]
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let first = reader.u8("command kind")?;
         let opcode = Opcode::of(&[first]).ok_or(Malformed("command kind"))?;
@@ -441,14 +443,14 @@ impl<'a> Command<'a> {
     /// The key of a command that has exactly one. Does not look at the bytes after the key.
     #[inline]
     pub fn key(bytes: &'a [u8]) -> Option<&'a [u8]> {
-        traits(bytes).filter(|traits| traits.keys == Keys::One)?;
+        Traits::of(bytes).filter(|traits| traits.keys == Keys::One)?;
         let at = stamp_at(bytes).map_or(head_bytes(bytes[0]), |stamp| stamp.end);
         Reader::new(bytes.get(at..)?).blob("key").ok()
     }
 
     /// Whether commands of this kind may cost much more than their length suggests ([`Command::needs`]).
     pub fn may_be_heavy(bytes: &[u8]) -> bool {
-        traits(bytes).is_some_and(|traits| traits.cost == Cost::ByState)
+        Traits::of(bytes).is_some_and(|traits| traits.cost == Cost::ByState)
     }
 
     pub fn opens_session(bytes: &[u8]) -> bool {
@@ -471,7 +473,7 @@ impl<'a> Command<'a> {
         if EntryKind::of(bytes) == EntryKind::Load {
             return Load::level(bytes);
         }
-        let Some(Traits { level: of_opcode, family, .. }) = traits(bytes) else {
+        let Some(Traits { level: of_opcode, family, .. }) = Traits::of(bytes) else {
             let least = if Envelope::is_dated(bytes) { crate::kv::LEVEL_9 } else { LEVEL_8 };
             let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(least);
             let envelope =
@@ -496,17 +498,17 @@ impl<'a> Command<'a> {
 
     /// Whether it changes users.
     pub fn changes_users(bytes: &[u8]) -> bool {
-        traits(bytes).is_some_and(|traits| traits.family == Family::Users)
+        Traits::of(bytes).is_some_and(|traits| traits.family == Family::Users)
     }
 
     /// Whether it grants or ends leases.
     pub fn changes_leases(bytes: &[u8]) -> bool {
-        traits(bytes).is_some_and(|traits| traits.family == Family::Lease)
+        Traits::of(bytes).is_some_and(|traits| traits.family == Family::Lease)
     }
 
     /// Whether it needs the versions of keys.
     pub fn needs_versions(bytes: &[u8]) -> bool {
-        traits(bytes).is_some_and(|traits| match traits.family {
+        Traits::of(bytes).is_some_and(|traits| match traits.family {
             Family::EtcdTxn | Family::Compact | Family::Other(EntryKind::Load) => true,
             Family::OpenSession
             | Family::Write
@@ -569,11 +571,6 @@ fn level_of_logged_commands(command: &[u8]) -> FeatureLevel {
     0
 }
 
-#[inline]
-fn traits(command: &[u8]) -> Option<Traits> {
-    Opcode::of(command).map(Opcode::traits)
-}
-
 /// The length in bytes of the opcode, session and sequence number of a command with this first byte.
 fn head_bytes(first: u8) -> usize {
     if first & OF_SESSION != 0 { 1 + 8 + 8 } else { 1 }
@@ -582,7 +579,7 @@ fn head_bytes(first: u8) -> usize {
 /// Where the timestamp of a command is, if it has one.
 #[inline]
 fn stamp_at(command: &[u8]) -> Option<Range<usize>> {
-    traits(command).filter(|traits| traits.family == Family::TimedWrite)?;
+    Traits::of(command).filter(|traits| traits.family == Family::TimedWrite)?;
     let start = head_bytes(command[0]);
     Some(start..start + 8)
 }

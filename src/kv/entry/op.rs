@@ -195,6 +195,7 @@ fn typed_op(encoded: &[u8]) -> Op<'_> {
 
 impl TransactionStep<'_> {
     /// In a script, a command may become a whole transaction.
+    #[inline]
     pub(crate) fn ops(&self) -> Ops<'_> {
         match self {
             TransactionStep::Write(op) => op.ops(),

@@ -161,6 +161,25 @@ pub(in crate::kv) enum Cost {
     ByState,
 }
 
+/// By a command's first byte, with or without its flags. A write is asked about a dozen times.
+static TRAITS: [Option<Traits>; 256] = {
+    let (mut all, mut byte) = ([None; 256], 0);
+    while byte < all.len() {
+        if let Some(opcode) = Opcode::from_byte(byte as u8 & !(OF_SESSION | NAMES_LEASE)) {
+            all[byte] = Some(opcode.declared_traits());
+        }
+        byte += 1;
+    }
+    all
+};
+
+impl Traits {
+    #[inline]
+    pub fn of(command: &[u8]) -> Option<Self> {
+        TRAITS[usize::from(*command.first()?)]
+    }
+}
+
 impl Opcode {
     /// The opcode of an encoded command, without its flags.
     #[inline]
@@ -175,6 +194,10 @@ impl Opcode {
 
     #[inline]
     pub(in crate::kv) const fn traits(self) -> Traits {
+        TRAITS[self as usize].expect("the table has every opcode")
+    }
+
+    const fn declared_traits(self) -> Traits {
         use Cost::{ByLength, ByState};
         use EntryKind::{Eviction, Functions, Load, Queues, RemoveDue, Settings, TimeShift};
         use Keys::{One, Other};

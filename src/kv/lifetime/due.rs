@@ -4,10 +4,10 @@
 use super::Stay;
 use super::timed::ResolvedExpiry;
 use crate::kv::entry::op::Op;
-use crate::kv::entry::opcode::{Family, Opcode};
+use crate::kv::entry::opcode::{Family, Opcode, Traits};
 use crate::kv::etcd::{Touch, touched, touched_by_range};
 use crate::kv::redis::Reading;
-use crate::kv::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request, WriteOp};
+use crate::kv::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request};
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Later than every expiry time.
@@ -96,9 +96,10 @@ impl Op<'_> {
         }
     }
 
+    /// No key or field that gets its expiry time from this operation is due before the result.
     #[inline]
-    fn earliest_expiry(&self, times: Times) -> u64 {
-        match self {
+    pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
+        let earliest = match self {
             Op::Set { expiry, .. } | Op::Expire { expiry, .. } => {
                 match expiry.resolve(Stay::FOREVER, times.now_ms) {
                     ResolvedExpiry::Lives(stay) => or_never(stay.expires_at()),
@@ -107,7 +108,9 @@ impl Op<'_> {
             }
             Op::Command(command) => command.earliest_expiry(times),
             _ => NEVER_MS,
-        }
+        };
+        // A time that has come removes its key at once.
+        earliest.max(times.now_ms.saturating_add(1))
     }
 }
 
@@ -118,17 +121,6 @@ pub(crate) struct Times {
     pub now_ms: u64,
     /// No key that exists before the entry expires earlier.
     pub next_expiry_ms: u64,
-}
-
-impl WriteOp<'_> {
-    /// No key or field that gets its expiry time from this operation is due before the result.
-    #[inline]
-    pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
-        let mut earliest = NEVER_MS;
-        self.ops().for_each_step(|step| earliest = earliest.min(step.op.earliest_expiry(times)));
-        // A time that has come removes its key at once.
-        earliest.max(times.now_ms.saturating_add(1))
-    }
 }
 
 impl Load<'_> {
@@ -159,7 +151,7 @@ fn or_never(expires_at: u64) -> u64 {
 impl Command<'_> {
     /// Whether commands of this kind can advance the log's time, or set expiry times.
     pub(crate) fn may_set_times(command: &[u8]) -> bool {
-        let family = Opcode::of(command).map(|opcode| opcode.traits().family);
+        let family = Traits::of(command).map(|traits| traits.family);
         matches!(family, Some(Family::TimedWrite))
             || matches!(
                 EntryKind::of(command),

@@ -138,6 +138,7 @@ impl<'a> TimedOp<'a> {
         }
     }
 
+    #[inline(always)]
     pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         Ok(match opcode {
             Opcode::TimedSet => TimedOp::Set {

@@ -101,6 +101,7 @@ impl<'a> Invocation<'a> {
         put_blob(out, self.words);
     }
 
+    #[inline(always)]
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let flags = reader.u8("flags of a command")?;
         if flags >= 2 * IS_DELIVERY {
@@ -145,9 +146,12 @@ impl<'a> Invocation<'a> {
     }
 
     /// The words after the name.
+    #[inline]
     pub fn arguments(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let mut reader = Reader::new(self.words.get(size_of::<u32>()..).unwrap_or_default());
-        std::iter::from_fn(move || reader.blob("word").ok()).skip(1)
+        let mut words = std::iter::from_fn(move || reader.blob("word").ok());
+        words.next();
+        words
     }
 
     pub fn argument_count(&self) -> usize {

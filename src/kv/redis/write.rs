@@ -102,6 +102,7 @@ impl<'a> RedisOp<'a> {
         }
     }
 
+    #[inline(always)]
     pub(in crate::kv) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let db = read_db(reader)?;
         let what = match reader.u8("kind of an operation in a database")? {
