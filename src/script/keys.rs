@@ -475,6 +475,10 @@ impl Keyspace for Keys<'_> {
         self.is_read
     }
 
+    fn wants_events(&self) -> bool {
+        self.is_read
+    }
+
     /// On the scratch, versions tell what a command has changed.
     fn may_keep_version(&mut self) -> bool {
         self.has_amended = true;

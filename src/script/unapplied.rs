@@ -15,9 +15,12 @@ use crate::kv::collections::Collection;
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{Held, Item, Key, UnappliedKeys};
 use crate::raft::{Entry as LogEntry, Index, Term};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
+
+/// The capacity that an empty map keeps.
+const IDLE_KEYS: usize = 256;
 
 /// A key, and what is there now.
 pub type WrittenItem = (Rc<[u8]>, Option<Item>);
@@ -26,7 +29,8 @@ pub type WrittenItem = (Rc<[u8]>, Option<Item>);
 pub struct Unapplied {
     /// The term that this node leads.
     term: Term,
-    databases: [BTreeMap<Key, (Index, Held)>; DATABASES],
+    /// Nothing iterates over these, so their random order decides nothing.
+    databases: [HashMap<Key, (Index, Held)>; DATABASES],
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
     pub(crate) unexecuted: UnappliedKeys,
@@ -54,10 +58,14 @@ impl Unapplied {
         self.unexecuted.forget_upto(if is_over { Index::MAX } else { applied });
         while self.order.front().is_some_and(|(index, ..)| is_over || *index <= applied) {
             let (index, db, key) = self.order.pop_front().expect("it was just seen");
-            if let Entry::Occupied(entry) = self.databases[usize::from(db)].entry(key)
+            let keys = &mut self.databases[usize::from(db)];
+            if let Entry::Occupied(entry) = keys.entry(key)
                 && entry.get().0 == index
             {
                 let (_, held) = entry.remove();
+                if keys.is_empty() {
+                    keys.shrink_to(IDLE_KEYS);
+                }
                 self.discard(held);
             }
         }

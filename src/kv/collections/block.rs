@@ -163,7 +163,7 @@ impl<'a> StoredElement<'a> {
         }
         match self {
             StoredElement::Long(long) => long.compare(key, head),
-            StoredElement::Record(_) => self.key()[..].cmp(key),
+            StoredElement::Record(bytes) => record::compare(bytes, key, head),
         }
     }
 }
@@ -226,21 +226,29 @@ impl<'a> Block<'a> {
     }
 
     /// The rank of the key with its element, or the rank that it would have. The keys must rise.
-    pub fn search(mut self, key: &[u8]) -> Result<(usize, StoredElement<'a>), usize> {
-        let (mut before, head) = (0, head_of(key));
-        loop {
-            let middle = self.sizes.len() / 2;
-            let (lower, mut upper) = self.split_at(middle);
-            let element = upper.pop_front().ok_or(before)?;
+    pub fn search(self, key: &[u8]) -> Result<(usize, StoredElement<'a>), usize> {
+        // The offset is that of the record with the rank `low`.
+        let (mut low, mut high, mut offset, head) = (0, self.sizes.len(), 0, head_of(key));
+        while low < high {
+            let middle = (low + high) / 2;
+            let (size, start) = (self.sizes[middle], offset + spans(&self.sizes[low..middle]));
+            let end = start + span(size);
+            let element = match size {
+                SIZE_OF_LONG => StoredElement::Long(&self.longs[self.longs_before(middle)]),
+                _ => StoredElement::Record(without_padding(&self.records[start..end])),
+            };
             match element.compare(key, head) {
-                Ordering::Equal => return Ok((before + middle, element)),
-                Ordering::Greater => self = lower,
-                Ordering::Less => {
-                    self = upper;
-                    before += middle + 1;
-                }
+                Ordering::Equal => return Ok((middle, element)),
+                Ordering::Greater => high = middle,
+                Ordering::Less => (low, offset) = (middle + 1, end),
             }
         }
+        Err(low)
+    }
+
+    #[inline(never)]
+    fn longs_before(&self, rank: usize) -> usize {
+        if self.records.is_empty() { rank } else { count_longs(&self.sizes[..rank]) }
     }
 
     /// The first element with this key, in any order of keys.

@@ -209,7 +209,9 @@ impl BlockTree {
         extends: bool,
         splice: &mut Splice<'_>,
     ) -> Option<Self> {
-        let changes_first = rank == 0 && splice.removes != splice.new.is_some();
+        let stays_empty =
+            || self.first.is_empty() && splice.added.is_some_and(|it| it.key_len == 0);
+        let changes_first = rank == 0 && splice.removes != splice.new.is_some() && !stays_empty();
         let mut needs_recount = true;
         let upper = match Rc::make_mut(&mut self.node) {
             Node::Leaf(leaf) => splice_leaf(leaf, rank, extends, splice),

@@ -71,9 +71,14 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
-    pub fn from_byte(byte: u8) -> Option<Self> {
+    pub(super) const ALL: [Layout; 7] = {
         use Layout::*;
-        [List, SmallHash, Hash, SmallSet, Set, SortedSet, Stream].get(usize::from(byte)).copied()
+        [List, SmallHash, Hash, SmallSet, Set, SortedSet, Stream]
+    };
+
+    #[inline]
+    pub fn from_byte(byte: u8) -> Option<Self> {
+        Layout::ALL.into_iter().find(|layout| *layout as u8 == byte)
     }
 
     pub fn key_type(self) -> Type {
@@ -105,8 +110,29 @@ struct Large {
     order: Cell<OrderHash>,
     /// How many elements were removed or replaced since the collection became a tree.
     removals: u16,
+    extremes: Extremes,
     names: FieldNames,
     tree: BlockTree,
+}
+
+/// No element exceeds these. They do not fall with a removal, and so differ between nodes. They may
+/// save a search, but must decide no result.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Extremes {
+    /// The first byte of a key.
+    pub section: u8,
+    /// The length of a value. `u16::MAX` stands for any.
+    pub value_bytes: u16,
+}
+
+impl Extremes {
+    const UNKNOWN: Extremes = Extremes { section: u8::MAX, value_bytes: u16::MAX };
+
+    #[inline]
+    fn include(&mut self, (key, value): RawPair<'_>) {
+        self.section = self.section.max(key.first().copied().unwrap_or(0));
+        self.value_bytes = self.value_bytes.max(value.len().try_into().unwrap_or(u16::MAX));
+    }
 }
 
 /// Bounds for the bytes of a collection's elements.
@@ -225,6 +251,11 @@ impl Collection {
 
     pub fn key_type(&self) -> Type {
         self.layout().key_type()
+    }
+
+    #[inline]
+    pub fn extremes(&self) -> Extremes {
+        if let Form::Large(large) = &self.0 { large.extremes } else { Extremes::UNKNOWN }
     }
 
     /// The number of elements. Some types have several for each of their members.
@@ -431,6 +462,7 @@ impl Collection {
             totals: Totals::default(),
             order: Cell::default(),
             removals: 0,
+            extremes: Extremes::default(),
             names: FieldNames::default(),
             tree: BlockTree::default(),
         };
@@ -501,6 +533,7 @@ impl Large {
         }
         let added = pair.map(Footprint::of);
         let new = pair.zip(added).map(|(pair, added)| {
+            self.extremes.include(pair);
             if self.layout == Layout::SortedSet
                 && let Some(member) = LongElement::of_member(pair, added.hash)
             {

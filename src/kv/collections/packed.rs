@@ -50,10 +50,16 @@ fn block_start(layout: u8) -> usize {
     HEAD_BYTES + if layout == Layout::List as u8 { ORDER_BYTES } else { 0 }
 }
 
+/// Every edit of a tree or of a new key begins with one. Packed bytes never change, so all share them.
 pub(super) fn empty(layout: Layout) -> Rc<[u8]> {
-    let mut bytes = [0; HEAD_BYTES + ORDER_BYTES];
-    bytes[0] = layout as u8;
-    bytes[..block_start(bytes[0])].into()
+    thread_local! {
+        static BY_LAYOUT: [Rc<[u8]>; Layout::ALL.len()] = Layout::ALL.map(|layout| {
+            let mut bytes = [0; HEAD_BYTES + ORDER_BYTES];
+            bytes[0] = layout as u8;
+            bytes[..block_start(bytes[0])].into()
+        });
+    }
+    BY_LAYOUT.with(|all| Rc::clone(&all[layout as usize]))
 }
 
 #[inline]

@@ -26,6 +26,7 @@ use super::totals::RawPair;
 use super::{Layout, number_at, ordered};
 use crate::kv::parse_integer;
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
 const LONG_KEY: u8 = 200;
 const NUMBER_VALUE: u8 = 201;
@@ -44,7 +45,7 @@ pub(super) struct Encoded<'a> {
 }
 
 impl<'a> Encoded<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn for_packed(layout: Layout, pair: RawPair<'a>) -> Self {
         let short = match (layout, pair) {
             (Layout::List, ([], value)) => Encoded::number(NUMBER_VALUE, value),
@@ -134,12 +135,14 @@ impl<'a> Encoded<'a> {
 
     #[inline]
     pub fn write(&self, mut place: &mut [u8]) {
-        for part in [&self.head, self.key, &self.value] {
-            if !part.is_empty() {
-                place[..part.len()].copy_from_slice(part);
-                place = &mut place[part.len()..];
-            }
-        }
+        let mut put = |part: &[u8]| match (part, place.split_off_mut(..part.len())) {
+            ([], _) => {}
+            ([byte], Some([only])) => *only = *byte,
+            (_, place) => place.expect("the place is large enough").copy_from_slice(part),
+        };
+        put(&self.head);
+        put(self.key);
+        put(&self.value);
     }
 }
 
@@ -197,6 +200,24 @@ pub(super) fn key(record: &[u8]) -> Bytes<'_> {
         NUMBER_VALUE => Bytes::default(),
         _ => Bytes::Short(decode_key(tag, rest)),
     }
+}
+
+/// Compares the record's key with another, which has this head. Scores and times mostly decide that, so
+/// the key need not be decoded.
+#[inline(never)]
+pub(super) fn compare(record: &[u8], other: &[u8], head: u64) -> Ordering {
+    let (tag, rest) = (record[0], &record[1..]);
+    let head_of = |section: u8, number: u64| u64::from(section) << 56 | number >> 8;
+    let by_head = match tag {
+        STREAM_ENTRY => head_of(ENTRY, read_number(split_entry(rest)[0])).cmp(&head),
+        SCORE_FIRST..MEMBER_FIRST => {
+            let score = read_score(&rest[..usize::from(tag & WIDTH_MASK)]);
+            head_of(BY_SCORE, u64::from_be_bytes(score)).cmp(&head)
+        }
+        MEMBER_FIRST.. => u64::from(BY_MEMBER).cmp(&(head >> 56)),
+        _ => Ordering::Equal,
+    };
+    by_head.then_with(|| key(record)[..].cmp(other))
 }
 
 fn decode_key(tag: u8, rest: &[u8]) -> ShortBytes {

@@ -9,7 +9,7 @@
 //! element is its rank in the set. In memory, both share the bytes of a long member (`long.rs`).
 
 use super::entry_words::FieldNames;
-use super::fields::{HASHED_BYTES, hashed_key};
+use super::fields::{HASHED_BYTES, hashed_key, prefixed};
 use super::{Bytes, Collection, Pair, number_at};
 
 pub(super) const BY_SCORE: u8 = 0;
@@ -35,7 +35,9 @@ pub(super) fn score_at(bytes: &[u8], at: usize) -> f64 {
 }
 
 fn score_key(ordered: u64, member: &[u8]) -> Vec<u8> {
-    [&[BY_SCORE][..], &ordered.to_be_bytes(), member].concat()
+    let mut prefix = [BY_SCORE; SCORED_BYTES];
+    prefix[1..].copy_from_slice(&ordered.to_be_bytes());
+    prefixed(prefix, member)
 }
 
 /// What either element of a member says.

@@ -75,6 +75,8 @@ pub(super) struct Context {
     pub fitting_bytes: Cell<usize>,
     /// For that reason, a pop takes less than its count.
     pub is_cut_short: Cell<bool>,
+    /// See [`super::Keyspace::wants_events`].
+    pub has_listeners: Cell<bool>,
     pub mailbox: RefCell<Mailbox>,
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
@@ -615,7 +617,12 @@ pub(super) struct Edit<'a> {
 impl Edit<'_> {
     /// Notes a keyspace event. The key then counts as changed, even if its elements are the same.
     pub fn note(&mut self, event: &'static str) {
-        if !std::mem::replace(&mut self.has_event, true) && !self.existed {
+        let is_first = !std::mem::replace(&mut self.has_event, true);
+        // The event of a stream also makes the leader send its commit index at once.
+        if !self.context.has_listeners.get() && self.key_type() != Type::Stream {
+            return;
+        }
+        if is_first && !self.existed {
             self.context.change_in(
                 self.context.db,
                 self.key,

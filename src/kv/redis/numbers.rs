@@ -71,6 +71,10 @@ pub(super) fn lenient_double(text: &[u8]) -> Option<f64> {
 }
 
 pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
+    // Most scores are times or counts. The conversion rounds as parsing does.
+    if let Some(integer) = parse_integer(text) {
+        return Some(integer as f64);
+    }
     let number = lenient_double(text).filter(|_| !text[0].is_ascii_whitespace())?;
     let mantissa = text.split(|byte| b"eEpP".contains(byte)).next()?;
     let is_out_of_range = (number.is_infinite() || number == 0.0)

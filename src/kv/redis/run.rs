@@ -19,6 +19,10 @@ use std::task::{self, Poll, Waker};
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
 
+/// What most writes need. Growing an empty vector takes three times as long as allocating it at once.
+const USUAL_REPLY_BYTES: usize = 24;
+const USUAL_CHANGES: usize = 3;
+
 /// From this length on, a reply gets its buffer at once.
 const LONG_REPLY_BYTES: usize = 1024 * 1024;
 /// The capacity of that buffer, besides [`Run::reply_space_bytes`]. It is no limit.
@@ -49,6 +53,9 @@ pub(crate) trait Keyspace {
         true
     }
 
+    /// False if an event has no effect, unless it is that of a stream.
+    fn wants_events(&self) -> bool;
+
     /// See [`Store::exchange_tables`].
     fn exchange_tables(&mut self, _: [Db; 2]) -> bool {
         false
@@ -74,6 +81,11 @@ impl Keyspace for ReadOnly<'_> {
     }
 
     fn is_read_only(&self) -> bool {
+        true
+    }
+
+    /// The first one ends the command.
+    fn wants_events(&self) -> bool {
         true
     }
 
@@ -104,6 +116,10 @@ impl Keyspace for Writable<'_> {
 
     fn is_read_only(&self) -> bool {
         false
+    }
+
+    fn wants_events(&self) -> bool {
+        self.0.keeps_events()
     }
 
     fn agreed_level(&self) -> FeatureLevel {
@@ -149,25 +165,32 @@ impl Bounds {
 
     /// The error for what has `used` more than this. All three only grow, so whether a command gets it
     /// does not depend on where it pauses.
+    #[inline]
     pub fn exceeded_by(self, used: Bounds) -> Option<String> {
+        let is_within = used.reply_bytes <= self.reply_bytes
+            && used.built_bytes <= self.built_bytes
+            && used.work <= self.work;
+        (!is_within).then(|| self.error_for(used))
+    }
+
+    #[cold]
+    fn error_for(self, used: Bounds) -> String {
         let is_long = used.reply_bytes > self.reply_bytes;
         if self.is_allowance && (is_long || used.built_bytes > self.built_bytes) {
-            return Some(format!(
+            return format!(
                 "OOM the command needs more than the {} bytes of memory that it may have now \
                  (--memory-limit); nothing was done, ask for less at a time",
                 self.reply_bytes
-            ));
+            );
         }
         let what = if is_long {
             format!("the reply would be longer than {} bytes", self.reply_bytes)
         } else if used.built_bytes > self.built_bytes {
             format!("the command would build or copy more than {} bytes", self.built_bytes)
-        } else if used.work > self.work {
-            "the command would keep all others waiting for too long".to_owned()
         } else {
-            return None;
+            "the command would keep all others waiting for too long".to_owned()
         };
-        Some(format!("ERR {what}; nothing was done, ask for less at a time"))
+        format!("ERR {what}; nothing was done, ask for less at a time")
     }
 }
 
@@ -211,22 +234,29 @@ impl Run {
         bounds: Bounds,
     ) -> Self {
         let (now_ms, seed) = invocation.moment.unwrap_or(moment);
+        let is_read = keyspace.is_read_only();
+        let (reply_bytes, changes) =
+            if is_read { (0, 0) } else { (USUAL_REPLY_BYTES, USUAL_CHANGES) };
         let context = Rc::new(Context {
             db,
             version: invocation.version,
             now_ms,
             value_bytes_max: invocation.value_bytes_max as usize,
-            is_read: keyspace.is_read_only(),
+            is_read,
             is_scripted: invocation.moment.is_some(),
             agreed_level: keyspace.agreed_level(),
             level: invocation.level,
             seed: Cell::new(seed),
-            reply: RefCell::default(),
+            reply: RefCell::new(Vec::with_capacity(reply_bytes)),
             passed_bytes: Cell::new(0),
             late_heads: RefCell::default(),
             fitting_bytes: Cell::new(usize::MAX),
             is_cut_short: Cell::new(false),
-            mailbox: RefCell::default(),
+            has_listeners: Cell::new(true),
+            mailbox: RefCell::new(Mailbox {
+                changes: Vec::with_capacity(changes),
+                ..Mailbox::default()
+            }),
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
@@ -289,6 +319,7 @@ impl Run {
     /// Goes on for about this much work. Returns the reply once the command has ended.
     pub fn resume(&mut self, keyspace: &mut dyn Keyspace, work: u64) -> Option<Vec<u8>> {
         self.context.allow_work(work);
+        self.context.has_listeners.set(keyspace.wants_events());
         match self.advance(keyspace) {
             Ok(Poll::Pending) => {
                 self.reserve_for_long_reply();
@@ -354,9 +385,11 @@ impl Run {
                 self.is_too_large = true;
                 return Err(excess);
             }
-            let mut changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
-            changes.drain(..).try_for_each(|change| self.change(keyspace, change))?;
-            self.context.mailbox.borrow_mut().changes = changes;
+            if !self.context.mailbox.borrow().changes.is_empty() {
+                let mut changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
+                changes.drain(..).try_for_each(|change| self.change(keyspace, change))?;
+                self.context.mailbox.borrow_mut().changes = changes;
+            }
             if let Poll::Ready(done) = polled {
                 return done.map(|_| Poll::Ready(()));
             }
@@ -471,19 +504,20 @@ impl Run {
     /// Ends it. Returns the collections that it has held, which may take long to free.
     pub fn finish(self) -> Vec<Collection> {
         drop(self.command);
-        let Mailbox { mut discarded, changes, .. } = self.context.mailbox.take();
+        let Mailbox { discarded, changes, .. } = &mut *self.context.mailbox.borrow_mut();
         // A command that was given up has left its edits.
-        discarded.extend(changes.into_iter().filter_map(|(.., change)| match change {
-            Change::Set(stored) | Change::Place(stored) | Change::Amend(stored) => {
-                match stored.data {
-                    Data::Collection(it) => Some(it),
-                    Data::String(_) => None,
+        while let Some((.., change)) = changes.pop() {
+            match change {
+                Change::Set(stored) | Change::Place(stored) | Change::Amend(stored) => {
+                    if let Data::Collection(it) = stored.data {
+                        discarded.push(it);
+                    }
                 }
+                Change::Return(it) => discarded.push(it),
+                Change::Delete | Change::Event(..) => {}
             }
-            Change::Return(it) => Some(it),
-            Change::Delete | Change::Event(..) => None,
-        }));
-        discarded
+        }
+        std::mem::take(discarded)
     }
 }
 

@@ -66,13 +66,15 @@ impl Store {
 
     /// Takes a key out of a scratch.
     pub(crate) fn take_held(&mut self, key: &[u8]) -> Held {
-        let held = self.held(key);
-        match held {
-            Held::Item(None) => None,
-            Held::Item(Some(_)) => self.strings.remove(key),
-            Held::Slot(_) => self.collections.remove(key),
-        };
-        held
+        let lookup = self.collections.look_up(key);
+        if let Some(slot) = self.collections.found(lookup).map(|record| record.slot()) {
+            self.collections.remove_at(lookup, key);
+            return Held::Slot(slot);
+        }
+        let lookup = self.strings.look_up(key);
+        let item = self.strings.found(lookup).map(|record| record.item());
+        self.strings.remove_at(lookup, key);
+        Held::Item(item)
     }
 
     /// Frees the values that commands have replaced in a scratch, once they add up.

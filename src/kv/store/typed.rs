@@ -110,16 +110,13 @@ impl Store {
             return Some(stored);
         };
         let (empty, stay) = (Collection::new(tree.layout()), record.stay());
-        Some(Stored {
-            data: self.collections.exchange(lookup, key, Data::Collection(empty))?,
-            stay,
-        })
+        Some(Stored { data: self.collections.exchange(lookup, key, empty)?, stay })
     }
 
     /// Puts a lent tree in the place of its placeholder, or the other way round. Returns what was there.
     pub(in crate::kv) fn exchange_lent(&mut self, key: &[u8], new: Collection) -> Collection {
         let lookup = self.collections.look_up(key);
-        match self.collections.exchange(lookup, key, Data::Collection(new)) {
+        match self.collections.exchange(lookup, key, new) {
             Some(Data::Collection(old)) => old,
             _ => unreachable!("nothing else changes the store while a command pauses"),
         }
@@ -160,10 +157,9 @@ impl Store {
             None if self.string(key).is_some() => drop(self.delete(key, at)),
             None => self.note_creation(key, at),
         }
-        let slot =
-            Slot { key: key.into(), collection, modified: at, expires_at: stay.expires_at() };
-        self.garbage
-            .add(KeyRecord::of_slot(slot, |record| self.collections.put_at(lookup, &record)));
+        let meta = Meta::new(at, Stay::from_number(stay.expires_at()));
+        let put = |record: KeyRecord<'_>| self.collections.put_at(lookup, &record);
+        self.garbage.add(KeyRecord::of_collection(key, collection, meta, put));
         self.note_changed_collection(key);
     }
 

@@ -26,7 +26,7 @@ impl Garbage {
     #[inline]
     pub fn add(&mut self, data: Option<Data>) {
         match data {
-            Some(Data::Collection(collection)) => self.collections.add(collection),
+            Some(Data::Collection(tree)) if tree.is_tree() => self.collections.add(tree),
             // An old version of a rope shares nearly all its blocks with the next.
             Some(Data::String(value)) if value.len() >= KEPT_BYTES_MIN && !value.is_rope() => {
                 self.value_bytes += value.len();

@@ -29,7 +29,7 @@ pub(super) use item::Meta;
 pub(super) use journal::{Pin, PinKind};
 pub(crate) use record::KeyRecord;
 
-use super::collections::{Digests, Slot};
+use super::collections::{Collection, Digests, Slot};
 use super::store::evacuation::Evacuation;
 use super::store::ordered::head_of;
 use super::store::scan_hash::{ScanHash, scan_hash};
@@ -92,7 +92,7 @@ pub(crate) struct Table {
     copies: Copies,
 }
 
-/// Sums over all records.
+/// Sums over all records, except those whose trees a command has borrowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Totals {
     pub digests: Digests,
@@ -108,6 +108,9 @@ pub(super) struct Totals {
 impl Totals {
     #[inline(always)]
     fn count<const IS_ADDED: bool>(&mut self, record: &KeyRecord<'_>, key_hash: u64) {
+        if record.is_lent() {
+            return;
+        }
         let change =
             |sum: &mut usize, part| *sum = if IS_ADDED { *sum + part } else { *sum - part };
         let digests = record.digests(key_hash);
@@ -445,12 +448,20 @@ impl Table {
         shared
     }
 
-    /// Replaces only what the record shares, and so keeps its place in every index.
-    pub(super) fn exchange(&mut self, lookup: Lookup, key: &[u8], data: Data) -> Option<Data> {
+    /// Exchanges a tree and its placeholder. The record keeps its place in every index.
+    pub(super) fn exchange(
+        &mut self,
+        lookup: Lookup,
+        key: &[u8],
+        collection: Collection,
+    ) -> Option<Data> {
         let place = lookup.place?;
         self.before_write(lookup, key, None);
-        let old = std::mem::replace(self.segments.shared_mut(place), data);
-        self.totals.count::<true>(&self.segments.get(place), lookup.key_hash);
+        let is_tree = collection.is_tree();
+        let old = std::mem::replace(self.segments.shared_mut(place), Data::Collection(collection));
+        if is_tree {
+            self.totals.count::<true>(&self.segments.get(place), lookup.key_hash);
+        }
         Some(old)
     }
 
@@ -482,7 +493,8 @@ impl Table {
     }
 
     pub(super) fn put_slot(&mut self, slot: Slot) -> Option<Data> {
-        KeyRecord::of_slot(slot, |record| self.put(record))
+        let meta = Meta::new(slot.modified, Stay::from_number(slot.expires_at));
+        KeyRecord::of_collection(&slot.key, slot.collection, meta, |record| self.put(record))
     }
 
     /// Moves a value out of its record before a transaction deletes the key, so that the old record and

@@ -157,15 +157,19 @@ impl KeyRecord<'_> {
         then(numbers.record(key, &body, Some(&Data::String(item.value))))
     }
 
-    pub(in crate::kv) fn of_slot<T>(slot: Slot, then: impl FnOnce(KeyRecord<'_>) -> T) -> T {
-        let Slot { key, collection, modified, expires_at } = slot;
-        let meta = Meta::new(modified, Stay::from_number(expires_at));
+    #[inline]
+    pub(in crate::kv) fn of_collection<T>(
+        key: &[u8],
+        collection: Collection,
+        meta: Meta,
+        then: impl FnOnce(KeyRecord<'_>) -> T,
+    ) -> T {
         let mut numbers = Numbers::new(meta, collection.first_due().map(|(at_ms, _)| at_ms));
         numbers.flags |= COLLECTION;
         if let Some(packed) = collection.packed() {
-            return then(numbers.record(&key, packed, None));
+            return then(numbers.record(key, packed, None));
         }
-        then(numbers.record(&key, &[], Some(&Data::Collection(collection))))
+        then(numbers.record(key, &[], Some(&Data::Collection(collection))))
     }
 
     pub(in crate::kv) fn with_meta<T>(
@@ -383,6 +387,12 @@ impl<'a> KeyRecord<'a> {
         if let Some(Data::Collection(collection)) = self.shared { Some(collection) } else { None }
     }
 
+    /// Whether a command has borrowed its tree. Only that placeholder is both packed and shared.
+    #[inline(always)]
+    pub(super) fn is_lent(&self) -> bool {
+        self.shared_collection().is_some_and(|it| !it.is_tree())
+    }
+
     /// Of a collection. A small one is copied.
     pub fn collection(&self) -> Collection {
         self.shared_collection().cloned().unwrap_or_else(|| Collection::from_packed(self.body))
@@ -429,8 +439,6 @@ impl<'a> KeyRecord<'a> {
 
     fn digests_of_collection(&self) -> Digests {
         let (layout, digest, order_hash) = match self.shared_collection() {
-            // Only the placeholder of a lent tree is packed and shared, and nobody sees its digest.
-            Some(it) if !it.is_tree() => return Digests::default(),
             Some(it) => (it.layout(), it.digest(), it.order_hash()),
             None => Collection::summary_of_packed(self.body),
         };

@@ -102,8 +102,13 @@ pub fn node_starts(stream: &Collection, entries: Range<usize>) -> impl Iterator<
 
 /// How many of the oldest `count` entries are in whole nodes. The stream has more entries than that.
 fn in_whole_nodes(cx: &Context, stream: &Collection, count: usize) -> usize {
+    if count == 0 {
+        return 0;
+    }
     let by_number = count.saturating_sub(place_in_node(stream, count));
-    if cx.agreed_level < LEVEL_8 || by_number == count {
+    let longest = usize::from(stream.extremes().value_bytes).saturating_sub(FRAMING_BYTES);
+    let is_one_node = by_number == count || (count - by_number + 1) * longest <= NODE_BYTES;
+    if cx.agreed_level < LEVEL_8 || is_one_node {
         return by_number;
     }
     node_starts(stream, by_number..count + 1).last().unwrap_or(by_number)

@@ -44,6 +44,7 @@ fn detached_context(now_ms: u64) -> Context {
         late_heads: Default::default(),
         fitting_bytes: Cell::new(usize::MAX),
         is_cut_short: Cell::default(),
+        has_listeners: Cell::default(),
         db: 0,
         version: Version::Resp2,
         now_ms,
