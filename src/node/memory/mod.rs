@@ -74,6 +74,7 @@ pub(super) struct Memory {
     /// With what was promised to large replies since it was measured.
     resident_bytes: Cell<usize>,
     process_bytes: usize,
+    store_bytes: usize,
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
     /// store may grow to that size again.
     largest_store_bytes: usize,
@@ -93,6 +94,7 @@ impl Memory {
             lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
             process_bytes: 0,
+            store_bytes: 0,
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
             voters_pressure_bytes: 0,
@@ -123,9 +125,11 @@ impl Memory {
     }
 
     /// What is free for an entry at every voter. They have the same state, and so use about as much.
+    /// The copies of a key share their memory only until the next start, so they count in full.
     #[inline]
     fn free_bytes_of_all(&self) -> usize {
-        (self.lowest_limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
+        let used_bytes = self.resident_bytes.get().max(self.store_bytes + PROGRAM_BYTES / 2);
+        (self.lowest_limit_bytes / 16 * 15).saturating_sub(used_bytes)
     }
 
     /// Whether this limit of the store follows from the memory.
@@ -208,6 +212,7 @@ impl Node {
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
             resident_bytes: Cell::new(resident_bytes),
             process_bytes: resident_bytes - usage.kernel_bytes,
+            store_bytes,
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
             voters_pressure_bytes,
@@ -588,12 +593,31 @@ mod tests {
         assert!((limit - 70_000..limit + 10_000).contains(&node.machine().store().stored_bytes()));
     }
 
-    #[test]
-    fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
+    fn leader_at_level_10() -> crate::node::Node {
         let mut node = leader();
         let level = crate::kv::MemberRequest::Level { level: crate::kv::LEVEL_10 };
         node.request(1, crate::kv::Request::Member(level), crate::node::Routing::Redirect);
         finish(&mut node);
+        node
+    }
+
+    #[test]
+    fn copies_that_share_their_memory_still_fit_after_a_start() {
+        let mut node = leader_at_level_10();
+        send_many(&mut node, 420, |_| format!("rpush l {}", "x".repeat(100_000)));
+        for copy in ["a", "b"] {
+            finish(&mut node);
+            measure(&mut node, 30);
+            send(&mut node, &format!("copy l {copy}"));
+        }
+        finish(&mut node);
+        assert!(node.machine().store().is_collection(b"l"));
+        assert!(node.machine().store().stored_bytes() < 110 * MIB);
+    }
+
+    #[test]
+    fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
+        let mut node = leader_at_level_10();
         let allowances = [(103, false), (103, true), (106, true)].map(|(mib, may_drain)| {
             measure(&mut node, mib);
             node.allowance_for(&super::Checked { may_drain, ..Default::default() })
