@@ -1,5 +1,6 @@
 //! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
 
+use crate::kv::entry::op::Op;
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
     LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
@@ -29,6 +30,8 @@ pub(super) struct Checked {
     pub growth_bytes: usize,
     /// See [`super::PendingWrite::doubtful_bytes`].
     pub doubtful_bytes: usize,
+    /// See [`super::PendingWrite::builders`].
+    pub builders: usize,
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     pub earliest_expiry_ms: Option<u64>,
@@ -224,33 +227,17 @@ impl Node {
     ) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
-        let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
+        let (mut of_steps, mut earliest_ms, mut builders) = (NeedsSum::default(), NEVER_MS, 0);
         let command = limits.decode_visiting(bytes, self.counts(), |step| {
             of_steps.add(step, store);
+            builders += usize::from(
+                matches!(&step.op, Op::Command(it) if it.grows && it.builds_from_keys()),
+            );
             if let Some(times) = times {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
         })?;
-        // Apply would refuse it too. A node that is behind may have missed the cut-over.
-        if let Some(refusal) = self.machine.refusal_by_load(&command)
-            && let Some(failure) = Failure::of_refusal(&refusal)
-            && self.has_applied_all_answered()
-        {
-            return Err(failure);
-        }
-        self.check_memory_for(&command, bytes.len(), measured_growth.is_some())?;
-        self.limits.smallest().check(&command, bytes.len(), limits)?;
-        if self.judges_space() && !self.scripts.is_exempt {
-            self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
-        }
-        let level = Command::level(bytes);
-        let of_entry = self.level_of_entry(bytes, level);
-        self.check_agreed_level(of_entry)?;
-        self.check_level(of_entry)?;
-        if Command::needs_versions(bytes) {
-            self.check_versions()?;
-            self.check_complete()?;
-        }
+        let level = self.check_admission(&command, bytes, measured_growth.is_some())?;
         // A follower needs them only to charge the client for its work.
         let is_heavy = Command::may_be_heavy(bytes);
         let needs = match command {
@@ -266,16 +253,18 @@ impl Node {
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
                 // Only a caller that runs scripts releases deferred writes.
-                let doubtful_bytes = match measured_growth {
-                    None if self.scripts.is_enabled => {
-                        growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE)
-                    }
-                    _ => 0,
+                let (doubtful_bytes, builders) = match measured_growth {
+                    None if self.scripts.is_enabled => (
+                        growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE),
+                        builders,
+                    ),
+                    _ => (0, 0),
                 };
                 Checked {
                     answer_bytes,
                     id,
                     doubtful_bytes,
+                    builders,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),
                     may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),
@@ -288,6 +277,37 @@ impl Node {
             | Command::Lease(_)
             | Command::Compact { .. } => checked,
         })
+    }
+
+    /// Refuses a command for the present state, memory or members. Returns its feature level.
+    #[inline]
+    fn check_admission(
+        &self,
+        command: &Command<'_>,
+        bytes: &[u8],
+        is_of_script: bool,
+    ) -> Result<FeatureLevel, Failure> {
+        // Apply would refuse it too. A node that is behind may have missed the cut-over.
+        if let Some(refusal) = self.machine.refusal_by_load(command)
+            && let Some(failure) = Failure::of_refusal(&refusal)
+            && self.has_applied_all_answered()
+        {
+            return Err(failure);
+        }
+        self.check_memory_for(command, bytes.len(), is_of_script)?;
+        self.limits.smallest().check(command, bytes.len(), &self.config.limits)?;
+        if self.judges_space() && !self.scripts.is_exempt {
+            self.capacity.check(command, &self.machine, self.writes.growth_bytes())?;
+        }
+        let level = Command::level(bytes);
+        let of_entry = self.level_of_entry(bytes, level);
+        self.check_agreed_level(of_entry)?;
+        self.check_level(of_entry)?;
+        if Command::needs_versions(bytes) {
+            self.check_versions()?;
+            self.check_complete()?;
+        }
+        Ok(level)
     }
 
     fn check_load(&self, bytes: &[u8]) -> Result<Checked, Failure> {

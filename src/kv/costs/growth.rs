@@ -27,16 +27,12 @@ impl WriteOp<'_> {
     /// The most bytes that the operation adds to the present store, if its condition holds. An expiry
     /// time for an existing key does not count, because a full store allows it.
     pub fn growth_bytes(&self, store: &Store) -> usize {
-        self.growth_beside(store, 0)
-    }
-
-    fn growth_beside(&self, store: &Store, unapplied_bytes: usize) -> usize {
         match self.ops() {
-            Ops::One(step) => step.growth_bytes(store, false, unapplied_bytes),
+            Ops::One(step) => step.growth_bytes(store, false),
             // Bytes that one step frees do not count for another: the step may find nothing to free.
             Ops::Transaction(transaction) => {
                 let steps = transaction.steps.iter();
-                steps.map(|it| it.step().growth_bytes(store, true, unapplied_bytes)).sum()
+                steps.map(|it| it.step().growth_bytes(store, true)).sum()
             }
         }
     }
@@ -65,12 +61,7 @@ impl Op<'_> {
 impl Step<'_> {
     /// For a command, this is only an estimate.
     #[inline]
-    fn growth_bytes(
-        &self,
-        store: &Store,
-        is_in_transaction: bool,
-        unapplied_bytes: usize,
-    ) -> usize {
+    fn growth_bytes(&self, store: &Store, is_in_transaction: bool) -> usize {
         let store = store.database(self.db);
         let old = |key| store?.string(key);
         let growth = |key: &[u8], value_bytes| match store {
@@ -98,7 +89,7 @@ impl Step<'_> {
                 // A value that is no number is refused later, when the command is executed.
                 growth(key, sum.map_or(0, |sum| sum.to_string().len()))
             }
-            Op::Command(command) if command.grows => command.growth_bytes(store, unapplied_bytes),
+            Op::Command(command) if command.grows => command.growth_bytes(store),
             op => {
                 debug_assert!(!op.grows(), "what can grow has an estimate");
                 0
@@ -110,14 +101,8 @@ impl Step<'_> {
 impl Command<'_> {
     /// The most bytes that the command adds to the present store.
     pub fn growth_bytes(&self, store: &Store) -> usize {
-        self.growth_beside(store, 0)
-    }
-
-    /// Like `growth_bytes`, if entries that are not applied yet may make a key of `unapplied_bytes` for
-    /// it to copy.
-    pub(crate) fn growth_beside(&self, store: &Store, unapplied_bytes: usize) -> usize {
         match self {
-            Command::Write { op, .. } => op.growth_beside(store, unapplied_bytes),
+            Command::Write { op, .. } => op.growth_bytes(store),
             Command::Txn(txn) => txn.growth_bytes(store),
             Command::OpenSession
             | Command::Users(_)

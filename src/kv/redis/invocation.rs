@@ -270,20 +270,16 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::Bookkeeping)
     }
 
-    /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
-    /// `missing_bytes`.
-    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>, missing_bytes: usize) -> usize {
+    /// An estimate of what it adds to the store, in bytes.
+    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>) -> usize {
         let bytes_of = |key| store?.record(key).map(|record| record.loaded_bytes());
-        let copies = |skipped, count| {
-            let sources = || self.arguments().skip(skipped).take(count).map(bytes_of);
-            let missing_bytes = if sources().any(|it| it.is_none()) { missing_bytes } else { 0 };
-            sources().flatten().sum::<usize>().max(missing_bytes.saturating_sub(ITEM_BYTES))
-        };
+        let copies = |skipped| self.arguments().skip(skipped).map(|key| bytes_of(key).unwrap_or(0));
         let made = match self.row.growth {
             Growth::None | Growth::Bookkeeping => 0,
             Growth::Request => self.element_bytes(store),
-            Growth::FirstKey => copies(0, 1),
-            Growth::Sources => copies(1, SOURCES_MAX),
+            Growth::FirstKey if self.searches() => store.map_or(0, Store::stored_bytes),
+            Growth::FirstKey => copies(0).take(1).sum(),
+            Growth::Sources => copies(1).take(SOURCES_MAX).sum(),
             Growth::Estimate(bytes) => {
                 let replaced = self.arguments().next().and_then(bytes_of);
                 bytes(self).saturating_sub(replaced.unwrap_or(0))
@@ -292,10 +288,15 @@ impl<'a> Invocation<'a> {
         ITEM_BYTES + COMMAND_GROWTH_BYTES + self.words.len() + made
     }
 
+    /// Whether it reads keys that it does not name.
+    fn searches(&self) -> bool {
+        self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>()))
+    }
+
     /// Any argument may be a key. Removing a due key that the command does not use does no harm.
     pub(in crate::kv) fn visit_keys(&self, visit: &mut dyn FnMut(UsedKey<'_>)) {
         self.arguments().map(UsedKey::Named).for_each(&mut *visit);
-        if self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>())) {
+        if self.searches() {
             visit(UsedKey::Any);
         }
     }

@@ -20,6 +20,8 @@ pub(in crate::node) struct PendingWrite {
     pub growth_bytes: usize,
     /// The part of that which is only a bound, such as the sources of an intersection.
     pub doubtful_bytes: usize,
+    /// How many of its steps make a value out of whole keys.
+    pub builders: usize,
     pub retry: Option<Retry>,
 }
 
@@ -31,8 +33,7 @@ pub(in crate::node) struct PendingWrites {
     work: u64,
     growth_bytes: usize,
     doubtful_bytes: usize,
-    /// The greatest growth of a write since there were none.
-    largest_growth_bytes: usize,
+    builders: usize,
 }
 
 impl PendingWrites {
@@ -53,17 +54,14 @@ impl PendingWrites {
         self.growth_bytes - self.doubtful_bytes
     }
 
+    /// The growth of a builder follows from its sources as they are now. By the time that it is applied,
+    /// they may also hold all that the other writes add.
     pub fn doubtful_bytes(&self) -> usize {
-        self.doubtful_bytes
-    }
-
-    /// No key that these writes make is larger.
-    pub fn largest_growth_bytes(&self) -> usize {
-        if self.len() == 0 { 0 } else { self.largest_growth_bytes }
+        self.doubtful_bytes.saturating_add(self.builders.saturating_mul(self.growth_bytes))
     }
 
     pub fn insert(&mut self, index: Index, write: PendingWrite) {
-        self.largest_growth_bytes = self.largest_growth_bytes().max(write.growth_bytes);
+        self.builders += write.builders;
         self.work += write.work;
         self.growth_bytes += write.growth_bytes;
         self.doubtful_bytes += write.doubtful_bytes;
@@ -87,6 +85,7 @@ impl PendingWrites {
     }
 
     fn count_out(&mut self, write: &PendingWrite) {
+        self.builders -= write.builders;
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
         self.doubtful_bytes -= write.doubtful_bytes;

@@ -72,7 +72,7 @@ impl Node {
         checked: &Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, growth_bytes, doubtful_bytes, earliest_expiry_ms, .. } = *checked;
+        let Checked { id, needs, growth_bytes, doubtful_bytes, builders, .. } = *checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -113,11 +113,18 @@ impl Node {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let write =
-                    PendingWrite { term, origin, work, growth_bytes, doubtful_bytes, retry };
+                let write = PendingWrite {
+                    term,
+                    origin,
+                    work,
+                    growth_bytes,
+                    doubtful_bytes,
+                    builders,
+                    retry,
+                };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
-                if let Some(earliest_expiry_ms) = earliest_expiry_ms {
+                if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
                     self.note_times(position.index, self.now_ms(), earliest_expiry_ms);
                 }
                 self.tally.proposals += 1;

@@ -259,6 +259,7 @@ impl Node {
                 }
                 let write = PendingWrite {
                     doubtful_bytes: 0,
+                    builders: 0,
                     term: position.term,
                     origin,
                     work: 0,

@@ -564,7 +564,7 @@ impl Node {
             Some(max) if !Command::may_be_heavy(encoded) && self.is_far_below(max) => {
                 ITEM_BYTES + encoded.len()
             }
-            Some(_) => command.growth_beside(store, self.writes.largest_growth_bytes()),
+            Some(_) => command.growth_bytes(store),
         }
     }
 
@@ -591,6 +591,31 @@ mod tests {
         send_many(&mut node, 100, |number| format!("sadd s{number} 512"));
         finish(&mut node);
         assert!((limit - 70_000..limit + 10_000).contains(&node.machine().store().stored_bytes()));
+    }
+
+    #[test]
+    fn pipelined_builders_stop_at_the_limit_whatever_they_read() {
+        let builders: [fn(usize) -> String; 3] = [
+            |it| format!("sunionstore s{} s{it} s30", it + 1),
+            |it| format!("copy s{it} s{} replace", it + 1),
+            |it| format!("sort s30 by nosort get h*->f store d{it}"),
+        ];
+        for builder in builders {
+            let mut node = leader();
+            node.enable_scripts();
+            send_many(&mut node, 31, |it| format!("sadd s{it} 1"));
+            send(&mut node, &format!("sadd s0 {}", "x".repeat(MIB)));
+            send(&mut node, &format!("hset h1 f {}", "x".repeat(MIB)));
+            finish(&mut node);
+            node.limit_store(Some(10 * MIB));
+            send_many(&mut node, 29, builder);
+            for _ in 0..29 {
+                finish(&mut node);
+                node.release_writes();
+            }
+            let bytes = node.machine().store().stored_bytes();
+            assert!((9 * MIB..13 * MIB).contains(&bytes), "{}: {bytes}", builder(0));
+        }
     }
 
     fn leader_at_level_10() -> crate::node::Node {
