@@ -118,7 +118,7 @@ async fn sorted<'a>(
         cx.search(2 * member.len()).await;
         // The weight, its escaped form, and both in the result.
         cx.expect_copies(4, member.len()).await;
-        cx.build(member.len());
+        cx.build_member(member.len());
         if options.keeps_order {
             sorted.push(&[], member);
             continue;
@@ -130,7 +130,7 @@ async fn sorted<'a>(
         let tie = if options.is_descending { !(rank as u32) } else { rank as u32 };
         let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
         cx.add_work(4 * key.len() as u64);
-        cx.build(key.len());
+        cx.build_member(key.len());
         cx.search_again().await;
         sorted.put(&key, member);
     }

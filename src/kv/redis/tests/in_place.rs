@@ -94,6 +94,14 @@ fn a_transaction_that_could_lose_data_for_lack_of_memory_does_nothing() {
 }
 
 #[test]
+fn sorting_counts_little_more_than_it_takes() {
+    let mut machine = machine_at(LEVEL_10);
+    apply(&mut machine, &single(0, &repeated("rpush l", " #", 30_000)));
+    apply_at_limit(&mut machine, single(0, "sort l limit 0 10 store first"));
+    assert_eq!(size(&machine, "first"), 10);
+}
+
+#[test]
 fn only_what_a_transaction_does_besides_removing_is_too_much_work() {
     let mut store = Store::default();
     store.set_agreed_level(LEVEL_10);
