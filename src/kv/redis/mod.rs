@@ -30,6 +30,7 @@ mod tests;
 pub(crate) mod waiting;
 mod write;
 
+pub(super) use commands::count_by_score;
 #[cfg(feature = "server")]
 pub(super) use commands::rdb;
 pub(crate) use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};

@@ -6,7 +6,7 @@
 
 use crate::kv::collections::{ElementLengths, Type};
 use crate::kv::entry::op::Op;
-use crate::kv::redis::{Invocation, Reading};
+use crate::kv::redis::{Invocation, Reading, count_by_score};
 use crate::kv::{Key, ReadOp, Steps, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -63,6 +63,8 @@ struct Survey<'a> {
     store: &'a Store,
     may_cut_pops: bool,
     sizes: BTreeMap<Key, KeySize>,
+    /// The keys that may have got members or scores.
+    grown: BTreeSet<Key>,
     /// The hashes of the fields that steps ask for.
     named: BTreeSet<u64>,
     /// How much of each key's excess the replies have had.
@@ -82,9 +84,9 @@ impl Needs {
         from: usize,
         may_cut_pops: bool,
     ) -> Option<Needs> {
-        let (sizes, named, replied_excess, rewritten, needs) = Default::default();
+        let (sizes, grown, named, replied_excess, rewritten, needs) = Default::default();
         let mut survey =
-            Survey { store, may_cut_pops, sizes, named, replied_excess, rewritten, needs };
+            Survey { store, may_cut_pops, sizes, grown, named, replied_excess, rewritten, needs };
         let mut start = 0;
         while let Some((step, end)) = steps.at(start) {
             // The finished steps matter only for what they have added to keys.
@@ -133,6 +135,16 @@ impl Survey<'_> {
 
     fn reply(&mut self, bytes: usize) {
         self.needs.reply_bytes = self.needs.reply_bytes.saturating_add(bytes);
+    }
+
+    /// See [`count_by_score`]. Removals can only have made the range shorter.
+    #[cold]
+    fn members_in_range(&self, command: &Invocation<'_>, key: &[u8]) -> Option<usize> {
+        if self.grown.contains(key) {
+            return None;
+        }
+        let sets = self.store.records_before(key).filter(|it| it.key_type() == Type::SortedSet);
+        sets.filter_map(|record| count_by_score(command, &record.collection())).max()
     }
 
     /// Whether the reply has no element that an earlier such reply has had.
@@ -202,7 +214,12 @@ impl Survey<'_> {
             let popped = popped.map(|count| count.min(size.elements));
             match popped.or_else(|| command.replied_elements(size.elements)) {
                 Some(count) => self.reply_elements(key, count, replies_once),
-                None => self.reply(size.bytes.saturating_mul(copies)),
+                None => {
+                    let count = self.members_in_range(command, key).unwrap_or(usize::MAX);
+                    let bytes =
+                        count.saturating_mul(size.element_bytes.saturating_add(ELEMENT_BYTES));
+                    self.reply(bytes.min(size.bytes.saturating_mul(copies)));
+                }
             }
             sum = sum.plus(size);
             largest = largest.max(size);
@@ -228,6 +245,7 @@ impl Survey<'_> {
             after.usual_bytes = after.usual_bytes.max(moved_bytes);
             for key in keys {
                 *self.size(key) = after;
+                self.grown.insert(key.into());
             }
         }
         !command.row.searches_with(&arguments)

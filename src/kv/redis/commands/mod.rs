@@ -35,6 +35,7 @@ mod swap;
 #[cfg(feature = "server")]
 pub(in crate::kv) use dump::file as rdb;
 pub(crate) use hash_expiry::TimeForm;
+pub(in crate::kv) use score_ranges::count_by_score;
 
 use super::args::Args;
 use super::context::{Context, Done};

@@ -167,6 +167,21 @@ fn count_removed(command: &Invocation<'_>, set: &Collection, by: By) -> Option<u
     is_sorted.then(|| span.ranks(set, false).len()).filter(|count| *count < set.cardinality())
 }
 
+/// The most members of this sorted set in the reply. `None` unless the command reads a range of scores.
+pub(in crate::kv) fn count_by_score(command: &Invocation<'_>, set: &Collection) -> Option<usize> {
+    let has_scores = match command.row.signature.name {
+        "zrange" => command.arguments().skip(3).any(|it| it.eq_ignore_ascii_case(b"byscore")),
+        name => matches!(name, "zrangebyscore" | "zrevrangebyscore"),
+    };
+    if !has_scores {
+        return None;
+    }
+    let mut bounds = command.arguments().skip(1);
+    let (one, other) = (bounds.next()?, bounds.next()?);
+    let count = |min, max| Some(Span::parse(min, max, By::Score).ok()?.ranks(set, false).len());
+    count(one, other).max(count(other, one))
+}
+
 /// For so many members, and such a part of their set, one pass over the index is faster than a search
 /// for each. No such set is packed. Both are part of the log's format.
 const SWEPT_MEMBERS_MIN: usize = 1024;

@@ -36,7 +36,7 @@ pub(super) struct Words<'a> {
 const WORD_BYTES: usize = 32;
 
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
-    (--memory-limit, --buffers-bytes-max); nothing was done";
+    (--memory-limit, --buffers-bytes-max); nothing was done, send less at a time";
 
 pub const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to \
