@@ -89,8 +89,8 @@ impl Node {
                 && let Some(Envelope { node, command, .. }) = Envelope::of(command)
                 && self.peer_has(node, Feature::Notices)
                 && self.raft.is_majority_with(node)
-// All of etcd's reads would wait for the entry, and leases are chosen for the sake of reads.
-&& !(self.raft.has_lease_reads() && Command::needs_versions(command))
+                // All of etcd's reads would wait for the entry, and leases are there for reads.
+                && !(self.raft.has_lease_reads() && Command::needs_versions(command))
             {
                 self.announcing.awaited = checked;
             }
