@@ -1,6 +1,7 @@
 //! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
 
 use crate::kv::entry::op::Op;
+use crate::kv::redis::Bounds;
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
     LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
@@ -227,12 +228,17 @@ impl Node {
     ) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
-        let (mut of_steps, mut earliest_ms, mut builders) = (NeedsSum::default(), NEVER_MS, 0);
+        let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
+        let (mut builders, mut is_unbounded) = (0, false);
         let command = limits.decode_visiting(bytes, self.counts(), |step| {
             of_steps.add(step, store);
-            builders += usize::from(
-                matches!(&step.op, Op::Command(it) if it.grows && it.builds_from_keys()),
-            );
+            if let Op::Command(it) = &step.op
+                && it.grows
+                && it.builds_from_keys()
+            {
+                builders += 1;
+                is_unbounded |= it.may_outgrow_sources();
+            }
             if let Some(times) = times {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
@@ -245,20 +251,24 @@ impl Node {
             _ if is_heavy || self.raft.is_leader() => command.needs(store),
             _ => Needs::default(),
         };
-        let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
+        let mut growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
+        // Only a caller that runs scripts releases deferred writes.
+        let may_be_doubtful = measured_growth.is_none() && self.scripts.is_enabled;
+        if may_be_doubtful && is_unbounded {
+            growth_bytes += self.allowance_bytes().unwrap_or(Bounds::MAX.built_bytes);
+        }
         let heavy_work = if is_heavy { needs.work } else { 0 };
         let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
-                // Only a caller that runs scripts releases deferred writes.
-                let (doubtful_bytes, builders) = match measured_growth {
-                    None if self.scripts.is_enabled => (
+                let (doubtful_bytes, builders) = match may_be_doubtful {
+                    true => (
                         growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE),
                         builders,
                     ),
-                    _ => (0, 0),
+                    false => (0, 0),
                 };
                 Checked {
                     answer_bytes,

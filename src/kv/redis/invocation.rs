@@ -182,6 +182,12 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::FirstKey | Growth::Sources)
     }
 
+    /// Whether no size of a key bounds that value. The patterns of `SORT` may repeat any value.
+    pub fn may_outgrow_sources(&self) -> bool {
+        self.row.search_condition.is_some()
+            && self.arguments().skip(1).any(|it| it.eq_ignore_ascii_case(b"get"))
+    }
+
     /// Whether it is a read that may make such a value in an entry, only to reply with it.
     pub fn builds_for_reply(&self) -> bool {
         match self.row.signature.name {
@@ -277,7 +283,6 @@ impl<'a> Invocation<'a> {
         let made = match self.row.growth {
             Growth::None | Growth::Bookkeeping => 0,
             Growth::Request => self.element_bytes(store),
-            Growth::FirstKey if self.searches() => store.map_or(0, Store::stored_bytes),
             Growth::FirstKey => copies(0).take(1).sum(),
             Growth::Sources => copies(1).take(SOURCES_MAX).sum(),
             Growth::Estimate(bytes) => {
@@ -288,15 +293,10 @@ impl<'a> Invocation<'a> {
         ITEM_BYTES + COMMAND_GROWTH_BYTES + self.words.len() + made
     }
 
-    /// Whether it reads keys that it does not name.
-    fn searches(&self) -> bool {
-        self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>()))
-    }
-
     /// Any argument may be a key. Removing a due key that the command does not use does no harm.
     pub(in crate::kv) fn visit_keys(&self, visit: &mut dyn FnMut(UsedKey<'_>)) {
         self.arguments().map(UsedKey::Named).for_each(&mut *visit);
-        if self.searches() {
+        if self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>())) {
             visit(UsedKey::Any);
         }
     }

@@ -34,6 +34,8 @@ pub(in crate::node) struct PendingWrites {
     growth_bytes: usize,
     doubtful_bytes: usize,
     builders: usize,
+    /// The growth of the writes that have a builder.
+    built_bytes: usize,
 }
 
 impl PendingWrites {
@@ -57,11 +59,13 @@ impl PendingWrites {
     /// The growth of a builder follows from its sources as they are now. By the time that it is applied,
     /// they may also hold all that the other writes add.
     pub fn doubtful_bytes(&self) -> usize {
-        self.doubtful_bytes.saturating_add(self.builders.saturating_mul(self.growth_bytes))
+        let of_others = self.builders.saturating_mul(self.growth_bytes) - self.built_bytes;
+        self.doubtful_bytes.saturating_add(of_others)
     }
 
     pub fn insert(&mut self, index: Index, write: PendingWrite) {
         self.builders += write.builders;
+        self.built_bytes += write.builders.min(1) * write.growth_bytes;
         self.work += write.work;
         self.growth_bytes += write.growth_bytes;
         self.doubtful_bytes += write.doubtful_bytes;
@@ -86,6 +90,7 @@ impl PendingWrites {
 
     fn count_out(&mut self, write: &PendingWrite) {
         self.builders -= write.builders;
+        self.built_bytes -= write.builders.min(1) * write.growth_bytes;
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
         self.doubtful_bytes -= write.doubtful_bytes;
