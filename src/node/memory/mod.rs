@@ -604,7 +604,7 @@ mod tests {
             let mut node = leader();
             node.enable_scripts();
             send_many(&mut node, 31, |it| format!("sadd s{it} 1"));
-            send(&mut node, &format!("sadd s0 {}", "x".repeat(MIB)));
+            send_many(&mut node, 1000, |it| format!("sadd s0 {it:01000}"));
             send(&mut node, &format!("hset h1 f {}", "x".repeat(MIB)));
             finish(&mut node);
             node.limit_store(Some(10 * MIB));
