@@ -36,6 +36,8 @@ pub(in crate::node) struct PendingWrites {
     builders: usize,
     /// The growth of the writes that have a builder.
     built_bytes: usize,
+    /// The growth of those that were applied since no builder was pending. A later one may copy it.
+    applied_bytes: usize,
 }
 
 impl PendingWrites {
@@ -56,10 +58,11 @@ impl PendingWrites {
         self.growth_bytes - self.doubtful_bytes
     }
 
-    /// The growth of a builder follows from its sources as they are now. By the time that it is applied,
+    /// The growth of a builder follows from its sources as they were at its check. When it is applied,
     /// they may also hold all that the other writes add.
     pub fn doubtful_bytes(&self) -> usize {
-        let of_others = self.builders.saturating_mul(self.growth_bytes) - self.built_bytes;
+        let added_bytes = self.growth_bytes + self.applied_bytes;
+        let of_others = self.builders.saturating_mul(added_bytes) - self.built_bytes;
         self.doubtful_bytes.saturating_add(of_others)
     }
 
@@ -90,6 +93,7 @@ impl PendingWrites {
 
     fn count_out(&mut self, write: &PendingWrite) {
         self.builders -= write.builders;
+        self.applied_bytes = self.builders.min(1) * (self.applied_bytes + write.growth_bytes);
         self.built_bytes -= write.builders.min(1) * write.growth_bytes;
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;

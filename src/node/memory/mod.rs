@@ -609,8 +609,10 @@ mod tests {
             finish(&mut node);
             node.limit_store(Some(10 * MIB));
             send_many(&mut node, 29, builder);
-            for _ in 0..29 {
-                finish(&mut node);
+            // Each entry takes several turns, so writes are released while some are still pending.
+            node.limit_entry_work(100_000);
+            for _ in 0..2000 {
+                turn(&mut node);
                 node.release_writes();
             }
             let bytes = node.machine().store().stored_bytes();
