@@ -21,7 +21,7 @@ ARG REVISION
 # Builds for the architecture of the image. --target keeps crt-static away from procedural macros, which
 # do not support it.
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
-    && RAFTKV_COMMIT="$REVISION" RUSTFLAGS="-C target-feature=+crt-static -C force-unwind-tables=no" \
+    && RAFTKV_COMMIT="$REVISION" RUSTFLAGS="-C target-feature=+crt-static" \
         cargo build --profile static --locked --bins --target "$target" \
     && mkdir -p /server/usr/local/bin /client/usr/local/bin /data \
     && cp "target/$target/static/srvraft" /server/usr/local/bin/ \

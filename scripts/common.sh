@@ -147,8 +147,7 @@ build_static() {
     complain "building static binaries for $target"
     # --target keeps crt-static away from build scripts and procedural macros, which do not support it.
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
-    # A panic aborts and the programs are stripped, so unwind tables would only give a backtrace without names.
-    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static -C force-unwind-tables=no $(packing_flag "$target") \
+    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static $(packing_flag "$target") \
 --remap-path-prefix=${REMAPPED_ROOT:-$ROOT}=/raftkv --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
         cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" "$@" >&2 ||
         die "the build failed" "the compiler's messages are above"
