@@ -129,6 +129,13 @@ impl Base {
         let spare = capacity.saturating_sub(state.saturating_mul(2));
         self.log_size.stored_bytes > step.max(state).min(spare / 2).max(step / 2)
     }
+
+    /// Whether the next snapshot is due and still fits, but may not after so many more bytes of log.
+    fn is_crowded_out_by(&self, bytes: u64, capacity: u64) -> bool {
+        let state = self.state_size.stored_bytes;
+        let free = capacity.saturating_sub(state + self.log_size.stored_bytes);
+        self.outgrows(capacity) && (state..state + state / 8 + bytes).contains(&free)
+    }
 }
 
 /// The result of the second thread. It has no snapshot if it has only pruned.
@@ -259,7 +266,7 @@ impl<'a> Archiver<'a> {
         let step_bytes = self.keeper.capacity().map_or(u64::MAX, |it| it / STEPS_PER_CAPACITY);
         let is_due = bytes.len() as u64 > step_bytes.min(OBJECT_BYTES as u64)
             || since.is_some_and(|it| it.elapsed() >= STORE_INTERVAL);
-        let stored = if is_due { self.store() } else { Ok(()) };
+        let stored = if is_due { self.store_or_renew() } else { Ok(()) };
         if let Err(error) = stored.and_then(|()| self.finish_state()) {
             // The cluster learns that the archive is late, and pruning needs the cluster's time.
             self.ask(0)?;
@@ -382,6 +389,19 @@ impl<'a> Archiver<'a> {
         }
         self.continue_at(applied + 1);
         Ok(())
+    }
+
+    /// A burst of log can outrun the snapshot that is due. If it took that snapshot's space too, nothing
+    /// could ever be removed again.
+    fn store_or_renew(&mut self) -> Result<(), PutError> {
+        if let Some((base, capacity)) = self.base.as_ref().zip(self.keeper.volume_capacity())
+            && base.is_crowded_out_by(self.unstored.bytes.len() as u64, capacity)
+            && self.begin_anew().is_ok()
+        {
+            return Ok(());
+        }
+        // The pause between renewals ends as soon as there is space again.
+        self.store().inspect(|()| self.next_renewal = Instant::now())
     }
 
     pub fn store(&mut self) -> Result<(), PutError> {

@@ -170,6 +170,11 @@ impl Keeper {
         Ok(holdings.catalogs.iter().any(|it| it.has_parts_before(last)))
     }
 
+    /// [`Keeper::capacity`], unless that is `--max-size`, which the newest objects may exceed.
+    pub fn volume_capacity(&self) -> Option<u64> {
+        self.capacity().filter(|bytes| Some(*bytes) != self.bytes_max)
+    }
+
     /// Lists the whole log only if its size matters.
     pub fn list(&self) -> Result<Holdings, String> {
         if self.capacity().is_none() {
