@@ -35,7 +35,7 @@ pub(super) fn hashed_prefix(section: u8, field: &[u8]) -> [u8; HASHED_BYTES] {
     [section, a, b, c, d]
 }
 
-/// Takes half the time of `concat`, which does not know the length of the prefix.
+/// Unlike `concat`, this knows the length of the prefix, and copies it without a call.
 #[inline]
 pub(super) fn prefixed<const N: usize>(prefix: [u8; N], rest: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(N + rest.len());
@@ -49,7 +49,7 @@ pub(super) fn hashed_key(section: u8, field: &[u8]) -> Vec<u8> {
 }
 
 fn deadline_key(field: &[u8]) -> Vec<u8> {
-    [&[DEADLINE], field].concat()
+    prefixed([DEADLINE], field)
 }
 
 fn due_key(at_ms: u64, field: &[u8]) -> Vec<u8> {

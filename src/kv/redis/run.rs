@@ -19,7 +19,7 @@ use std::task::{self, Poll, Waker};
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
 
-/// What most writes need. Growing an empty vector takes three times as long as allocating it at once.
+/// What most writes need, so that their vectors never grow.
 const USUAL_REPLY_BYTES: usize = 24;
 const USUAL_CHANGES: usize = 3;
 

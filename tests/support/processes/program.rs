@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The slowest program takes three minutes on a busy machine.
+/// A program that hangs must fail with its output before the timeout of its CI stage.
 const TIME_MAX: Duration = Duration::from_secs(480);
 /// The time in which an aborted program can still say where it was.
 const ABORT_TIME: Duration = Duration::from_secs(5);
