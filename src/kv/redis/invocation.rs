@@ -14,9 +14,6 @@ use crate::kv::{
 use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
 
-/// How many sources of a command count for the estimate of its result.
-const SOURCES_MAX: usize = 64;
-
 /// What a command may add besides its key and its words: an expiry time, and the head of a collection.
 const COMMAND_GROWTH_BYTES: usize = 216;
 /// An argument becomes at most one element of a tree, which takes so much besides its bytes.
@@ -188,6 +185,19 @@ impl<'a> Invocation<'a> {
             && self.arguments().skip(1).any(|it| it.eq_ignore_ascii_case(b"get"))
     }
 
+    /// The most that it takes from one key of the present store to another.
+    #[inline]
+    pub fn moved_bytes(&self, db: Db, store: &Store) -> usize {
+        if !self.row.is_move {
+            return 0;
+        }
+        if self.row.signature.has(Flag::WholeStore) {
+            return store.stored_bytes();
+        }
+        let record = self.arguments().next().and_then(|key| store.database(db)?.record(key));
+        record.map_or(0, |record| record.loaded_bytes())
+    }
+
     /// Whether it is a read that may make such a value in an entry, only to reply with it.
     pub fn builds_for_reply(&self) -> bool {
         match self.row.signature.name {
@@ -284,7 +294,7 @@ impl<'a> Invocation<'a> {
             Growth::None | Growth::Bookkeeping => 0,
             Growth::Request => self.element_bytes(store),
             Growth::FirstKey => copies(0).take(1).sum(),
-            Growth::Sources => copies(1).take(SOURCES_MAX).sum(),
+            Growth::Sources => copies(1).sum(),
             Growth::Estimate(bytes) => {
                 let replaced = self.arguments().next().and_then(bytes_of);
                 bytes(self).saturating_sub(replaced.unwrap_or(0))

@@ -101,6 +101,7 @@ pub(crate) struct Row {
     pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
     pub(super) removal: Option<Removal>,
+    pub(super) is_move: bool,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -131,6 +132,7 @@ pub(super) const fn command(
         typed_read: None,
         extent: None,
         removal: None,
+        is_move: false,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -206,6 +208,11 @@ impl Undocumented {
 
     pub const fn removes(self, removal: Removal) -> Self {
         Undocumented(Row { removal: Some(removal), ..self.0 })
+    }
+
+    /// For a write after which other keys hold what its first key has held, or a part of that.
+    pub const fn moves(self) -> Self {
+        Undocumented(Row { is_move: true, ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

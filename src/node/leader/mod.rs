@@ -27,23 +27,24 @@ impl Node {
         request: Submitted,
         checked: &Checked,
     ) -> usize {
+        let builds = checked.growth.builders > 0;
         if self.scripts.is_behind(&request) {
-            return self.queue_in_lane(request);
+            return self.queue_in_lane(request, builds);
         }
-        if request.submission.request().is_some_and(|it| self.defers(it)) {
+        if request.submission.request().is_some_and(|it| self.defers(it, builds)) {
             self.defer_writes();
-            return self.queue_in_lane(request);
+            return self.queue_in_lane(request, builds);
         }
         self.execute_at_leader(request, checked)
     }
 
     /// At the leader: whether the request would add an entry while the log has to be applied.
     #[inline]
-    fn defers(&self, request: &Request) -> bool {
+    fn defers(&self, request: &Request, builds: bool) -> bool {
         if !request.is_write() || matches!(request, Request::Member(_)) {
             return self.scripts.defers_writes && self.due_keys_of(request).is_some();
         }
-        self.scripts.defers_writes || self.is_space_in_doubt()
+        self.scripts.defers_writes || self.is_space_in_doubt(builds)
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.

@@ -10,18 +10,44 @@ use crate::raft::{Index, Term};
 /// would grow.
 pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
 
+/// A result can take twice the size of its sources, as a sorted set that is made of a set does. The
+/// pending results must also leave half of the memory, which is the allowance of the next one.
+const RESULT_FACTOR: usize = 4;
+
+/// What writes may add to the store, as it was at their check.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::node) struct Growth {
+    pub bytes: usize,
+    /// The part of that which is only a bound, such as the sources of an intersection.
+    pub doubtful_bytes: usize,
+    /// What they give another name. That adds nothing, but a builder may find it among its sources.
+    pub moved_bytes: usize,
+    /// How many of their steps make a value out of whole keys.
+    pub builders: usize,
+}
+
+impl Growth {
+    #[inline]
+    fn combine(&mut self, other: Growth, operation: impl Fn(usize, usize) -> usize) {
+        self.bytes = operation(self.bytes, other.bytes);
+        self.doubtful_bytes = operation(self.doubtful_bytes, other.doubtful_bytes);
+        self.moved_bytes = operation(self.moved_bytes, other.moved_bytes);
+        self.builders = operation(self.builders, other.builders);
+    }
+
+    /// What a builder may read because of these writes.
+    fn source_bytes(&self) -> usize {
+        self.bytes + self.moved_bytes
+    }
+}
+
 #[derive(Debug)]
 pub(in crate::node) struct PendingWrite {
     pub term: Term,
     pub origin: Origin,
     /// Its estimated cost.
     pub work: u64,
-    /// The most bytes that it can add to the store.
-    pub growth_bytes: usize,
-    /// The part of that which is only a bound, such as the sources of an intersection.
-    pub doubtful_bytes: usize,
-    /// How many of its steps make a value out of whole keys.
-    pub builders: usize,
+    pub growth: Growth,
     pub retry: Option<Retry>,
 }
 
@@ -31,12 +57,8 @@ pub(in crate::node) struct PendingWrites {
     writes: InOrder<Index, PendingWrite>,
     /// Sums over all of them.
     work: u64,
-    growth_bytes: usize,
-    doubtful_bytes: usize,
-    builders: usize,
-    /// The growth of the writes that have a builder.
-    built_bytes: usize,
-    /// The growth of those that were applied since no builder was pending. A later one may copy it.
+    growth: Growth,
+    /// [`Growth::source_bytes`] of those that were applied since no builder was pending.
     applied_bytes: usize,
 }
 
@@ -55,23 +77,21 @@ impl PendingWrites {
 
     /// What they will add to the store, without [`PendingWrites::doubtful_bytes`].
     pub fn growth_bytes(&self) -> usize {
-        self.growth_bytes - self.doubtful_bytes
+        self.growth.bytes - self.growth.doubtful_bytes
     }
 
-    /// The growth of a builder follows from its sources as they were at its check. When it is applied,
-    /// they may also hold all that the other writes add.
-    pub fn doubtful_bytes(&self) -> usize {
-        let added_bytes = self.growth_bytes + self.applied_bytes;
-        let of_others = self.builders.saturating_mul(added_bytes) - self.built_bytes;
-        self.doubtful_bytes.saturating_add(of_others)
+    /// What they may add besides: each builder may copy all that they touch. `for_builder`: one more of
+    /// those is to follow them.
+    #[inline]
+    pub fn doubtful_bytes(&self, for_builder: bool) -> usize {
+        let copies = self.growth.builders * if for_builder { RESULT_FACTOR } else { 1 };
+        let copied_bytes = (self.growth.source_bytes() + self.applied_bytes).saturating_mul(copies);
+        copied_bytes.max(self.growth.doubtful_bytes)
     }
 
     pub fn insert(&mut self, index: Index, write: PendingWrite) {
-        self.builders += write.builders;
-        self.built_bytes += write.builders.min(1) * write.growth_bytes;
         self.work += write.work;
-        self.growth_bytes += write.growth_bytes;
-        self.doubtful_bytes += write.doubtful_bytes;
+        self.growth.combine(write.growth, |sum, part| sum + part);
         self.writes.insert(index, write);
     }
 
@@ -92,12 +112,12 @@ impl PendingWrites {
     }
 
     fn count_out(&mut self, write: &PendingWrite) {
-        self.builders -= write.builders;
-        self.applied_bytes = self.builders.min(1) * (self.applied_bytes + write.growth_bytes);
-        self.built_bytes -= write.builders.min(1) * write.growth_bytes;
         self.work -= write.work;
-        self.growth_bytes -= write.growth_bytes;
-        self.doubtful_bytes -= write.doubtful_bytes;
+        self.growth.combine(write.growth, |sum, part| sum - part);
+        self.applied_bytes = match self.growth.builders {
+            0 => 0,
+            _ => self.applied_bytes + write.growth.source_bytes(),
+        };
     }
 
     pub fn origins(&self) -> impl Iterator<Item = Origin> {

@@ -72,7 +72,7 @@ impl Node {
         checked: &Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, growth_bytes, doubtful_bytes, builders, .. } = *checked;
+        let Checked { id, needs, growth, .. } = *checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -113,15 +113,7 @@ impl Node {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let write = PendingWrite {
-                    term,
-                    origin,
-                    work,
-                    growth_bytes,
-                    doubtful_bytes,
-                    builders,
-                    retry,
-                };
+                let write = PendingWrite { term, origin, work, growth, retry };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {

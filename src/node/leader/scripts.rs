@@ -12,10 +12,10 @@
 //! because a script cannot do without that, or because nothing else can tell whether the store is full.
 
 use crate::kv::collections::Collection;
-use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES};
+use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES};
 use crate::node::answers::overloaded;
 use crate::node::leader::proposals::Caller;
-use crate::node::memory::growth::counted_bytes;
+use crate::node::memory::growth::{counted_bytes, grows};
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::collections::btree_map::Entry;
@@ -29,6 +29,15 @@ const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 /// The peer that has forwarded a request, if any, and the number of the client.
 pub(crate) type RequestSource = (Option<NodeId>, u64);
 
+/// A request in a lane.
+#[derive(Debug)]
+struct Queued {
+    request: Submitted,
+    since_ticks: u64,
+    /// It makes a value out of whole keys.
+    builds: bool,
+}
+
 #[derive(Debug, Default)]
 pub(in crate::node) struct ScriptRouting {
     /// The caller takes scripts. Otherwise their calls are malformed commands.
@@ -38,8 +47,8 @@ pub(in crate::node) struct ScriptRouting {
     pub defers_writes: bool,
     /// How many scripts of each source are unplaced.
     unplaced: BTreeMap<RequestSource, usize>,
-    /// The requests that wait, each with the tick at which it came, and how many they are.
-    lanes: BTreeMap<RequestSource, VecDeque<(Submitted, u64)>>,
+    /// The requests that wait, and how many they are.
+    lanes: BTreeMap<RequestSource, VecDeque<Queued>>,
     queued: usize,
     /// The term in which this node has begun these two as the leader.
     term: Term,
@@ -125,10 +134,15 @@ fn source_of(origin: Origin, routing: Routing) -> RequestSource {
     }
 }
 
+fn may_grow(submission: &Submission) -> bool {
+    let Some(Request::Write { command }) = submission.request() else { return false };
+    EntryKind::of(command) == EntryKind::Load || Command::decode(command).is_ok_and(|it| grows(&it))
+}
+
 impl ScriptRouting {
     #[cfg(feature = "simulation")]
     pub fn origins(&self) -> impl Iterator<Item = Origin> {
-        let queued = self.lanes.values().flatten().map(|(request, _)| request.origin);
+        let queued = self.lanes.values().flatten().map(|it| it.request.origin);
         self.arrived.iter().map(|script| script.origin).chain(queued)
     }
 
@@ -173,7 +187,7 @@ impl ScriptRouting {
         self.unplaced.clear();
         self.queued = 0;
         self.term = 0;
-        let queued = std::mem::take(&mut self.lanes).into_values().flatten().map(|(held, _)| held);
+        let queued = std::mem::take(&mut self.lanes).into_values().flatten().map(|it| it.request);
         self.arrived.drain(..).map(ScriptRequest::into_submitted).chain(queued).collect()
     }
 }
@@ -210,11 +224,11 @@ impl Node {
     }
 
     /// The request waits in the lane of its source. Returns the length of the requested value in bytes.
-    pub(in crate::node) fn queue_in_lane(&mut self, held: Submitted) -> usize {
+    pub(in crate::node) fn queue_in_lane(&mut self, held: Submitted, builds: bool) -> usize {
         self.lane_term();
         let value_bytes = self.value_bytes_of(&held.submission);
         let lane = self.scripts.lanes.entry(source_of(held.origin, held.routing)).or_default();
-        lane.push_back((held, self.now_ticks));
+        lane.push_back(Queued { request: held, since_ticks: self.now_ticks, builds });
         self.scripts.queued += 1;
         value_bytes
     }
@@ -284,8 +298,8 @@ impl Node {
 
     /// Whether the store is full only if the proposed writes add as much as they may at most.
     #[inline]
-    pub(crate) fn is_space_in_doubt(&self) -> bool {
-        let doubtful = self.writes.doubtful_bytes();
+    pub(crate) fn is_space_in_doubt(&self, for_builder: bool) -> bool {
+        let doubtful = self.writes.doubtful_bytes(for_builder);
         doubtful > 0
             && self.store_reaches(|it| it.saturating_sub(doubtful))
             && !self.is_store_full()
@@ -378,7 +392,10 @@ impl Node {
     /// Whether [`Node::release_writes`] would release any request.
     pub(crate) fn may_release_writes(&self) -> bool {
         let ScriptRouting { lanes, unplaced, .. } = &self.scripts;
-        lanes.keys().any(|source| !unplaced.contains_key(source)) && !self.is_space_in_doubt()
+        lanes.iter().any(|(source, lane)| {
+            let builds = lane.front().is_some_and(|it| it.builds);
+            !unplaced.contains_key(source) && !self.is_space_in_doubt(builds)
+        })
     }
 
     /// At the leader: a script waits until the log is applied.
@@ -401,9 +418,9 @@ impl Node {
         let sources: Vec<RequestSource> = self.scripts.lanes.keys().copied().collect();
         for source in sources {
             let mut lane = self.scripts.lanes.remove(&source).unwrap_or_default();
-            while let Some((held, since)) = lane.pop_front() {
-                if let Some(held) = self.release(held, since) {
-                    lane.push_front((held, since));
+            while let Some(queued) = lane.pop_front() {
+                if let Some(queued) = self.release(queued) {
+                    lane.push_front(queued);
                     self.scripts.lanes.insert(source, lane);
                     break;
                 }
@@ -413,18 +430,20 @@ impl Node {
     }
 
     /// Returns the first request of a lane if it still has to wait.
-    fn release(&mut self, mut held: Submitted, since: u64) -> Option<Submitted> {
-        if self.scripts.follows_lane(&held) {
-            return Some(held);
+    fn release(&mut self, queued: Queued) -> Option<Queued> {
+        if self.scripts.follows_lane(&queued.request) {
+            return Some(queued);
         }
-        let is_in_doubt =
-            held.submission.request().is_some_and(Request::is_write) && self.is_space_in_doubt();
+        let is_in_doubt = queued.request.submission.request().is_some_and(Request::is_write)
+            && self.is_space_in_doubt(queued.builds);
         // A follower gives up after twice that time, and would not know the outcome.
-        if is_in_doubt && self.now_ticks < since + self.config.forward_timeout_ticks / 2 {
+        let until_ticks = queued.since_ticks + self.config.forward_timeout_ticks / 2;
+        if is_in_doubt && self.now_ticks < until_ticks {
             self.defer_writes();
-            return Some(held);
+            return Some(queued);
         }
-        let checked = if is_in_doubt {
+        let mut held = queued.request;
+        let checked = if is_in_doubt && may_grow(&held.submission) {
             Err(overloaded("the writes before this one may fill the store".to_owned()))
         } else {
             self.check_or_lower(&mut held)

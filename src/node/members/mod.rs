@@ -258,12 +258,10 @@ impl Node {
                     self.newer.proposed(position.index, NEWEST_LEVEL);
                 }
                 let write = PendingWrite {
-                    doubtful_bytes: 0,
-                    builders: 0,
                     term: position.term,
                     origin,
                     work: 0,
-                    growth_bytes: 0,
+                    growth: Default::default(),
                     retry: None,
                 };
                 self.writes.insert(position.index, write);

@@ -239,7 +239,7 @@ fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
 
 /// Whether a command can make the state larger. Opening a session does not count: the table of sessions
 /// has a limit of its own, and a delete may need a session.
-fn grows(command: &Command<'_>) -> bool {
+pub(in crate::node) fn grows(command: &Command<'_>) -> bool {
     match command {
         Command::Write { op, .. } => op.grows(),
         // An operator may have to lock somebody out, and there are few users.

@@ -375,6 +375,10 @@ impl Node {
             return self.script_allowance_bytes();
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
+        if write.growth.builders > 0 {
+            let left = usual.saturating_sub(self.writes.growth_bytes() / 2);
+            return Some(left.max(ALLOWANCE_BYTES_MIN));
+        }
         if !(write.may_drain && self.applies_in_place()) {
             return Some(usual);
         }
@@ -595,19 +599,30 @@ mod tests {
 
     #[test]
     fn pipelined_builders_stop_at_the_limit_whatever_they_read() {
-        let builders: [fn(usize) -> String; 3] = [
-            |it| format!("sunionstore s{} s{it} s30", it + 1),
-            |it| format!("copy s{it} s{} replace", it + 1),
-            |it| format!("sort s30 by nosort get h*->f store d{it}"),
+        type Builder = fn(usize) -> String;
+        let cases: [(&str, Builder); 9] = [
+            ("", |it| format!("sunionstore s{} s{it} s30", it + 1)),
+            ("", |it| format!("copy s{it} s{} replace", it + 1)),
+            ("", |it| format!("sort s30 by nosort get h*->f store d{it}")),
+            ("", |it| format!("sunionstore d{it} {}s0", "none ".repeat(100))),
+            ("", |it| format!("sunionstore d{it} long")),
+            ("rename s0 new", |it| format!("sunionstore d{it} new")),
+            ("rpoplpush list new", |it| format!("copy new d{it}")),
+            ("rename h1 a; rename a b", |it| format!("copy b d{it}")),
+            ("swapdb 0 1", |it| format!("copy other d{it}")),
         ];
-        for builder in builders {
+        for (moves, builder) in cases {
             let mut node = leader();
             node.enable_scripts();
             send_many(&mut node, 31, |it| format!("sadd s{it} 1"));
             send_many(&mut node, 1000, |it| format!("sadd s0 {it:01000}"));
-            send(&mut node, &format!("hset h1 f {}", "x".repeat(MIB)));
+            for head in ["hset h1 f", "sadd long", "rpush list", "rpush other"] {
+                send(&mut node, &format!("{head} {}", "x".repeat(MIB)));
+            }
+            send(&mut node, "move other 1");
             finish(&mut node);
-            node.limit_store(Some(10 * MIB));
+            node.limit_store(Some(16 * MIB));
+            moves.split_terminator("; ").for_each(|line| send(&mut node, line));
             send_many(&mut node, 29, builder);
             // Each entry takes several turns, so writes are released while some are still pending.
             node.limit_entry_work(100_000);
@@ -616,8 +631,26 @@ mod tests {
                 node.release_writes();
             }
             let bytes = node.machine().store().stored_bytes();
-            assert!((9 * MIB..13 * MIB).contains(&bytes), "{}: {bytes}", builder(0));
+            assert!((15 * MIB..19 * MIB).contains(&bytes), "{moves}; {}: {bytes}", builder(0));
         }
+    }
+
+    #[test]
+    fn a_removal_is_done_however_long_it_has_waited_for_builders() {
+        let mut node = leader();
+        node.enable_scripts();
+        send_many(&mut node, 1000, |it| format!("sadd s {it:01000}"));
+        send(&mut node, "rpush jobs 1");
+        finish(&mut node);
+        node.limit_store(Some(2 * MIB));
+        for line in ["sinterstore d s s none", "lpop jobs", "rpush refused 1"] {
+            send(&mut node, line);
+        }
+        (0..60).for_each(|_| node.tick());
+        node.release_writes();
+        finish(&mut node);
+        let exists = |key: &str| node.machine().store().is_collection(key.as_bytes());
+        assert_eq!(["jobs", "refused"].map(exists), [false, false]);
     }
 
     fn leader_at_level_10() -> crate::node::Node {
