@@ -6,7 +6,7 @@ use super::Unapplied;
 use super::clock::Clock;
 use super::places::Places;
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
+use crate::kv::redis::{Db, Keyspace, Recording, Sees, WOULD_WRITE};
 use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Stay, Store, Value, merged,
 };
@@ -115,6 +115,7 @@ pub(super) struct Keys<'a> {
     pub needs_applied_log: bool,
     /// An entry that is not executed yet may change a key, so this run does not count.
     pub needs_replay: bool,
+    pub recording: Recording,
 }
 
 impl<'a> Keys<'a> {
@@ -143,6 +144,7 @@ impl<'a> Keys<'a> {
             has_amended: false,
             needs_applied_log: false,
             needs_replay: false,
+            recording: Recording::default(),
         }
     }
 
@@ -405,6 +407,7 @@ impl<'a> Keys<'a> {
     /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
     pub fn roll_back(&mut self, pulse: &dyn Fn()) {
         self.touched.clear();
+        self.recording = Recording::default();
         self.flushed = self.checkpoint.flushed;
         for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
             self.seen[place].is_saved = false;
@@ -477,6 +480,10 @@ impl Keyspace for Keys<'_> {
 
     fn wants_events(&self) -> bool {
         self.is_read
+    }
+
+    fn recording(&mut self) -> Option<&mut Recording> {
+        Some(&mut self.recording)
     }
 
     /// On the scratch, versions tell what a command has changed.

@@ -8,7 +8,7 @@ use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{
-    Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
+    Bounds, DATABASES, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
     Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
@@ -63,6 +63,7 @@ pub(crate) struct Effects {
     pub seen: Vec<Seen>,
     pub written: Vec<Written>,
     pub steps: StepBuffer,
+    pub recording: Recording,
     pub published: Vec<Published>,
     /// What their entry adds to the store, without what it frees.
     pub built_bytes: usize,
@@ -168,6 +169,7 @@ impl<'a> Scratch<'a> {
 
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
+        let recording = std::mem::take(&mut self.keys.recording);
         let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
         let Used { written: step_bytes, built, worked, replied } = self.used;
         let lists_written = self.keys.written_count() <= self.setting.written_keys_max;
@@ -179,6 +181,7 @@ impl<'a> Scratch<'a> {
             seen,
             written,
             steps: self.steps,
+            recording,
             published: self.published,
             // A copy or a run of zeros takes no memory yet. A node that loads it has it twice for a
             // moment.
@@ -280,7 +283,11 @@ impl<'a> Scratch<'a> {
         self.begin_step(invocation.level)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         if writes {
-            self.write_command(db, invocation)
+            let (steps, level) = (self.steps.steps().count(), self.keys.agreed_level());
+            self.keys.recording.begin_command(self.moment().1, level);
+            let reply = self.write_command(db, invocation);
+            self.keys.recording.end_command(self.steps.steps().count() > steps);
+            reply
         } else {
             self.run((db, invocation), self.moment(), true)
         }

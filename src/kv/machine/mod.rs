@@ -20,7 +20,7 @@ use super::lifetime::shift::{Setback, TimeShift};
 use super::machine::resumed::{AwaitedReply, Resumable, Resumer};
 use super::machine::session::{Executed, Seen, Sessions};
 use super::machine::steps::Execution;
-use super::redis::Run;
+use super::redis::{Recording, Run};
 use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
@@ -29,7 +29,7 @@ use super::{
     SettingChange, Settings, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use super::{EntryKind, Envelope};
-use crate::raft::{Entry, Index, Membership, Payload};
+use crate::raft::{Entry, Index, Membership, Payload, Position};
 use crate::util::codec::Malformed;
 use std::rc::Rc;
 
@@ -90,6 +90,7 @@ impl Machine {
         self.store.note_events_of(entry.index);
         if !self.is_applying() {
             self.store.history_mut().begin(revision);
+            self.resumer.begin_entry(Position { index: entry.index, term: entry.term });
         }
         let bytes = Envelope::command_in(&entry.payload);
         let executed = match (&entry.payload, EntryKind::of(bytes)) {
@@ -238,6 +239,11 @@ impl Machine {
     #[inline]
     pub(crate) fn is_adding_elements(&self) -> bool {
         self.resumer.is_adding_elements()
+    }
+
+    /// Saves work when the entry at this position is applied, and changes no result.
+    pub(crate) fn add_recording(&mut self, entry: Position, recording: Recording) {
+        self.resumer.recordings.add(entry, recording);
     }
 
     /// Sets how much work a turn spends on one large entry.
@@ -492,7 +498,7 @@ impl Machine {
             }
             Ops::Transaction(_) if self.store.agreed_level() >= super::LEVEL_10 => {
                 let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
-                let mut execution = Execution::of_entry(stamp, &self.store, is_remembered);
+                let mut execution = Execution::of_entry(stamp, &self.store, is_remembered, None);
                 return execution.resume(&mut self.store, (&ops, at), u64::MAX);
             }
             // A new leader may have proposed it before it had applied the beginning of the load.

@@ -10,11 +10,12 @@ use super::steps::Execution;
 use crate::kv::entry::op::{Op, Ops};
 use crate::kv::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
 use crate::kv::lifetime::shift::{ShiftCursor, TimeShift};
+use crate::kv::redis::{Recording, Recordings};
 use crate::kv::store::Revisions;
 use crate::kv::{
     EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Stamp, Store,
 };
-use crate::raft::Index;
+use crate::raft::{Index, Position};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,6 +72,9 @@ pub(in crate::kv) struct Resumer {
     unfinished: Option<Unfinished>,
     /// By the tag of their transaction. Tags rise.
     awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,
+    pub recordings: Recordings,
+    /// That of the present entry, until its execution takes it.
+    recording: Option<Box<Recording>>,
     pub work_per_turn: u64,
     /// The work for which the node has memory in this turn.
     pub affordable_work: u64,
@@ -81,6 +85,8 @@ impl Default for Resumer {
         Resumer {
             unfinished: None,
             awaited: BTreeMap::new(),
+            recordings: Recordings::default(),
+            recording: None,
             work_per_turn: ENTRY_WORK_PER_TURN,
             affordable_work: u64::MAX,
         }
@@ -88,6 +94,11 @@ impl Default for Resumer {
 }
 
 impl Resumer {
+    #[inline]
+    pub fn begin_entry(&mut self, entry: Position) {
+        self.recording = self.recordings.take(entry);
+    }
+
     /// While an entry is partly applied: the digest of the machine before it.
     pub fn digest_before(&self) -> Option<u64> {
         self.unfinished.as_ref().map(|unfinished| unfinished.digest_before)
@@ -142,7 +153,7 @@ impl Resumer {
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
             (None, Resumable::Redis(_, stamp, is_remembered)) => {
-                Task::Redis(Execution::of_entry(stamp, store, is_remembered))
+                Task::Redis(Execution::of_entry(stamp, store, is_remembered, self.recording.take()))
             }
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
             (None, Resumable::ShiftTime(_)) => Task::ShiftTime(ShiftCursor::default()),

@@ -120,6 +120,7 @@ pub(super) struct Wanted {
     pub to_edit: Option<Type>,
 }
 
+#[derive(Debug, Clone)]
 pub(super) enum Change {
     /// Notes the event `new` if the key did not exist.
     Set(Stored),

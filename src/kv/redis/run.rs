@@ -2,7 +2,8 @@
 
 use super::context::{Change, Context, Done, ELEMENT_WORK, LateHead, Mailbox, Wanted};
 use super::{
-    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands, level_not_agreed,
+    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Recording, commands,
+    level_not_agreed,
 };
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
@@ -55,6 +56,11 @@ pub(crate) trait Keyspace {
 
     /// False if an event has no effect, unless it is that of a stream.
     fn wants_events(&self) -> bool;
+
+    /// Where to note what the command finds and changes.
+    fn recording(&mut self) -> Option<&mut Recording> {
+        None
+    }
 
     /// See [`Store::exchange_tables`].
     fn exchange_tables(&mut self, _: [Db; 2]) -> bool {
@@ -191,6 +197,19 @@ impl Bounds {
             "the command would keep all others waiting for too long".to_owned()
         };
         format!("ERR {what}; nothing was done, ask for less at a time")
+    }
+}
+
+impl Change {
+    #[inline]
+    pub(super) fn make(self, store: &mut Store, key: &[u8], at: Index) {
+        match self {
+            Change::Set(stored) => store.set_stored(key, stored, at),
+            Change::Place(stored) | Change::Amend(stored) => store.place_stored(key, stored, at),
+            Change::Delete => drop(store.remove_key(key, at)),
+            Change::Return(collection) => store.take_back(key, collection),
+            Change::Event(class, name) => store.note_event(class, name, key),
+        }
     }
 }
 
@@ -411,6 +430,9 @@ impl Run {
             };
             self.context.add_work(ELEMENT_WORK);
             let given = self.fetch(keyspace, &wanted)?;
+            if let Some(recording) = keyspace.recording() {
+                recording.note_found(wanted.db, &wanted.key, given.as_ref());
+            }
             self.context.mailbox.borrow_mut().given = Some(given);
         }
     }
@@ -471,16 +493,16 @@ impl Run {
         if keyspace.is_read_only() && matches!(change, Change::Return(_)) {
             return Ok(());
         }
+        if let Some(recording) = keyspace.recording() {
+            recording.note_change(db, &key, &change);
+        }
         let keeps_version = matches!(change, Change::Amend(_)) && keyspace.may_keep_version();
         let (store, at) = keyspace.to_write(db, &key)?;
         let at = if keeps_version { store.modified(&key) } else { at };
         self.has_written = true;
         match change {
             Change::Set(stored) => self.set(store, &key, stored, at),
-            Change::Place(stored) | Change::Amend(stored) => store.place_stored(&key, stored, at),
-            Change::Delete => drop(store.remove_key(&key, at)),
-            Change::Return(collection) => store.take_back(&key, collection),
-            Change::Event(class, name) => store.note_event(class, name, &key),
+            change => change.make(store, &key, at),
         }
         Ok(())
     }

@@ -12,12 +12,13 @@
 //! because a script cannot do without that, or because nothing else can tell whether the store is full.
 
 use crate::kv::collections::Collection;
+use crate::kv::redis::Recording;
 use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES};
 use crate::node::answers::overloaded;
 use crate::node::leader::proposals::Caller;
 use crate::node::memory::growth::{counted_bytes, grows};
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
-use crate::raft::{Bytes, Index, NodeId, Term};
+use crate::raft::{Bytes, Index, NodeId, Position, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -274,6 +275,11 @@ impl Node {
     /// Frees a collection over the next turns, unless somebody shares it.
     pub(crate) fn discard_collection(&mut self, collection: Collection) {
         self.machine.discard_collection(collection);
+    }
+
+    /// The entry at this position has the steps of the recorded script.
+    pub(crate) fn add_recording(&mut self, entry: Position, recording: Recording) {
+        self.machine.add_recording(entry, recording);
     }
 
     pub(crate) fn has_scripts(&self) -> bool {

@@ -6,7 +6,9 @@ mod undo_budget;
 use crate::kv::costs::units::OP_WORK;
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::entry::transaction::STEP_ANSWER_BYTES;
-use crate::kv::redis::{Bounds, Db, Edited, Invocation, Listing, Reading, Run, Sees, Writable};
+use crate::kv::redis::{
+    Bounds, Db, Edited, Invocation, Listing, Reading, Recording, Run, Sees, Writable,
+};
 use crate::kv::request::read::Budget;
 use crate::kv::{
     Cause, CollectionSize, EntryMoment, Found, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
@@ -79,6 +81,7 @@ pub(in crate::kv) struct Execution {
     given_up: Option<Outcome>,
     /// Whether a step has elements for a collection in its request. `None` until the first pause.
     pub adds_elements: Option<bool>,
+    recording: Option<Box<Recording>>,
 }
 
 struct StepsDone {
@@ -94,6 +97,8 @@ struct StepsDone {
     can_undo: bool,
     /// From feature level 10 on, unless the transaction has never needed an undo.
     undo_budget: Option<UndoBudget>,
+    /// Only if nothing needs the outcomes of the steps.
+    recording: Option<Box<Recording>>,
     /// As in [`Execution`].
     is_measured: bool,
     is_remembered: bool,
@@ -126,14 +131,20 @@ impl Execution {
             steps: None,
             given_up: None,
             adds_elements: None,
+            recording: None,
         }
     }
 
     #[inline]
-    pub fn of_entry(stamp: Stamp, store: &Store, is_remembered: bool) -> Self {
+    pub fn of_entry(
+        stamp: Stamp,
+        store: &Store,
+        is_remembered: bool,
+        recording: Option<Box<Recording>>,
+    ) -> Self {
         let is_measured = stamp.is_measured(store.agreed_level());
         let bounds = if is_measured { Bounds::NONE } else { stamp.bounds() };
-        Execution { is_measured, is_remembered, ..Execution::within(bounds) }
+        Execution { is_measured, is_remembered, recording, ..Execution::within(bounds) }
     }
 
     /// Whether a transaction keeps no old versions, so that the history need not keep them either.
@@ -345,8 +356,13 @@ fn is_one_change(steps: &Steps<'_>) -> bool {
     steps.count() == 1 && steps.iter().all(|it| is_change(it.step()))
 }
 
+/// A script has its own reply. Only the hold of a single pop needs that of its step.
+fn drops_outcomes(is_measured: bool, transaction: &Transaction<'_>) -> bool {
+    is_measured && transaction.steps.count() > 1
+}
+
 impl StepsDone {
-    fn begin(store: &mut Store, transaction: &Transaction<'_>, execution: &Execution) -> Self {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>, execution: &mut Execution) -> Self {
         let Execution { mut bounds, is_measured, is_remembered, .. } = *execution;
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
@@ -377,6 +393,10 @@ impl StepsDone {
             bounds,
             can_undo,
             undo_budget,
+            recording: execution
+                .recording
+                .take()
+                .filter(|_| drops_outcomes(is_measured, transaction)),
             is_measured,
             is_remembered,
         }
@@ -413,8 +433,7 @@ impl StepsDone {
                 "no step fails without an undo"
             );
             ended?;
-            // A script has its own reply. Only the hold of a single pop needs that of its step.
-            if self.is_measured && transaction.steps.count() > 1 {
+            if drops_outcomes(self.is_measured, transaction) {
                 self.outcomes.clear();
             }
             (self.bytes, self.count) = (end, self.count + 1);
@@ -434,6 +453,9 @@ impl StepsDone {
     ) -> Result<(), Stop> {
         if self.undo_budget.is_some() {
             return self.counted_command(command, store, invocation, place);
+        }
+        if self.recording.as_mut().is_some_and(|it| it.install(store, invocation, place.at.index)) {
+            return Ok(());
         }
         // What can be undone is judged here, for all commands together.
         let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };

@@ -9,6 +9,7 @@ mod in_place;
 mod pauses;
 mod payloads;
 mod pinned;
+mod recordings;
 mod snapshots;
 
 use super::{Db, Invocation, RedisOp, Writing, row_named};

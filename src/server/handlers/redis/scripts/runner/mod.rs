@@ -33,7 +33,7 @@ use crate::node::{
 };
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
-use crate::raft::{Index, NodeId, Term, number};
+use crate::raft::{Index, NodeId, Position, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
@@ -487,10 +487,13 @@ impl ScriptRunner {
             };
             let Effects { growth_bytes, is_predictable, ref mut written, .. } = attempt.effects;
             node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
-            if node.raft().log().last() != last && is_predictable {
-                self.unapplied.add_written(last.index + 1, std::mem::take(written));
-            } else if node.raft().log().last() != last {
-                self.unapplied.invalidate();
+            if node.raft().log().last() != last {
+                let entry = Position { index: last.index + 1, term };
+                node.add_recording(entry, attempt.effects.recording);
+                match is_predictable {
+                    true => self.unapplied.add_written(entry.index, std::mem::take(written)),
+                    false => self.unapplied.invalidate(),
+                }
             }
             if !is_in_doubt {
                 node.place_script(&mut job.request);
