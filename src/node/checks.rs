@@ -1,14 +1,12 @@
 //! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
 
 use crate::kv::entry::op::Op;
-use crate::kv::redis::Bounds;
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
     LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
     STORE_IS_FULL, SettingChange, TimedOp, USERS_LEVEL, WriteOp,
 };
 use crate::node::answers::{failure, incomplete, overloaded};
-use crate::node::leader::pending_writes::Growth;
 use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, REQUESTS_MAX, Submission, Submitted};
 
@@ -29,7 +27,11 @@ pub(super) struct Checked {
     /// The id of a write in a session, which must be carried out only once.
     pub id: Option<RequestId>,
     pub needs: Needs,
-    pub growth: Growth,
+    pub growth_bytes: usize,
+    /// See [`super::PendingWrite::doubtful_bytes`].
+    pub doubtful_bytes: usize,
+    /// A step makes a value out of whole keys.
+    pub builds: bool,
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     pub earliest_expiry_ms: Option<u64>,
@@ -226,18 +228,10 @@ impl Node {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
         let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
-        let (mut growth, mut is_unbounded) = (Growth::default(), false);
-        // Only a caller that runs scripts releases deferred writes.
-        let may_be_doubtful = measured_growth.is_none() && self.scripts.is_enabled;
+        let mut builds = false;
         let command = limits.decode_visiting(bytes, self.counts(), |step| {
             of_steps.add(step, store);
-            if let Op::Command(it) = &step.op {
-                growth.moved_bytes += it.moved_bytes(step.db, store);
-                if may_be_doubtful && it.grows && it.builds_from_keys() {
-                    growth.builders += 1;
-                    is_unbounded |= it.may_outgrow_sources();
-                }
-            }
+            builds |= matches!(&step.op, Op::Command(it) if it.grows && it.builds_from_keys());
             if let Some(times) = times {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
@@ -250,26 +244,27 @@ impl Node {
             _ if is_heavy || self.raft.is_leader() => command.needs(store),
             _ => Needs::default(),
         };
-        growth.bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
-        if is_unbounded {
-            growth.bytes += self.allowance_bytes().unwrap_or(Bounds::MAX.built_bytes);
-        }
-        if may_be_doubtful && matches!(command, Command::Write { .. }) {
-            growth.doubtful_bytes =
-                growth.bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE);
-        }
+        let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
+        // Only a caller that runs scripts releases deferred writes.
+        let may_be_doubtful = measured_growth.is_none() && self.scripts.is_enabled;
         let heavy_work = if is_heavy { needs.work } else { 0 };
-        let checked = Checked { level, needs, heavy_work, growth, ..Checked::default() };
+        let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
+                let doubtful_bytes = match may_be_doubtful {
+                    true => growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE),
+                    false => 0,
+                };
                 Checked {
                     answer_bytes,
                     id,
+                    doubtful_bytes,
+                    builds: builds && may_be_doubtful,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),
-                    may_drain: growth.bytes == 0 && is_short_transaction(&op, bytes),
+                    may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),
                     ..checked
                 }
             }
@@ -329,9 +324,9 @@ impl Node {
         self.check_agreed_level(Command::level(bytes))?;
         self.check_level(Command::level(bytes))?;
         self.check_versions()?;
-        let growth = Growth { bytes: load.growth_bytes(), ..Growth::default() };
+        let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
         let earliest_expiry_ms = Some(load.earliest_expiry());
-        Ok(Checked { needs: load.needs(), growth, earliest_expiry_ms, ..Checked::default() })
+        Ok(Checked { needs, growth_bytes, earliest_expiry_ms, ..Checked::default() })
     }
 
     /// Refuses what would take a part of a restore for the whole. A node that is behind cannot tell.

@@ -177,6 +177,7 @@ pub struct Node {
     ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
+    sources: crate::kv::PendingSources,
     announcing: leader::announcing::Announcing,
     checked_work: u64,
     reads: Reads,
@@ -268,6 +269,7 @@ impl Node {
             cache: Cache::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
+            sources: Default::default(),
             announcing: Default::default(),
             checked_work: 0,
             reads: Reads::default(),

@@ -2,5 +2,6 @@
 
 pub(super) mod growth;
 pub(super) mod limits;
+pub(super) mod sources;
 pub(super) mod units;
 pub(super) mod work;

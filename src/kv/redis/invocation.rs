@@ -3,7 +3,7 @@
 //! Decoding finds its row, and fails for a name or a level that this version does not know. So such a
 //! command never gets into this node's log, and one that a newer version has left there stops the node.
 
-use super::row::{Growth, NewExpiry, Undo};
+use super::row::{Flow, Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Writing, commands, extent};
 use crate::kv::collections::{Collection, Type};
@@ -179,23 +179,18 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::FirstKey | Growth::Sources)
     }
 
-    /// Whether no size of a key bounds that value. The patterns of `SORT` may repeat any value.
-    pub fn may_outgrow_sources(&self) -> bool {
-        self.row.search_condition.is_some()
-            && self.arguments().skip(1).any(|it| it.eq_ignore_ascii_case(b"get"))
-    }
-
-    /// The most that it takes from one key of the present store to another.
-    #[inline]
-    pub fn moved_bytes(&self, db: Db, store: &Store) -> usize {
-        if !self.row.is_move {
-            return 0;
-        }
-        if self.row.signature.has(Flag::WholeStore) {
-            return store.stored_bytes();
-        }
-        let record = self.arguments().next().and_then(|key| store.database(db)?.record(key));
-        record.map_or(0, |record| record.loaded_bytes())
+    pub(in crate::kv) fn flow(&self) -> Flow {
+        // The patterns of `SORT` may repeat any value.
+        let has_patterns = || self.arguments().skip(1).any(|it| it.eq_ignore_ascii_case(b"get"));
+        self.row.flow.unwrap_or_else(|| match self.row.growth {
+            Growth::None => Flow::None,
+            Growth::Bookkeeping | Growth::Request | Growth::Estimate(_) => Flow::FromRequest,
+            // `SORT` without `STORE` is in the log only because it searches.
+            Growth::FirstKey if !self.grows => Flow::None,
+            Growth::FirstKey if self.row.may_search() && has_patterns() => Flow::FromAny,
+            Growth::FirstKey => Flow::FromFirst,
+            Growth::Sources => Flow::FromOthers,
+        })
     }
 
     /// Whether it is a read that may make such a value in an entry, only to reply with it.

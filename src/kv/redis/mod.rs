@@ -44,6 +44,7 @@ pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use recording::Recording;
 pub(super) use recording::Recordings;
+pub(super) use row::Flow;
 pub(crate) use row::Row;
 pub(crate) use run::{Bounds, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub(crate) use streamed::StreamedReply;

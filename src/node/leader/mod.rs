@@ -27,13 +27,12 @@ impl Node {
         request: Submitted,
         checked: &Checked,
     ) -> usize {
-        let builds = checked.growth.builders > 0;
         if self.scripts.is_behind(&request) {
-            return self.queue_in_lane(request, builds);
+            return self.queue_in_lane(request, checked.builds);
         }
-        if request.submission.request().is_some_and(|it| self.defers(it, builds)) {
+        if request.submission.request().is_some_and(|it| self.defers(it, checked.builds)) {
             self.defer_writes();
-            return self.queue_in_lane(request, builds);
+            return self.queue_in_lane(request, checked.builds);
         }
         self.execute_at_leader(request, checked)
     }
@@ -147,6 +146,7 @@ impl Node {
         self.reads.floor = 0;
         self.reads.client_floors.clear();
         self.announcing = Default::default();
+        self.sources = Default::default();
         self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();

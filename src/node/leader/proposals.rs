@@ -3,6 +3,7 @@
 use super::fences::Retry;
 use super::pending_writes::PENDING_WORK_MAX;
 use super::scripts::ScriptRequest;
+use crate::kv::redis::Bounds;
 use crate::kv::{
     Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
     LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
@@ -10,7 +11,7 @@ use crate::kv::{
 use crate::node::answers::{failure, overloaded};
 use crate::node::checks::Checked;
 use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
-use crate::raft::{Bytes, NodeId, Payload, ProposeError};
+use crate::raft::{Bytes, Index, NodeId, Payload, ProposeError};
 
 /// Who learns the outcome of an entry from the log if this leader cannot answer
 /// (`pipeline/recovery.rs`).
@@ -72,7 +73,7 @@ impl Node {
         checked: &Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, growth, .. } = *checked;
+        let Checked { id, needs, .. } = *checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -113,7 +114,9 @@ impl Node {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let write = PendingWrite { term, origin, work, growth, retry };
+                let (growth_bytes, doubtful_bytes) = self.growth_at(position.index, checked, stamp);
+                let write =
+                    PendingWrite { term, origin, work, growth_bytes, doubtful_bytes, retry };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
@@ -124,6 +127,21 @@ impl Node {
             }
             Err(error) => self.fail_proposal(origin, error),
         }
+    }
+
+    /// What the new entry may add to the store, and the doubtful part of that. The check has seen the
+    /// sources of a builder only in the applied state.
+    #[inline]
+    fn growth_at(&mut self, index: Index, write: &Checked, stamp: Stamp) -> (usize, usize) {
+        if !write.builds {
+            return (write.growth_bytes, write.doubtful_bytes);
+        }
+        let state = (self.machine.store(), self.machine.applied());
+        let sources = self.sources.bytes_of(state, index, |at| self.raft.log().get(at));
+        // The allowance is half of the free memory, and no result takes more than all of it.
+        let allowance = stamp.allowance_bytes.unwrap_or(Bounds::MAX.built_bytes);
+        let doubtful = sources.map_or(allowance, |bytes| bytes.min(allowance.saturating_mul(2)));
+        (write.growth_bytes - write.doubtful_bytes + doubtful, doubtful)
     }
 
     /// Gives a command its stamp, and an envelope if it needs one. Returns the level of that envelope.

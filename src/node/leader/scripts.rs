@@ -27,6 +27,10 @@ use std::collections::{BTreeMap, VecDeque};
 const BEYOND_LIMIT_PART: usize = 16;
 const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
+/// A result can take twice the size of its sources, as a sorted set that is made of a set does. The
+/// pending results must also leave half of the memory, which is the allowance of the next builder.
+const RESULT_FACTOR: usize = 4;
+
 /// The peer that has forwarded a request, if any, and the number of the client.
 pub(crate) type RequestSource = (Option<NodeId>, u64);
 
@@ -305,7 +309,8 @@ impl Node {
     /// Whether the store is full only if the proposed writes add as much as they may at most.
     #[inline]
     pub(crate) fn is_space_in_doubt(&self, for_builder: bool) -> bool {
-        let doubtful = self.writes.doubtful_bytes(for_builder);
+        let factor = if for_builder { RESULT_FACTOR } else { 1 };
+        let doubtful = self.writes.doubtful_bytes().saturating_mul(factor);
         doubtful > 0
             && self.store_reaches(|it| it.saturating_sub(doubtful))
             && !self.is_store_full()
@@ -422,7 +427,10 @@ impl Node {
             self.end_leases();
         }
         let sources: Vec<RequestSource> = self.scripts.lanes.keys().copied().collect();
-        for source in sources {
+        // The first lane may take all the space that has become certain, so the oldest one begins.
+        let ages = self.scripts.lanes.values().map(|lane| lane.front().map(|it| it.since_ticks));
+        let (later, first) = sources.split_at(ages.zip(0..).min().map_or(0, |(_, place)| place));
+        for &source in first.iter().chain(later) {
             let mut lane = self.scripts.lanes.remove(&source).unwrap_or_default();
             while let Some(queued) = lane.pop_front() {
                 if let Some(queued) = self.release(queued) {

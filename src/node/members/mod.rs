@@ -258,10 +258,11 @@ impl Node {
                     self.newer.proposed(position.index, NEWEST_LEVEL);
                 }
                 let write = PendingWrite {
+                    doubtful_bytes: 0,
                     term: position.term,
                     origin,
                     work: 0,
-                    growth: Default::default(),
+                    growth_bytes: 0,
                     retry: None,
                 };
                 self.writes.insert(position.index, write);

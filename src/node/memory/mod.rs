@@ -375,7 +375,7 @@ impl Node {
             return self.script_allowance_bytes();
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
-        if write.growth.builders > 0 {
+        if write.builds {
             let left = usual.saturating_sub(self.writes.growth_bytes() / 2);
             return Some(left.max(ALLOWANCE_BYTES_MIN));
         }
@@ -636,6 +636,23 @@ mod tests {
     }
 
     #[test]
+    fn builders_of_small_results_share_a_commit_beside_a_backlog() {
+        let mut node = leader();
+        node.enable_scripts();
+        send_many(&mut node, 1000, |it| format!("sadd large {it:01000}"));
+        send_many(&mut node, 1000, |it| format!("rpush jobs {it:01000}"));
+        send(&mut node, "sadd small 1 2 3");
+        finish(&mut node);
+        node.limit_store(Some(4 * MIB));
+        let before = node.raft().log().last().index;
+        for user in 0..200 {
+            send(&mut node, "rpoplpush jobs active");
+            send(&mut node, &format!("sinterstore feed{user} small large"));
+        }
+        assert_eq!(node.raft().log().last().index - before, 400);
+    }
+
+    #[test]
     fn a_removal_is_done_however_long_it_has_waited_for_builders() {
         let mut node = leader();
         node.enable_scripts();
@@ -643,7 +660,7 @@ mod tests {
         send(&mut node, "rpush jobs 1");
         finish(&mut node);
         node.limit_store(Some(2 * MIB));
-        for line in ["sinterstore d s s none", "lpop jobs", "rpush refused 1"] {
+        for line in ["sdiffstore d s s", "lpop jobs", "rpush refused 1"] {
             send(&mut node, line);
         }
         (0..60).for_each(|_| node.tick());

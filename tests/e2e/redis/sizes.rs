@@ -191,16 +191,20 @@ fn an_entry_beyond_its_allowance_is_undone_at_every_node() {
 
 #[test]
 fn pipelined_copies_of_a_new_key_stop_at_the_limit_of_the_store() {
-    let (cluster, mut client) = single(&["--store-bytes-max", "2MiB"]);
-    let members: Vec<String> = (0..5000).map(|member| member.to_string()).collect();
-    client.expect(&[(&format!("SADD all {}", members.join(" ")), ":5000")]);
-    let one: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
-    let copies = (0..100).map(|user| format!("SUNIONSTORE user:{user} base"));
-    let replies =
-        pipeline(&mut client, ["SUNIONSTORE base all".to_owned()].into_iter().chain(copies));
-    assert!(replies[100].starts_with("-OOM") && replies[100].contains("--store-bytes-max"));
-    let bytes: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
-    assert!(bytes <= 2 * MIB + 2 * one, "{bytes} bytes, one set has {one}");
+    // The script leaves the store as large as it was.
+    let script = "EVAL redis.call('sunionstore','base','all');redis.call('del','all') 0";
+    for first in ["SUNIONSTORE base all", "RENAME all base", script] {
+        let (cluster, mut client) =
+            single(&["--store-bytes-max", "2MiB", "--request-timeout", "60s"]);
+        let members: Vec<String> = (0..5000).map(|member| member.to_string()).collect();
+        client.expect(&[(&format!("SADD all {}", members.join(" ")), ":5000")]);
+        let one: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
+        let copies = (0..100).map(|user| format!("SUNIONSTORE user:{user} base"));
+        let replies = pipeline(&mut client, [first.to_owned()].into_iter().chain(copies));
+        assert!(replies[100].starts_with("-OOM") && replies[100].contains("--store-bytes-max"));
+        let bytes: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
+        assert!(bytes <= 2 * MIB + 2 * one, "{bytes} bytes, one set has {one}");
+    }
 }
 
 /// A command that makes, copies, returns or removes much, on one of a few keys of each type.
