@@ -144,7 +144,10 @@ impl<'a> Keys<'a> {
             has_amended: false,
             needs_applied_log: false,
             needs_replay: false,
-            recording: Recording::default(),
+            recording: match known {
+                KnownKeys::All { store, .. } => Recording::for_store(store),
+                KnownKeys::Only(_) => Recording::default(),
+            },
         }
     }
 
@@ -479,7 +482,7 @@ impl Keyspace for Keys<'_> {
     }
 
     fn wants_events(&self) -> bool {
-        self.is_read
+        self.is_read || self.recording.has_events()
     }
 
     fn recording(&mut self) -> Option<&mut Recording> {

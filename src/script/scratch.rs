@@ -283,8 +283,8 @@ impl<'a> Scratch<'a> {
         self.begin_step(invocation.level)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         if writes {
-            let (steps, level) = (self.steps.steps().count(), self.keys.agreed_level());
-            self.keys.recording.begin_command(self.moment().1, level);
+            let steps = self.steps.steps().count();
+            self.keys.recording.begin_command(self.moment().1);
             let reply = self.write_command(db, invocation);
             self.keys.recording.end_command(self.steps.steps().count() > steps);
             reply

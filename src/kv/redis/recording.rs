@@ -40,6 +40,8 @@ pub(crate) struct Recording {
     notes: VecDeque<Note>,
     bytes: usize,
     level: FeatureLevel,
+    /// It includes the events that only listeners need.
+    has_events: bool,
     /// The seed of the command that is being recorded.
     present: Option<u64>,
 }
@@ -50,9 +52,18 @@ fn packed(stored: &Stored) -> Option<&[u8]> {
 
 /// While a script runs.
 impl Recording {
-    pub fn begin_command(&mut self, seed: u64, level: FeatureLevel) {
+    /// For commands whose entry will be applied to this store.
+    pub fn for_store(store: &Store) -> Self {
+        let (level, has_events) = (store.agreed_level(), store.keeps_events());
+        Recording { level, has_events, ..Recording::default() }
+    }
+
+    pub fn has_events(&self) -> bool {
+        self.has_events
+    }
+
+    pub fn begin_command(&mut self, seed: u64) {
         self.present = Some(seed);
-        self.level = level;
     }
 
     /// Only a command that has become a step of the entry stays.
@@ -107,10 +118,9 @@ impl Recording {
     ) -> bool {
         let seed = command.1.moment.map(|(_, seed)| seed);
         let count = self.notes.iter().take_while(|note| Some(note.seed) == seed).count();
-        // A script does not make the events that only listeners need.
         let is_valid = count > 0
             && self.level == store.agreed_level()
-            && !store.keeps_events()
+            && (self.has_events || !store.keeps_events())
             && self.notes.range(..count).all(|note| note.holds_in(store));
         let expected = (cfg!(debug_assertions) && is_valid)
             .then(|| executed_aside(store, command, self.notes.range(..count), at));

@@ -25,7 +25,7 @@ impl Keyspace for Recorded<'_> {
     }
 
     fn wants_events(&self) -> bool {
-        false
+        self.1.has_events()
     }
 
     fn recording(&mut self) -> Option<&mut Recording> {
@@ -44,8 +44,9 @@ fn scripted<T>(line: &str, at: Index, then: impl FnOnce(&Invocation<'_>) -> T) -
 }
 
 fn record(store: &mut Store, db: Db, line: &str, at: Index) -> Recording {
-    let mut keyspace = Recorded(Writable(store, at), Recording::default());
-    keyspace.1.begin_command(at, LEVEL_10);
+    let recording = Recording::for_store(store);
+    let mut keyspace = Recorded(Writable(store, at), recording);
+    keyspace.1.begin_command(at);
     scripted(line, at, |command| {
         Run::new((db, command), (0, 0), &keyspace, Bounds::NONE).resume(&mut keyspace, u64::MAX)
     });
@@ -59,6 +60,13 @@ fn a_leader_stays_like_its_follower_even_if_its_scripts_see_other_keys() {
     for seed in 0..60 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let [mut scratch, mut leader, mut follower] = [(); 3].map(|()| new_store());
+        let take_events = |store: &mut Store| {
+            let events = store.take_events(seed % 3 > 0).unwrap_or_default();
+            Vec::from_iter(events.iter().map(|it| (it.db, it.name, it.key.to_vec())))
+        };
+        for store in [&mut scratch, &mut leader, &mut follower] {
+            take_events(store);
+        }
         for at in 1..150 {
             let (db, line) = any_line(&mut rng);
             if line.starts_with(char::is_uppercase) {
@@ -80,13 +88,14 @@ fn a_leader_stays_like_its_follower_even_if_its_scripts_see_other_keys() {
                 (store.digests(), super::KEYS.map(|key| version(key).unwrap_or(0)))
             };
             assert_eq!(state(&leader), state(&follower), "seed {seed}: {line}");
+            assert_eq!(take_events(&mut leader), take_events(&mut follower), "seed {seed}: {line}");
         }
     }
     assert!(installed > 2000 && executed > 500, "{installed}, {executed}");
 }
 
 #[test]
-fn a_command_is_executed_while_somebody_listens_to_events() {
+fn a_command_is_executed_if_a_listener_has_come_since_its_recording() {
     let (mut recording, mut store) = (record(&mut new_store(), 0, "rpush l a", 1), new_store());
     store.take_events(true);
     assert!(!scripted("rpush l a", 1, |command| recording.install(&mut store, (0, command), 1)));
