@@ -187,6 +187,8 @@ pub struct Node {
     recovery: Recovery,
     /// The ticks that do not count towards the timeouts of requests.
     excused_ticks: u64,
+    /// The last turn has worked on the log, and has had no time for all that is committed.
+    has_backlog: bool,
     /// At the leader: the id of the newest fence of each process of a peer.
     fences: BTreeSet<(NodeId, u64)>,
     scripts: ScriptRouting,
@@ -278,6 +280,7 @@ impl Node {
             read_indexes: ReadIndexes::default(),
             recovery: Recovery::default(),
             excused_ticks: 0,
+            has_backlog: false,
             fences: BTreeSet::new(),
             scripts: ScriptRouting::default(),
             waiters: Waiters::default(),

@@ -171,6 +171,7 @@ impl Node {
     /// be done.
     pub(crate) fn postpone_flush(&mut self) -> TurnOutput {
         self.service.awaits_disk = true;
+        self.has_backlog = false;
         self.raft.drop_messages();
         self.abort_reads();
         self.notice_lost_leadership();
@@ -250,6 +251,8 @@ impl Node {
             self.trace_term(term);
             self.note_start_messages();
         }
+        self.has_backlog = self.machine.store().work() > work_before
+            && self.machine.applied() < self.raft.commit_index();
         self.finish_applying(has_members);
         self.count_costly_entries(work_before, bytes);
         Ok(())

@@ -38,6 +38,7 @@ pub(crate) type RequestSource = (Option<NodeId>, u64);
 #[derive(Debug)]
 struct Queued {
     request: Submitted,
+    /// When it has arrived, or the request before it has gone on in time.
     since_ticks: u64,
     /// It makes a value out of whole keys.
     builds: bool,
@@ -50,6 +51,8 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
+    /// The last tick at which the node was busy with its log.
+    pub busy_at_ticks: u64,
     /// How many scripts of each source are unplaced.
     unplaced: BTreeMap<RequestSource, usize>,
     /// The requests that wait, and how many they are.
@@ -433,26 +436,31 @@ impl Node {
         for &source in first.iter().chain(later) {
             let mut lane = self.scripts.lanes.remove(&source).unwrap_or_default();
             while let Some(queued) = lane.pop_front() {
-                if let Some(queued) = self.release(queued) {
+                // A follower gives up after twice that time, and would not know the outcome.
+                let waited_ticks =
+                    self.now_ticks - queued.since_ticks.max(self.scripts.busy_at_ticks);
+                let is_overdue = waited_ticks >= self.config.forward_timeout_ticks / 2;
+                if let Some(queued) = self.release(queued, is_overdue) {
                     lane.push_front(queued);
                     self.scripts.lanes.insert(source, lane);
                     break;
                 }
                 self.scripts.queued -= 1;
+                if let Some(next) = lane.front_mut().filter(|_| !is_overdue) {
+                    next.since_ticks = self.now_ticks;
+                }
             }
         }
     }
 
     /// Returns the first request of a lane if it still has to wait.
-    fn release(&mut self, queued: Queued) -> Option<Queued> {
+    fn release(&mut self, queued: Queued, is_overdue: bool) -> Option<Queued> {
         if self.scripts.follows_lane(&queued.request) {
             return Some(queued);
         }
         let is_in_doubt = queued.request.submission.request().is_some_and(Request::is_write)
             && self.is_space_in_doubt(queued.builds);
-        // A follower gives up after twice that time, and would not know the outcome.
-        let until_ticks = queued.since_ticks + self.config.forward_timeout_ticks / 2;
-        if is_in_doubt && self.now_ticks < until_ticks {
+        if is_in_doubt && !is_overdue {
             self.defer_writes();
             return Some(queued);
         }

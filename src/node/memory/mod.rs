@@ -670,6 +670,22 @@ mod tests {
         assert_eq!(["jobs", "refused"].map(exists), [false, false]);
     }
 
+    #[test]
+    fn a_pipeline_of_builders_is_done_however_many_commits_it_takes() {
+        let mut node = leader();
+        node.enable_scripts();
+        send_many(&mut node, 1000, |it| format!("zadd big {it} {it:01000}"));
+        finish(&mut node);
+        node.limit_store(Some(3 * MIB));
+        send_many(&mut node, 30, |it| format!("zrangestore top{it} big 0 1"));
+        for _ in 0..30 {
+            (0..20).for_each(|_| node.tick());
+            node.release_writes();
+            assert!(turn(&mut node) <= 1);
+        }
+        assert_eq!(node.machine().store().key_count(), 31);
+    }
+
     fn leader_at_level_10() -> crate::node::Node {
         let mut node = leader();
         let level = crate::kv::MemberRequest::Level { level: crate::kv::LEVEL_10 };

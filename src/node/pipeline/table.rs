@@ -264,6 +264,13 @@ impl Pipelines {
         self.change_all(&mut |_, _| {});
     }
 
+    /// See [`Pipeline::renew_deadlines`].
+    pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool) {
+        for (_, queue) in &mut self.queues {
+            queue.renew_deadlines(deadline_ticks, is_busy);
+        }
+    }
+
     /// Drops the empty queues, and looks at the oldest requests of the others.
     pub(super) fn tick(&mut self, now_ticks: u64, fresh_below: u64) -> Overdue {
         let mut overdue = Overdue::default();

@@ -241,3 +241,20 @@ fn without_a_leader_requests_end_at_their_deadline_and_their_queue_goes() {
     it.pipelines.tick(DEADLINE_TICKS, 0);
     assert!(it.pipelines.of(CLIENT + 1).is_none());
 }
+
+#[test]
+fn the_time_of_a_request_begins_again_only_when_the_work_before_it_advances() {
+    let overdue_at = |it: &mut Driver, round: u64, is_busy| {
+        it.pipelines.renew_deadlines((round + 1) * DEADLINE_TICKS, is_busy);
+        let overdue = it.pipelines.tick(round * DEADLINE_TICKS, 0);
+        (overdue.in_flight.len(), overdue.has_reads)
+    };
+    let mut it = Driver::with("wwwrw", true);
+    it.answer(1, 10);
+    assert_eq!(overdue_at(&mut it, 1, false), (0, false));
+    assert_eq!(overdue_at(&mut it, 2, true), (0, false));
+    it.answer(5, 11);
+    assert_eq!(overdue_at(&mut it, 3, false), (2, true), "a later write does not count");
+    it.answer(2, 0);
+    assert_eq!(overdue_at(&mut it, 4, false), (1, true), "nor does an unknown outcome");
+}

@@ -194,8 +194,7 @@ fn pipelined_copies_of_a_new_key_stop_at_the_limit_of_the_store() {
     // The script leaves the store as large as it was.
     let script = "EVAL redis.call('sunionstore','base','all');redis.call('del','all') 0";
     for first in ["SUNIONSTORE base all", "RENAME all base", script] {
-        let (cluster, mut client) =
-            single(&["--store-bytes-max", "2MiB", "--request-timeout", "60s"]);
+        let (cluster, mut client) = single(&["--store-bytes-max", "2MiB"]);
         let members: Vec<String> = (0..5000).map(|member| member.to_string()).collect();
         client.expect(&[(&format!("SADD all {}", members.join(" ")), ":5000")]);
         let one: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");

@@ -231,7 +231,7 @@ impl ScriptRunner {
         let waited = began - std::mem::replace(&mut self.ran_until, began);
         // A node that runs has a turn in every tick.
         let was_paused = waited > self.wait_max / 4;
-        if (was_paused || context.node.machine().is_applying()) && !self.queue.is_empty() {
+        if (was_paused || context.node.is_busy_with_log()) && !self.queue.is_empty() {
             self.excused += waited;
         }
         self.take_arrived(context.node, began);
