@@ -42,7 +42,7 @@ impl EtcdCalls<'_> {
                 PendingCall::Answer => self.list_keys_of_lease(place, about, answer, node, now),
                 PendingCall::Long(long) => self.long_answered(place, long, answer, node),
                 PendingCall::Deferred(request) => {
-                    self.execute_deferred(place, &request, answer, node, outbox, now);
+                    self.execute_deferred(place, request, answer, node, outbox, now);
                     None
                 }
                 waiter @ PendingCall::Waiter(_) => {

@@ -20,7 +20,7 @@ use std::time::Instant;
 /// What follows when this node knows enough.
 enum AuthStep {
     Answer(Vec<u8>),
-    /// A change of users.
+    /// A change of users, or another barrier.
     Ask(Request),
 }
 
@@ -32,9 +32,11 @@ impl EtcdClient {
         message: &[u8],
     ) -> DispatchResult {
         if let Some(call) = self.calls.get_mut(&id) {
-            let users_version = context.node.users().version();
-            call.pending =
-                PendingCall::Deferred(DeferredRequest { users_version, message: message.into() });
+            call.pending = PendingCall::Deferred(DeferredRequest {
+                users_version: context.node.users().version(),
+                applied: context.node.machine().applied(),
+                message: message.into(),
+            });
         }
         self.submit(context, id, 0, Request::barrier())
     }
@@ -45,16 +47,18 @@ impl EtcdCalls<'_> {
     pub(super) fn execute_deferred(
         &mut self,
         (conn, id): (ConnId, CallId),
-        request: &DeferredRequest,
+        request: DeferredRequest,
         answer: Answer,
         node: &mut Node,
         out: &mut Vec<u8>,
         now: Instant,
     ) {
-        let call = self.clients.get_mut(conn).and_then(|client| client.calls.get(&id));
-        let lists_members = call.is_some_and(|call| call.method == Method::MemberList);
+        let call = self.clients.get_mut(conn).and_then(|client| client.calls.get_mut(&id));
+        let Some(call) = call else { return };
+        let (lists_members, applied) =
+            (call.method == Method::MemberList, node.machine().applied());
         let next = match answer {
-            Answer::Found { index, .. } if index <= node.machine().applied() => {
+            Answer::Found { index, .. } if index <= applied => {
                 let next = self.execute_auth((conn, id), &request.message, node, now);
                 // Its token may belong to a user that was new to this node.
                 let is_late = request.users_version != node.users().version();
@@ -65,7 +69,12 @@ impl EtcdCalls<'_> {
             }
             Answer::Failed(failure) if lists_members => Err(status_of_failure(&failure)),
             Answer::Failed(failure) => Err(status_of_failure(&failure).for_write()),
-            // This node is far behind, so the leader has read in its place.
+            // This node is behind, so the leader has read in its place. The call waits for as long as the
+            // node comes closer.
+            _ if applied > request.applied => {
+                call.pending = PendingCall::Deferred(DeferredRequest { applied, ..request });
+                Ok(AuthStep::Ask(Request::barrier()))
+            }
             _ => Err(RpcStatus::NOT_DONE),
         };
         match (next, self.clients.get_mut(conn)) {

@@ -23,6 +23,8 @@ pub(super) enum PendingCall {
 pub(super) struct DeferredRequest {
     /// The version of the users when the call arrived.
     pub users_version: Index,
+    /// What this node had applied when it sent the call's barrier.
+    pub applied: Index,
     pub message: Box<[u8]>,
 }
 

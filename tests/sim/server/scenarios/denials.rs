@@ -162,3 +162,18 @@ fn calls_and_watches_may_use_a_new_permission_at_once() {
         }
     });
 }
+
+#[test]
+fn an_etcd_client_logs_in_at_a_node_that_is_catching_up() {
+    with_scene(async |mut scene| {
+        scene.cluster.kill(scene.follower);
+        let write = format!("SET key {}", "v".repeat(50_000));
+        for _ in 0..200 {
+            assert_eq!(scene.admin.ask(&write).await, "+OK");
+        }
+        scene.cluster.start_node(scene.follower);
+        let login = message(&[(1, b"default"), (2, b"secret")], &[]);
+        let answer = Grpc::over(scene.connect()).call("Auth/Authenticate", &login).await;
+        assert!(answer.unwrap().is_some());
+    });
+}
