@@ -65,7 +65,7 @@ use super::lifetime::shift::Setback;
 use super::machine::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::redis::DATABASES;
 use super::store::Revisions;
-use super::table::{Meta, Table};
+use super::table::{Meta, TableLoader};
 use super::{
     FIRST_LEVEL, Functions, LARGE_LEVEL, LEVEL_10, Leases, Machine, Queues, Settings, Stay, Store,
     Users,
@@ -329,7 +329,8 @@ impl Loader {
         let mut rest = &unread[..];
         if self.feed_databases(&mut rest)? {
             let applied = self.applied_revision();
-            while !self.is_past_keys() && load_item(&mut rest, &mut self.store, applied)? {}
+            let count = self.head.as_ref().map_or(0, |head| head.figures.keys);
+            load_strings(&mut rest, &mut self.store, count, applied)?;
             if self.is_past_keys() {
                 rest = self.history.feed(rest, &self.store)?;
             }
@@ -361,15 +362,15 @@ impl Loader {
             self.head.as_ref().and_then(|head| head.databases.get(self.databases))
         {
             let store = self.store.database_mut(self.databases as u8);
-            while (store.collections.len() as u64) < collections {
+            let mut table = TableLoader::new(&mut store.collections);
+            while table.key_count() < collections {
                 let Some(slot) = self.collections.feed(rest)? else { return Ok(false) };
-                check_next(&store.collections, &slot.key, slot.modified, applied)?;
-                store.collections.put_slot(slot);
+                check_next(&table, &slot.key, slot.modified, applied)?;
+                table.push_slot(slot);
             }
-            while self.databases > 0 && (store.len() as u64) < strings {
-                if !load_item(rest, store, applied)? {
-                    return Ok(false);
-                }
+            drop(table);
+            if self.databases > 0 && !load_strings(rest, store, strings, applied)? {
+                return Ok(false);
             }
             self.databases += 1;
         }
@@ -506,30 +507,43 @@ fn read_databases(reader: &mut Reader<'_>, head: &mut Head) -> Result<(), Incomp
     Ok(())
 }
 
-/// Moves the string at the front of `bytes` into the store. Returns false if it is not complete yet.
-fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<bool, Malformed> {
-    let Some(NextItem { key, value, meta, after }) = next_item(bytes, store.counts_versions())?
-    else {
-        return Ok(false);
-    };
-    if meta.stay.lease().is_some_and(|id| store.leases.get(id).is_none()) {
-        return Err(Malformed("snapshot: lease of a key"));
+/// Moves strings from the front of `bytes` into the store. Returns whether it has `count` of them.
+fn load_strings(
+    bytes: &mut &[u8],
+    store: &mut Store,
+    count: u64,
+    applied: Index,
+) -> Result<bool, Malformed> {
+    let has_versions = store.counts_versions();
+    let mut table = TableLoader::new(&mut store.strings);
+    while table.key_count() < count {
+        let Some(NextItem { key, value, meta, after }) = next_item(bytes, has_versions)? else {
+            return Ok(false);
+        };
+        if meta.stay.lease().is_some_and(|id| store.leases.get(id).is_none()) {
+            return Err(Malformed("snapshot: lease of a key"));
+        }
+        check_next(&table, key, meta.modified, applied)?;
+        if store.collections.get(key).is_some() {
+            return Err(Malformed("snapshot: a key of two types"));
+        }
+        table.push_string(key, value, meta);
+        *bytes = after;
     }
-    check_next(&store.strings, key, meta.modified, applied)?;
-    if store.is_collection(key) {
-        return Err(Malformed("snapshot: a key of two types"));
-    }
-    store.strings.put_string(key, value, meta);
-    *bytes = after;
     Ok(true)
 }
 
-fn check_next(table: &Table, key: &[u8], modified: Index, applied: Index) -> Result<(), Malformed> {
+fn check_next(
+    table: &TableLoader<'_>,
+    key: &[u8],
+    modified: Index,
+    applied: Index,
+) -> Result<(), Malformed> {
     // The next snapshot would take such a key for a newer one, and leave it out.
     if modified > applied {
         return Err(Malformed("snapshot: index of a key"));
     }
-    if table.last().is_some_and(|last| last.key >= key) {
+    if !table.may_push(key) {
         return Err(Malformed("snapshot: order of keys"));
     }
     Ok(())

@@ -81,6 +81,15 @@ impl Hashes {
         self.buckets[number].get(at).copied().unwrap_or(0)
     }
 
+    /// Like `touch`, but also reads the end of the bucket, up to which an insertion moves entries.
+    #[inline]
+    pub fn touch_to_add(&self, hash: ScanHash) -> u64 {
+        let (number, at) = self.guess(hash);
+        let read = |at: usize| self.buckets[number].get(at).copied().unwrap_or(0);
+        let last = self.buckets[number].len().saturating_sub(1);
+        read(at) ^ read(at.midpoint(last)) ^ read(last)
+    }
+
     pub fn add(&mut self, hash: ScanHash, place: Place) {
         if self.len >= self.buckets.len() * BUCKET_KEYS {
             self.split();

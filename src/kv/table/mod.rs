@@ -8,7 +8,7 @@
 //! due:    place           6 bytes --+
 //! ```
 //!
-//! Each record is in `hashes` and in `order`, and in `due` if it expires. All writes pass
+//! Each record is in `hashes` and in `order`, and in `due` if it expires. After loading, all writes pass
 //! [`Table::before_write`], which keeps the old record for readers and for a rollback.
 
 mod copies;
@@ -16,6 +16,7 @@ mod garbage;
 mod hashes;
 mod item;
 mod journal;
+mod loading;
 mod order;
 mod record;
 mod segments;
@@ -27,6 +28,7 @@ pub(crate) use item::Data;
 pub use item::Item;
 pub(super) use item::Meta;
 pub(super) use journal::{Pin, PinKind};
+pub(super) use loading::TableLoader;
 pub(crate) use record::KeyRecord;
 
 use super::collections::{Collection, Digests, Slot};

@@ -41,7 +41,7 @@ impl Default for Order {
 #[inline]
 fn child_for(children: &[Child], key: SortKey<'_>) -> usize {
     let is_passed = |child: &Child| (child.bound.0, &*child.bound.1) <= key;
-    // Snapshots, counters and expiry times all rise.
+    // Counters and expiry times rise.
     if children.last().is_some_and(is_passed) {
         children.len() - 1
     } else {
@@ -95,8 +95,23 @@ impl Order {
     }
 
     pub fn add<'a>(&mut self, place: Place, key_of: impl Fn(Place) -> SortKey<'a>) {
+        self.insert(Some(key_of(place)), place, key_of);
+    }
+
+    /// Adds a place whose key is above all others.
+    pub fn push<'a>(&mut self, place: Place, key_of: impl Fn(Place) -> SortKey<'a>) {
+        self.insert(None, place, key_of);
+    }
+
+    #[inline(always)]
+    fn insert<'a>(
+        &mut self,
+        key: Option<SortKey<'_>>,
+        place: Place,
+        key_of: impl Fn(Place) -> SortKey<'a>,
+    ) {
         self.len += 1;
-        if let Some(upper) = self.root.add(key_of(place), place, &key_of) {
+        if let Some(upper) = self.root.add(key, place, &key_of) {
             let node = std::mem::replace(&mut self.root, Node::Leaf(Vec::new()));
             let lower = Child { bound: (0, Key::from(&[][..])), len: self.len - upper.len, node };
             self.root = Node::Inner(vec![lower, upper]);
@@ -177,10 +192,10 @@ impl Order {
 }
 
 impl Node {
-    /// Returns the upper part if the node was full.
+    /// Without a key, the place becomes the last. Returns the upper part if the node was full.
     fn add<'a>(
         &mut self,
-        key: SortKey<'_>,
+        key: Option<SortKey<'_>>,
         place: Place,
         key_of: &impl Fn(Place) -> SortKey<'a>,
     ) -> Option<Child> {
@@ -188,7 +203,7 @@ impl Node {
             Node::Leaf(places) => return add_to_leaf(places, key, place, key_of),
             Node::Inner(children) => children,
         };
-        let at = child_for(children, key);
+        let at = key.map_or(children.len() - 1, |key| child_for(children, key));
         children[at].len += 1;
         let upper = children[at].node.add(key, place, key_of)?;
         children[at].len -= upper.len;
@@ -243,11 +258,11 @@ impl Node {
 
 fn add_to_leaf<'a>(
     places: &mut Vec<Place>,
-    key: SortKey<'_>,
+    key: Option<SortKey<'_>>,
     place: Place,
     key_of: &impl Fn(Place) -> SortKey<'a>,
 ) -> Option<Child> {
-    let is_lower = |other: &Place| key_of(*other) < key;
+    let is_lower = |other: &Place| key.is_none_or(|key| key_of(*other) < key);
     let at = if places.last().is_some_and(is_lower) {
         places.len()
     } else {

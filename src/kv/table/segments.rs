@@ -15,6 +15,7 @@ pub(super) type Place = u32;
 
 const SLOT_BITS: u32 = 13;
 const SEGMENT_BYTES: usize = 512 * 1024;
+const LARGE_CLASS_SEGMENTS: usize = 16;
 const SLOT_BYTES_MIN: usize = 16;
 /// A segment gives back its unused end when that has become so long, or a quarter of the rest.
 const SLACK_BYTES: usize = 64 * 1024;
@@ -98,6 +99,15 @@ impl Segments {
     }
 
     pub fn add(&mut self, record: &KeyRecord<'_>) -> Place {
+        self.insert(record, false)
+    }
+
+    /// Like `add`, but a large class gets each further segment whole, which saves copying it as it grows.
+    pub fn add_one_of_many(&mut self, record: &KeyRecord<'_>) -> Place {
+        self.insert(record, true)
+    }
+
+    fn insert(&mut self, record: &KeyRecord<'_>, expects_more: bool) -> Place {
         let (class, slot_bytes) = class_of(record);
         let slots_max = (SEGMENT_BYTES / slot_bytes).clamp(1, 1 << SLOT_BITS);
         if self.classes.len() <= class as usize {
@@ -120,7 +130,9 @@ impl Segments {
         if start == segment.bytes.len() {
             if start == segment.bytes.capacity() {
                 let rest = slots_max * slot_bytes - start;
-                segment.bytes.reserve_exact(start.clamp(slot_bytes, rest));
+                let is_whole = expects_more && numbers.len() > LARGE_CLASS_SEGMENTS;
+                let bytes = if is_whole { rest } else { start.clamp(slot_bytes, rest) };
+                segment.bytes.reserve_exact(bytes);
             }
             segment.bytes.resize(start + slot_bytes, 0);
         }

@@ -194,3 +194,25 @@ fn classes_that_have_nearly_emptied_keep_little_memory() {
     }
     assert!(table.segments.resident_bytes() < 3 * table.totals.stored_bytes);
 }
+
+#[test]
+fn a_table_is_complete_after_each_loaded_piece() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let keys: BTreeSet<_> = (0..9000).map(key_of).collect();
+    let (mut table, mut model, mut keys) = (Table::default(), Model::new(), keys.into_iter());
+    for count in [0, 1, 32, 33, 5000, 3934] {
+        let mut loader = TableLoader::new(&mut table);
+        assert!(model.last_key_value().is_none_or(|(last, _)| !loader.may_push(last)));
+        for key in keys.by_ref().take(count) {
+            let value = vec![7; if rng.u8(..100) == 0 { BUFFER_BYTES_MIN } else { 2000 }];
+            let meta = random_meta(&mut rng, 2);
+            assert!(loader.may_push(&key));
+            loader.push_string(&key, &value, meta);
+            model.insert(key.clone(), Item::with_meta(&key, value[..].into(), meta));
+        }
+        drop(loader);
+        assert_same(&table, &model);
+    }
+    model.keys().for_each(|key| drop(table.remove(key)));
+    assert_same(&table, &Model::new());
+}

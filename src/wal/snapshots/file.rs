@@ -171,24 +171,24 @@ impl SnapshotHeader {
         (self.file.payload_bytes - before).min(BLOCK_BYTES as u64) as usize
     }
 
-    /// The payload of `count` blocks from `first` on, each of them checked.
+    /// Visits the payload of `count` blocks from `first` on, each of them checked.
     fn read_blocks<D: Disk>(
         &self,
         disk: &D,
         name: &str,
         first: u64,
         count: u64,
-    ) -> Result<Vec<u8>, SnapshotProblem> {
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), SnapshotProblem> {
         let at = offset_of(first);
         let wanted = (first..first + count).map(|block| self.bytes_in(block) + 8).sum();
         let bytes = read_at(disk, name, at, wanted)?;
-        let mut payload = Vec::with_capacity(bytes.len());
         for (block, frame) in (first..first + count).zip(bytes.chunks(FRAME_BYTES)) {
             let data =
                 open_frame(frame, self.salt, block, self.bytes_in(block)).map_err(|malformed| {
                     SnapshotProblem::bad(offset_of(block), malformed.to_string())
                 })?;
-            payload.extend_from_slice(data);
+            visit(data);
         }
         if bytes.len() < wanted {
             return Err(SnapshotProblem::bad(
@@ -196,7 +196,7 @@ impl SnapshotHeader {
                 "the file ends here, too early",
             ));
         }
-        Ok(payload)
+        Ok(())
     }
 
     /// Payload bytes from `offset` on, at most `bytes_max`; fewer at the end.
@@ -222,7 +222,8 @@ impl SnapshotHeader {
         }
         let first = offset / BLOCK_BYTES as u64;
         let count = end.div_ceil(BLOCK_BYTES as u64) - first;
-        let mut payload = self.read_blocks(disk, name, first, count)?;
+        let mut payload = Vec::with_capacity(count as usize * BLOCK_BYTES);
+        self.read_blocks(disk, name, first, count, &mut |data| payload.extend_from_slice(data))?;
         let skipped = (offset - first * BLOCK_BYTES as u64) as usize;
         payload.truncate(skipped + (end - offset) as usize);
         payload.drain(..skipped);
@@ -235,10 +236,9 @@ impl SnapshotHeader {
         let mut block = 0;
         while block < self.blocks() {
             let count = CHECK_BLOCKS.min(self.blocks() - block);
-            crc = crc32c::crc32c_append(
-                crc,
-                &self.read_blocks(disk, &self.file_name(), block, count)?,
-            );
+            self.read_blocks(disk, &self.file_name(), block, count, &mut |data| {
+                crc = crc32c::crc32c_append(crc, data);
+            })?;
             block += count;
         }
         if crc != self.payload_crc {
