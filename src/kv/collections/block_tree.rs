@@ -149,6 +149,15 @@ impl BlockTree {
         self.heap_bytes
     }
 
+    /// The memory of the nodes that clones have too. This visits only the others.
+    pub fn bytes_in_clones(&self) -> usize {
+        match &*self.node {
+            _ if Rc::strong_count(&self.node) > 1 => self.heap_bytes,
+            Node::Leaf(_) => 0,
+            Node::Inner(children) => children.iter().map(BlockTree::bytes_in_clones).sum(),
+        }
+    }
+
     /// The rank of the key with its element, or the rank that it would have.
     pub fn search(&self, key: &[u8]) -> Result<(usize, StoredElement<'_>), usize> {
         let (mut node, mut before, head) = (&*self.node, 0, head_of(key));

@@ -65,13 +65,17 @@ impl PendingSources {
             return 0;
         };
         let keys = command.keys();
-        let size = |key: &&[u8]| self.size(store, step.db, key);
+        let size = |key: &&[u8]| self.size(store, step.db, key, None);
         let others = keys.iter().skip(1).map(size);
         let (destination, bytes) = match command.flow() {
             Flow::FromRequest => (keys.first(), command.growth_bytes(None)),
             Flow::FromFirst => (keys.last(), keys.first().map_or(0, size)),
             Flow::FromOthers => (keys.first(), others.fold(0, usize::saturating_add)),
             Flow::FromSmallest => (keys.first(), others.min().unwrap_or(0)),
+            Flow::FromRange(members) => {
+                let size = |key: &&[u8]| self.size(store, step.db, key, members(command));
+                (keys.first(), keys.last().map_or(0, size))
+            }
             Flow::FromAny => (keys.last(), UNKNOWN),
             Flow::None => return 0,
         };
@@ -96,9 +100,14 @@ impl PendingSources {
         self.added.get(&(xxh3_64(key) % BUCKETS)).copied().unwrap_or(0)
     }
 
-    fn size(&self, store: &Store, db: Db, key: &[u8]) -> usize {
+    /// With `members`, only so many of those that the key has now count.
+    fn size(&self, store: &Store, db: Db, key: &[u8], members: Option<usize>) -> usize {
         let record = store.database(db).and_then(|it| it.record(key));
-        let present = record.map_or(0, |it| if it.is_lent() { UNKNOWN } else { it.loaded_bytes() });
+        let present = record.map_or(0, |it| match it.shared_collection().zip(members) {
+            _ if it.is_lent() => UNKNOWN,
+            Some((tree, count)) => tree.bytes_of_members(count),
+            None => it.loaded_bytes(),
+        });
         present.saturating_add(self.added_to(key)).saturating_add(self.unnamed_bytes)
     }
 }

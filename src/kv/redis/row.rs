@@ -76,6 +76,8 @@ pub(in crate::kv) enum Flow {
     FromOthers,
     /// The same, but at most what the smallest of them has.
     FromSmallest,
+    /// From its last key into its first: at most so many members, if its arguments tell.
+    FromRange(fn(&Invocation<'_>) -> Option<usize>),
     /// From keys that it does not name into its last key, or into all if it has none.
     FromAny,
 }

@@ -641,15 +641,18 @@ mod tests {
         node.enable_scripts();
         send_many(&mut node, 1000, |it| format!("sadd large {it:01000}"));
         send_many(&mut node, 1000, |it| format!("rpush jobs {it:01000}"));
+        send_many(&mut node, 5000, |it| format!("zadd ranking {it} user:{it}"));
         send(&mut node, "sadd small 1 2 3");
         finish(&mut node);
-        node.limit_store(Some(4 * MIB));
+        node.limit_store(Some(8 * MIB));
         let before = node.raft().log().last().index;
         for user in 0..200 {
             send(&mut node, "rpoplpush jobs active");
             send(&mut node, &format!("sinterstore feed{user} small large"));
+            let range = ["0 1", "-2 -1", "0 9999 byscore limit 5 2"][user % 3];
+            send(&mut node, &format!("zrangestore top{user} ranking {range}"));
         }
-        assert_eq!(node.raft().log().last().index - before, 400);
+        assert_eq!(node.raft().log().last().index - before, 600);
     }
 
     #[test]
