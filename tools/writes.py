@@ -3,7 +3,8 @@
 
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
-Last, single entries grow a nearly full store all over, directly after a start from a snapshot.
+Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
+and many pipelines drain one.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -19,6 +20,7 @@ import math
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from enum import Enum
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -495,6 +497,26 @@ class Run:
         self.check_peak(f"scattered growth, {name}")
         print(f"scattered growth, {name}: done; peak {store.peak()} MiB", flush=True)
 
+    def run_pipelined(self) -> None:
+        """Clients of all nodes drain a sorted set that fills the store, one member at a time."""
+        store, end = self.store, 0
+        store.leader.require(("FLUSHALL",))
+        store.restart()
+        while store.used_bytes() < store.capacity - 2 * MIB:
+            pairs = [(b"%d" % number, b"job:%040d" % number) for number in range(end, end + 1000)]
+            store.leader.require(("ZADD", "key", *itertools.chain.from_iterable(pairs)))
+            end += 1000
+        pops: list[Command] = [("EVAL", "return redis.call('zpopmin', 'key')", 0), ("ZPOPMIN", "key")]
+        for pop in pops:
+            title = f"pipelines of {pop[0]!r}"
+            clients = [Connection(node.port) for node in store.nodes * 10]
+            with ThreadPoolExecutor(len(clients)) as pool:
+                replies = list(pool.map(Connection.pipeline, clients, itertools.repeat([encoded(pop)] * 2000)))
+            if errors := errors_in(list(itertools.chain.from_iterable(replies))):
+                self.fault(f"{title}: {len(errors)} are refused: {errors[0]}")
+            self.check_peak(title)
+            print(f"{title}: peak {store.peak()} MiB", flush=True)
+
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
         suits_half_full = bool(case.names() & {"flushall", *self.denied_when_full})
@@ -510,7 +532,7 @@ class Run:
             raise Failure(f"add these writes to CASES: {' '.join(sorted(missing))}")
         if only := set(self.arguments.only):
             cases = [case for case in cases if only & {case.data, *case.names()}]
-        if not cases and "scattered" not in only:
+        if not cases and not only & {"scattered", "pipelined"}:
             raise Failure("--only matches no case")
         for percent in self.arguments.full:
             chosen = [case for case in cases if self.runs_at(case, percent)]
@@ -522,6 +544,8 @@ class Run:
         if not only or "scattered" in only:
             for name in SCATTERED:
                 self.run_scattered(name)
+        if not only or "pipelined" in only:
+            self.run_pipelined()
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")
@@ -532,7 +556,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=formatter)
     parser.add_argument("srvraft", help="a release build")
     parser.add_argument("--short", action="store_true", help="each case once, most with small keys")
-    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help="commands, data, scattered")
+    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help="commands, data, scattered, pipelined")
     parser.add_argument("--full", nargs="+", default=[50, 100], type=int, metavar="PERCENT")
     parser.add_argument("--limit", type=int, default=128, metavar="MIB")
     parser.add_argument("--cgroup", type=Path, help="the memory cgroup to make those of the nodes in")

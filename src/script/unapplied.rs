@@ -11,7 +11,7 @@
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
 use super::keys::Written;
-use crate::kv::collections::Collection;
+use crate::kv::collections::{Collection, Slot};
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{Held, Item, Key, UnappliedKeys};
 use crate::raft::{Entry as LogEntry, Index, Term};
@@ -25,12 +25,23 @@ const IDLE_KEYS: usize = 256;
 /// A key, and what is there now.
 pub type WrittenItem = (Rc<[u8]>, Option<Item>);
 
+/// The newest result for a key.
+#[derive(Debug)]
+struct Version {
+    index: Index,
+    held: Held,
+    /// The most that its tree does not share with the store. Apply edits the store's own tree, so the
+    /// two drift apart for as long as the key is here.
+    copied_bytes: usize,
+}
+
 #[derive(Debug, Default)]
 pub struct Unapplied {
     /// The term that this node leads.
     term: Term,
     /// Nothing iterates over these, so their random order decides nothing.
-    databases: [HashMap<Key, (Index, Held)>; DATABASES],
+    databases: [HashMap<Key, Version>; DATABASES],
+    copied_bytes: usize,
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
     pub(crate) unexecuted: UnappliedKeys,
@@ -60,19 +71,25 @@ impl Unapplied {
             let (index, db, key) = self.order.pop_front().expect("it was just seen");
             let keys = &mut self.databases[usize::from(db)];
             if let Entry::Occupied(entry) = keys.entry(key)
-                && entry.get().0 == index
+                && entry.get().index == index
             {
-                let (_, held) = entry.remove();
+                let version = entry.remove();
                 if keys.is_empty() {
                     keys.shrink_to(IDLE_KEYS);
                 }
-                self.discard(held);
+                self.discard(version);
             }
         }
     }
 
-    fn discard(&mut self, held: Held) {
-        if let Held::Slot(slot) = held
+    /// See [`Version::copied_bytes`].
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.copied_bytes
+    }
+
+    fn discard(&mut self, version: Version) {
+        self.copied_bytes -= version.copied_bytes;
+        if let Held::Slot(slot) = version.held
             && slot.collection.is_tree()
         {
             self.discarded.push(slot.collection);
@@ -85,7 +102,7 @@ impl Unapplied {
     }
 
     pub(super) fn held(&self, db: Db, key: &[u8]) -> Option<&Held> {
-        self.databases[usize::from(db)].get(key).map(|(_, held)| held)
+        self.databases[usize::from(db)].get(key).map(|version| &version.held)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -134,9 +151,22 @@ impl Unapplied {
                 Held::Slot(slot) => slot.modified = index + self.revision_offset,
             }
             self.order.push_back((index, db, key.clone()));
-            if let Some((_, old)) = self.databases[usize::from(db)].insert(key, (index, held)) {
-                self.discard(old);
-            }
+            let nothing = Version { index, held: Held::NOTHING, copied_bytes: 0 };
+            let version = self.databases[usize::from(db)].entry(key).or_insert(nothing);
+            let copied_bytes = match &held {
+                Held::Slot(Slot { collection, .. }) if collection.is_tree() => {
+                    let (before, whole) = (version.copied_bytes, collection.heap_bytes());
+                    if before < whole {
+                        whole.min(before + collection.unshared_bytes())
+                    } else {
+                        whole
+                    }
+                }
+                _ => 0,
+            };
+            self.copied_bytes += copied_bytes;
+            let old = std::mem::replace(version, Version { index, held, copied_bytes });
+            self.discard(old);
         }
     }
 }
@@ -145,6 +175,29 @@ impl Unapplied {
 mod tests {
     use super::*;
     use crate::kv::Stay;
+    use crate::kv::collections::Layout;
+
+    #[test]
+    fn the_copies_of_a_tree_add_up_until_its_last_entry_is_applied() {
+        let mut stored = Collection::new(Layout::List);
+        (0..20_000).for_each(|_| stored.push(&[], &[7; 100]));
+        let (mut unapplied, mut sizes) = (Unapplied::default(), Vec::new());
+        for index in 1..1000 {
+            let mut collection = match unapplied.held(0, b"a") {
+                Some(Held::Slot(slot)) => slot.collection.clone(),
+                _ => stored.clone(),
+            };
+            collection.remove_at(index as usize * 19);
+            let slot = Slot { key: b"a"[..].into(), collection, modified: 0, expires_at: 0 };
+            unapplied.add_written(index, vec![(0, slot.key.clone(), Held::Slot(slot))]);
+            unapplied.look(0, index - 1);
+            sizes.push(unapplied.copied_bytes());
+        }
+        assert!((1000..10_000).contains(&sizes[0]), "{}", sizes[0]);
+        assert!((1_900_000..=stored.heap_bytes()).contains(&sizes[998]), "{}", sizes[998]);
+        unapplied.look(0, 999);
+        assert_eq!(unapplied.copied_bytes(), 0);
+    }
 
     #[test]
     fn a_key_is_known_until_its_newest_entry_is_applied_or_the_term_ends() {

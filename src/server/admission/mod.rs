@@ -90,6 +90,10 @@ pub struct Admission {
     pub uploads: UploadBudget,
     /// Bytes of all requests under way, with their expected answers.
     pub under_way: Total,
+    /// What this node keeps for them besides, which for short requests is far more. The leader keeps as
+    /// much, and cannot pause the clients of its followers.
+    pub(crate) request_state: Total,
+    /// The limit for each of these two.
     under_way_max: usize,
     longest_request_bytes: usize,
     /// Requests that were rejected because they had waited too long.
@@ -108,6 +112,7 @@ impl Admission {
             backlog: ReplyBacklog::new(config),
             uploads: UploadBudget::new(config),
             under_way: Total::default(),
+            request_state: Total::default(),
             under_way_max: config.under_way_bytes_max(),
             longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,

@@ -26,7 +26,7 @@ pub struct Stalled {
     changed: BTreeSet<ConnId>,
     /// The client that was resumed last. The next one comes after it.
     resumed_last: Option<ConnId>,
-    /// At the last look, each client could have only little unread, because all together had much.
+    /// At the last look, each client could have only little, because all together had much.
     was_scarce: bool,
     /// The last client that [`Admission::next_stalled`] has returned.
     visited: Option<ConnId>,
@@ -122,7 +122,7 @@ impl Admission {
 
     /// Stalled clients that may go on, in turns: the first few may use up what is left for all.
     pub fn resumable(&mut self, load_of: impl Fn(ConnId) -> Load) -> Vec<ConnId> {
-        self.stalled.note_scarcity(self.is_backlog_scarce());
+        self.stalled.note_scarcity(self.is_backlog_scarce() || self.has_many_requests(2));
         if self.is_under_way_full(2) {
             return Vec::new();
         }
@@ -158,11 +158,18 @@ impl Admission {
         is_little && self.under_way.get() < room && !self.memory.is_exhausted
     }
 
-    /// Whether a client has at least one `divisor`th of what it may have unread or unanswered.
+    /// Whether a client has at least one `divisor`th of what it may have unread or unanswered. While
+    /// all together have very many requests, that is one request.
     #[inline]
     fn has_its_part(&self, load: &Load, divisor: usize) -> bool {
-        load.owed.answers >= self.pipeline_max.div_ceil(divisor)
+        let pipeline_max = if self.has_many_requests(divisor) { 1 } else { self.pipeline_max };
+        load.owed.answers >= pipeline_max.div_ceil(divisor)
             || load.unsent + load.owed.bytes >= self.unread_bytes_max().div_ceil(divisor)
+    }
+
+    #[inline]
+    fn has_many_requests(&self, divisor: usize) -> bool {
+        self.request_state.get() >= self.under_way_max / divisor
     }
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.

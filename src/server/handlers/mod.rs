@@ -271,7 +271,7 @@ impl Handlers {
     pub fn new(config: &Config, admission: &Admission, local_address: SocketAddr) -> Self {
         Handlers {
             all: HandlerTable::new(config),
-            requests: Requests::new(&admission.under_way),
+            requests: Requests::new(admission),
             streams: StreamQueue::default(),
             redis: RedisState::new(config, &admission.memory.kept),
             sentinel: SentinelState::default(),

@@ -10,7 +10,8 @@ use crate::kv::{Request, UsedKey};
 use crate::net::ConnId;
 use crate::node::{Node, RequestKind, Routing, Sequence, Submission, Ticket};
 use crate::protocol::redis;
-use crate::server::admission::memory::Total;
+use crate::server::admission::Admission;
+use crate::server::admission::memory::{Charge, Total};
 use slab::Slab;
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -19,6 +20,10 @@ use std::time::Instant;
 const HEAVY_WORK: u64 = 64 * 1024;
 /// What an answer takes besides a value.
 const ANSWER_BYTES: usize = 64;
+/// What a node keeps for a request besides its bytes, rounded up: its ticket, its slots and its entry.
+const REQUEST_STATE_BYTES: u16 = 1024;
+/// The same for a script, which also has its job and its results.
+const SCRIPT_STATE_BYTES: u16 = 3072;
 
 /// Who waits for the answer to a request. A command that takes several requests has the same for each.
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +51,7 @@ pub struct Asked {
     pub is_write: bool,
     answer_bytes: usize,
     request_bytes: usize,
+    state_bytes: u16,
 }
 
 /// The place of the answer on its connection.
@@ -89,14 +95,18 @@ pub struct Requests {
     pub awaited_bytes: usize,
     /// Bytes of all requests, with their expected answers.
     in_flight: Total,
+    /// See [`Admission::request_state`].
+    state: Charge,
     /// Work of all commands that cost more than their bytes. It only grows.
     pub work: u64,
 }
 
 impl Requests {
-    pub fn new(in_flight: &Total) -> Self {
+    pub fn new(admission: &Admission) -> Self {
         let (asked, deferred) = (Slab::new(), BTreeMap::new());
-        Requests { asked, deferred, awaited_bytes: 0, in_flight: in_flight.clone(), work: 0 }
+        let (in_flight, state) =
+            (admission.under_way.clone(), Charge::new(&admission.request_state));
+        Requests { asked, deferred, awaited_bytes: 0, in_flight, state, work: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -139,8 +149,18 @@ impl Requests {
         {
             touch_keys(node, recipient.reply, read);
         }
-        let ticket =
-            self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes });
+        let state_bytes = match submission {
+            Submission::Store(_) => REQUEST_STATE_BYTES,
+            Submission::Script(_) => SCRIPT_STATE_BYTES,
+        };
+        self.state.add(state_bytes.into());
+        let ticket = self.asked.insert(Asked {
+            recipient,
+            is_write,
+            answer_bytes: 0,
+            request_bytes,
+            state_bytes,
+        });
         let answer_bytes = ANSWER_BYTES
             + match submission {
                 Submission::Store(request) if login.must_defer(&request, node, &mut self.work) => {
@@ -159,8 +179,13 @@ impl Requests {
     /// A ticket for a request that the caller gives to the node itself. It does not count as in flight.
     pub fn enter(&mut self, recipient: Recipient, request: &Request) -> Ticket {
         let is_write = request.is_write();
-        self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes: 0 })
-            as Ticket
+        self.asked.insert(Asked {
+            recipient,
+            is_write,
+            answer_bytes: 0,
+            request_bytes: 0,
+            state_bytes: 0,
+        }) as Ticket
     }
 
     /// Returns the expected length of the answer, in bytes.
@@ -191,6 +216,7 @@ impl Requests {
         let asked = self.asked.remove(usize::try_from(ticket).expect("tickets are slab keys"));
         self.awaited_bytes -= asked.answer_bytes;
         self.in_flight.set(self.in_flight.get() - asked.bytes());
+        self.state.take(asked.state_bytes.into());
         asked
     }
 }

@@ -497,3 +497,19 @@ fn a_followers_read_behind_a_script_meets_no_key_that_has_expired_meanwhile() {
     assert!(replies[0].contains("--script-timeout"), "{replies:?}");
     assert_eq!(replies[1..], ["+OK", "(nil2)", "+OK"]);
 }
+
+#[test]
+fn a_pipeline_of_scripts_outlasts_the_timeout_and_lets_other_clients_pass() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--request-timeout", "4s"]].concat());
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let [mut busy, mut other] = [1, 2].map(|after| Resp::connect(&cluster, (leader + after) % 3));
+    let slow = "for i = 1, 100000 do end return redis.call('incr', 'n')";
+    let hash = ask(&mut busy, &["SCRIPT", "LOAD", slow]);
+    // Short replies widen the window of the connection.
+    busy.pipeline(&["EVAL return 0"; 200]);
+    busy.send_at_once(&[format!("EVALSHA {hash} 0").as_str(); 3000]);
+    assert_eq!(busy.hear(), ":1");
+    let seen: usize = other.ask("EVAL return(redis.call('get','n')) 0").parse().expect("a number");
+    assert!(seen < 3000);
+    (2..=3000).for_each(|count| assert_eq!(number(&busy.hear()), Some(count)));
+}

@@ -1,4 +1,4 @@
-//! Runs the scripts of all clients of the cluster at the leader, in the order in which they came.
+//! Runs the scripts of all clients of the cluster at the leader, each client's in their order.
 //!
 //! A script runs on the state at the end of the log, which an overlay shows before it is applied
 //! ([`Unapplied`]). Its effects are proposed at once, so no write comes between a script and its entry,
@@ -16,6 +16,7 @@
 //! A script that has met a due key has no effect. It runs again after the removal of that key, at the
 //! time of the removal, so that no further key becomes due meanwhile.
 
+mod backlog;
 mod older_leader;
 mod replay;
 
@@ -38,6 +39,7 @@ use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
+use backlog::Backlog;
 use older_leader::CatchUp;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -73,9 +75,11 @@ pub struct RunnerContext<'a> {
 #[derive(Debug)]
 struct Job {
     request: ScriptRequest,
-    arrived: Instant,
+    waits_since: Instant,
     /// [`ScriptRunner::excused`] at that time.
     excused_before: Duration,
+    /// Its place among the waiting scripts of its source, while the queue is being interleaved.
+    round: usize,
     runs: u32,
     /// When its last run has met a due key, in milliseconds of Unix time.
     met_due_key_at: Option<u64>,
@@ -106,6 +110,7 @@ enum Awaited {
 #[derive(Debug)]
 pub struct ScriptRunner {
     queue: VecDeque<Job>,
+    backlog: Backlog,
     /// Boxed, because the allocator is slow for nodes of more than a kilobyte.
     in_flight: BTreeMap<Ticket, Box<InFlight>>,
     in_flight_bytes: usize,
@@ -141,6 +146,7 @@ impl ScriptRunner {
     pub fn new(config: &Config) -> Self {
         ScriptRunner {
             queue: VecDeque::new(),
+            backlog: Backlog::default(),
             in_flight: BTreeMap::new(),
             in_flight_bytes: 0,
             last_ticket: FIRST_TICKET,
@@ -234,6 +240,7 @@ impl ScriptRunner {
         if (was_paused || context.node.is_busy_with_log()) && !self.queue.is_empty() {
             self.excused += waited;
         }
+        self.take_turns(began);
         self.take_arrived(context.node, began);
         self.follow(context.node);
         self.expire(context.node, began);
@@ -286,8 +293,9 @@ impl ScriptRunner {
         let excused_before = self.excused;
         self.queue.extend(node.take_scripts().map(|request| Job {
             request,
-            arrived,
+            waits_since: arrived,
             excused_before,
+            round: 0,
             runs: 0,
             met_due_key_at: None,
             keys: Vec::new(),
@@ -355,15 +363,6 @@ impl ScriptRunner {
         for ticket in reads {
             let script = self.remove_in_flight(ticket).expect("it was just seen");
             self.run_again(script.job, node);
-        }
-    }
-
-    fn expire(&mut self, node: &mut Node, now: Instant) {
-        let (wait_max, excused) = (self.wait_max, self.excused);
-        let is_late = |job: &Job| job.arrived + wait_max + (excused - job.excused_before) <= now;
-        while self.queue.front().is_some_and(is_late) {
-            let job = self.queue.pop_front().expect("it was just seen");
-            refuse(node, job, "the script has waited too long for those before it");
         }
     }
 
@@ -549,8 +548,7 @@ impl ScriptRunner {
         if job.request.is_placed() && self.site != ScriptSite::UnderOlderLeader {
             return refuse(node, job, "the script would have to run again, after later commands");
         }
-        let at = self.queue.partition_point(|other| other.request.id() < job.request.id());
-        self.queue.insert(at, job);
+        self.requeue(job);
     }
 
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
@@ -616,6 +614,7 @@ impl ScriptRunner {
             return None;
         }
         job.runs += 1;
+        self.backlog.note_run(job.request.source());
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let time_max = self.time_max(node);
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);

@@ -9,6 +9,10 @@ use crate::protocol::redis::Support;
 use crate::raft::Index;
 use crate::script::{CERTAIN_BYTES, KnownKeys, Pulse, Scratch, Seen, Setting};
 
+/// The overlay's copies of trees may take this part of the free memory, and at least so many bytes.
+const COPIES_PART: usize = 8;
+const COPIES_BYTES_MIN: usize = 512 * 1024;
+
 impl ScriptRunner {
     /// Whether a script may run now, as far as the last [`ScriptRunner::follow_log`] has found.
     pub(super) fn knows_log(&self, node: &Node) -> bool {
@@ -23,6 +27,12 @@ impl ScriptRunner {
 
     /// Takes note of new entries. Returns [`ScriptRunner::knows_log`].
     pub(super) fn follow_log(&mut self, node: &Node) -> bool {
+        // Only an empty overlay shares its trees with the store again.
+        if self.unapplied.copied_bytes()
+            > (node.free_memory_bytes() / COPIES_PART).max(COPIES_BYTES_MIN)
+        {
+            self.unapplied.invalidate();
+        }
         let (log, queues) = (node.raft().log(), node.machine().queues());
         self.unapplied.follow_log(log.last().index, |index| {
             log.get(index).filter(|it| !queues.may_take_back(it))
