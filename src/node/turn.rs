@@ -251,16 +251,16 @@ impl Node {
             self.trace_term(term);
             self.note_start_messages();
         }
-        self.has_backlog = self.machine.store().work() > work_before
-            && self.machine.applied() < self.raft.commit_index();
         self.finish_applying(has_members);
-        self.count_costly_entries(work_before, bytes);
+        self.note_work(work_before, bytes);
         Ok(())
     }
 
     /// Entries of so many `bytes` were applied since the store's work was `work_before`.
-    fn count_costly_entries(&mut self, work_before: u64, bytes: usize) {
-        let as_bytes = self.machine.store().work().saturating_sub(work_before) / WORK_PER_LOG_BYTE;
+    fn note_work(&mut self, work_before: u64, bytes: usize) {
+        let work = self.machine.store().work().saturating_sub(work_before);
+        self.has_backlog = work > 0 && self.machine.applied() < self.raft.commit_index();
+        let as_bytes = work / WORK_PER_LOG_BYTE;
         if as_bytes as usize > bytes {
             self.log_growth.add(as_bytes as usize - bytes, self.snapshot_log_bytes());
         }

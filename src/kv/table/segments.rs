@@ -102,7 +102,7 @@ impl Segments {
         self.insert(record, false)
     }
 
-    /// Like `add`, but a large class gets each further segment whole, which saves copying it as it grows.
+    /// Like `add`, but a large class gets each further segment whole, so that it is never copied.
     pub fn add_one_of_many(&mut self, record: &KeyRecord<'_>) -> Place {
         self.insert(record, true)
     }

@@ -164,6 +164,8 @@ pub(super) struct Totals {
     pub counts: Counts,
     /// The client and the arrival of each request that has reached a leader, by its id.
     pub by_id: InOrder<u64, (u64, u64)>,
+    /// The lowest arrival among the writes that were done since the last tick.
+    pub first_done: Option<u64>,
 }
 
 /// How far this node's own state is.
@@ -187,8 +189,6 @@ pub(super) struct Pipeline {
     done_upto: [u64; 2],
     /// An unsent request may stand before one in another state.
     has_gap: bool,
-    /// The lowest arrival among the writes that were done since the last tick.
-    first_done: Option<u64>,
 }
 
 /// The slots, and their counts.
@@ -430,7 +430,7 @@ impl Pipeline {
         let done_upto = &mut self.done_upto[usize::from(is_read)];
         *done_upto = slot.arrival.max(*done_upto);
         if index > 0 {
-            self.first_done = Some(slot.arrival.min(self.first_done.unwrap_or(u64::MAX)));
+            totals.first_done = Some(slot.arrival.min(totals.first_done.unwrap_or(u64::MAX)));
         }
         if is_ordered && self.counts.local_reads > 0 {
             self.change(at, |_| State::AwaitsApply { index, term }, totals);
@@ -446,17 +446,9 @@ impl Pipeline {
         self.extract(at, &|earlier| earlier.is_unsent() && conflicts(earlier), totals)
     }
 
-    /// Once a tick. A request's time begins again whenever the work before it advances, so a pipeline
-    /// may take any time. That work is its client's earlier writes, or the log if the node `is_busy`.
-    pub fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool) {
-        let first_done = self.first_done.take();
-        if first_done.is_none() && !is_busy {
-            return;
-        }
-        let follows_progress = |slot: &Slot| {
-            first_done.is_some_and(|done| done < slot.arrival) || (is_busy && slot.has_left())
-        };
-        for slot in self.slots.iter_mut().skip_while(|slot| !follows_progress(slot)) {
+    /// For the requests that have reached a leader, from this arrival on, and those behind them.
+    pub fn renew_deadlines(&mut self, from: u64, deadline_ticks: u64) {
+        for slot in self.slots.iter_mut().skip_while(|it| it.arrival < from || !it.has_left()) {
             slot.deadline_ticks = deadline_ticks;
         }
     }

@@ -264,10 +264,13 @@ impl Pipelines {
         self.change_all(&mut |_, _| {});
     }
 
-    /// See [`Pipeline::renew_deadlines`].
+    /// Once a tick. A request's time begins again whenever the work before it advances, so a backlog may
+    /// take any time. That work is the writes that came earlier, or the log if the node `is_busy`.
     pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool) {
+        let first_done = self.totals.first_done.take();
+        let Some(from) = is_busy.then_some(0).or(first_done) else { return };
         for (_, queue) in &mut self.queues {
-            queue.renew_deadlines(deadline_ticks, is_busy);
+            queue.renew_deadlines(from, deadline_ticks);
         }
     }
 

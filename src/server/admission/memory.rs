@@ -12,10 +12,10 @@
 //!
 //! Allocated memory counts, not what is in it.
 
-use super::Admission;
 use super::allocator::PurgePolicy;
 use super::greediest::{ClosedCount, Holder, greediest, sum};
 use super::resident::{ResidentMeter, available_memory_bytes};
+use super::{Admission, SHORT_PIPELINES_BYTES};
 use crate::config::Config;
 use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
 use crate::node::store_share;
@@ -200,6 +200,7 @@ impl Buffers {
 impl Admission {
     /// Connections may keep `held_bytes`, and `free_bytes` more would keep the process within its limit.
     pub fn share_memory(&mut self, config: &Config, held_bytes: usize, free_bytes: usize) {
+        self.request_state_max = self.under_way_max + (free_bytes / 2).min(SHORT_PIPELINES_BYTES);
         let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(BUFFERS_BYTES_MIN));
         if config.buffers_borrow_memory() {
             (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);

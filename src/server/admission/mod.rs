@@ -40,6 +40,8 @@ use uploads::UploadBudget;
 /// Connections beyond `--connections-max`: room for members however many clients there are, and for
 /// telling a client why it is refused.
 pub const HEADROOM: usize = 64;
+/// The state of requests that short pipelines may add to that of long ones, if twice as much is free.
+const SHORT_PIPELINES_BYTES: usize = 4 * 1024 * 1024;
 
 /// Why reading from a connection ended for now.
 pub enum Pause {
@@ -68,6 +70,7 @@ pub struct Owed {
     pub answers: usize,
     /// An estimate, with the requests.
     pub bytes: usize,
+    pub has_scripts: bool,
 }
 
 /// What a client has this node keep.
@@ -93,8 +96,10 @@ pub struct Admission {
     /// What this node keeps for them besides, which for short requests is far more. The leader keeps as
     /// much, and cannot pause the clients of its followers.
     pub(crate) request_state: Total,
-    /// The limit for each of these two.
+    /// The limit of `under_way`. With as much `request_state`, pipelines have to be short.
     under_way_max: usize,
+    /// With so much `request_state`, all clients wait. It follows the free memory.
+    request_state_max: usize,
     longest_request_bytes: usize,
     /// Requests that were rejected because they had waited too long.
     pub late: u64,
@@ -114,6 +119,7 @@ impl Admission {
             under_way: Total::default(),
             request_state: Total::default(),
             under_way_max: config.under_way_bytes_max(),
+            request_state_max: config.under_way_bytes_max() + SHORT_PIPELINES_BYTES,
             longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,
             sessions: SessionRate::new(host::now()),

@@ -14,6 +14,8 @@ use std::ops::Bound;
 const LITTLE_BYTES: usize = 4 * 1024;
 /// Room for such clients beyond the limit, and beyond the long request that has crossed it.
 const OVERTAKING_BYTES: usize = 512 * 1024;
+/// The unanswered requests of a client without scripts, while all together have very many.
+const SHORT_PIPELINE_MAX: usize = 128;
 /// Stalled clients that a tick looks at.
 const VISITS_PER_TICK: usize = 64;
 
@@ -155,14 +157,17 @@ impl Admission {
     fn may_overtake(&self, load: &Load) -> bool {
         let room = self.under_way_max + OVERTAKING_BYTES + self.longest_request_bytes;
         let is_little = load.owed.answers == 0 && load.unread <= LITTLE_BYTES;
-        is_little && self.under_way.get() < room && !self.memory.is_exhausted
+        is_little && self.under_way.get() < room && !self.is_exhausted()
     }
 
-    /// Whether a client has at least one `divisor`th of what it may have unread or unanswered. While
-    /// all together have very many requests, that is one request.
+    /// Whether a client has at least one `divisor`th of what it may have unread or unanswered.
     #[inline]
     fn has_its_part(&self, load: &Load, divisor: usize) -> bool {
-        let pipeline_max = if self.has_many_requests(divisor) { 1 } else { self.pipeline_max };
+        let pipeline_max = match self.has_many_requests(divisor) {
+            true if load.owed.has_scripts => 1,
+            true => self.pipeline_max.min(SHORT_PIPELINE_MAX),
+            false => self.pipeline_max,
+        };
         load.owed.answers >= pipeline_max.div_ceil(divisor)
             || load.unsent + load.owed.bytes >= self.unread_bytes_max().div_ceil(divisor)
     }
@@ -174,7 +179,12 @@ impl Admission {
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.
     pub fn is_under_way_full(&self, divisor: usize) -> bool {
-        self.under_way.get() >= self.under_way_max.div_ceil(divisor) || self.memory.is_exhausted
+        self.under_way.get() >= self.under_way_max.div_ceil(divisor) || self.is_exhausted()
+    }
+
+    #[inline]
+    fn is_exhausted(&self) -> bool {
+        self.memory.is_exhausted || self.request_state.get() >= self.request_state_max
     }
 }
 

@@ -69,8 +69,8 @@ impl EtcdCalls<'_> {
             }
             Answer::Failed(failure) if lists_members => Err(status_of_failure(&failure)),
             Answer::Failed(failure) => Err(status_of_failure(&failure).for_write()),
-            // This node is behind, so the leader has read in its place. The call waits for as long as the
-            // node comes closer.
+            // This node is behind, so the leader has read in its place. The call waits for as long as
+            // the node comes closer.
             _ if applied > request.applied => {
                 call.pending = PendingCall::Deferred(DeferredRequest { applied, ..request });
                 Ok(AuthStep::Ask(Request::barrier()))

@@ -160,7 +160,11 @@ impl RedisHandler {
     }
 
     pub fn owed(&self) -> Owed {
-        Owed { answers: self.slots.len(), bytes: self.awaited_bytes + self.slots.held_bytes() }
+        Owed {
+            answers: self.slots.len(),
+            bytes: self.awaited_bytes + self.slots.held_bytes(),
+            has_scripts: !self.scripts.is_empty(),
+        }
     }
 
     pub fn is_leaving(&self) -> bool {

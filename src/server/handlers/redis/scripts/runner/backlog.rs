@@ -1,9 +1,10 @@
-//! The scripts that wait to run. If they take longer than a heartbeat, their clients take turns, and the
-//! time of a script counts from its client's last turn. So a pipeline may take any time, and keeps no
-//! other client waiting.
+//! The scripts that wait to run. If they take longer than a heartbeat, their nodes take turns, and so do
+//! the clients of each node. The time of a script counts from its node's last turn. So a backlog may
+//! take any time, and one pipeline keeps no other client waiting.
 
 use super::{Job, ScriptRunner, refuse};
 use crate::node::{Node, RequestSource, ScriptSite};
+use crate::raft::NodeId;
 use crate::util::sorting;
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,17 +13,17 @@ use std::time::Instant;
 pub(super) struct Backlog {
     /// When the queue was last empty, or interleaved.
     since: Option<Instant>,
-    /// The sources whose scripts have run since.
-    served: Vec<RequestSource>,
+    /// The nodes whose scripts have run since. `None` is this one.
+    served: Vec<Option<NodeId>>,
     /// The queue may not be in the order of arrival.
     is_interleaved: bool,
 }
 
 impl Backlog {
     #[inline]
-    pub fn note_run(&mut self, source: RequestSource) {
-        if self.served.last() != Some(&source) {
-            self.served.push(source);
+    pub fn note_run(&mut self, peer: Option<NodeId>) {
+        if !self.served.contains(&peer) {
+            self.served.push(peer);
         }
     }
 }
@@ -35,26 +36,27 @@ impl ScriptRunner {
             {
                 return;
             }
-            self.interleave(now);
+            self.interleave(|job| job.request.source());
+            self.interleave(|job| (job.request.peer(), 0));
+            for job in &mut self.queue {
+                if self.backlog.served.contains(&job.request.peer()) {
+                    job.waits_since = now;
+                    job.excused_before = self.excused;
+                }
+            }
         }
         self.backlog.since = Some(now);
         self.backlog.served.clear();
     }
 
-    /// The first script of each source comes before the second of any.
+    /// The first script of each group comes before the second of any.
     #[cold]
-    fn interleave(&mut self, now: Instant) {
-        let served = self.backlog.served.iter().map(|source| (*source, 0));
-        let served: BTreeMap<RequestSource, usize> = sorting::inserted(served);
-        let mut counts = served.clone();
+    fn interleave(&mut self, group_of: fn(&Job) -> RequestSource) {
+        let mut counts = BTreeMap::<RequestSource, usize>::new();
         for job in &mut self.queue {
-            let count = counts.entry(job.request.source()).or_default();
+            let count = counts.entry(group_of(job)).or_default();
             *count += 1;
             job.round = *count;
-            if served.contains_key(&job.request.source()) {
-                job.waits_since = now;
-                job.excused_before = self.excused;
-            }
         }
         sorting::sort_by_key(self.queue.make_contiguous(), |job| job.round);
         self.backlog.is_interleaved = true;
@@ -73,7 +75,7 @@ impl ScriptRunner {
         let (wait_max, excused) = (self.wait_max, self.excused);
         let is_late = |job: &Job| {
             job.waits_since + wait_max + (excused - job.excused_before) <= now
-                && !self.backlog.served.contains(&job.request.source())
+                && !self.backlog.served.contains(&job.request.peer())
         };
         while self.queue.front().is_some_and(is_late) {
             let job = self.queue.pop_front().expect("it was just seen");

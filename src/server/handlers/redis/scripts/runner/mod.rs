@@ -78,7 +78,7 @@ struct Job {
     waits_since: Instant,
     /// [`ScriptRunner::excused`] at that time.
     excused_before: Duration,
-    /// Its place among the waiting scripts of its source, while the queue is being interleaved.
+    /// Its place among the waiting scripts of its group, while the queue is being interleaved.
     round: usize,
     runs: u32,
     /// When its last run has met a due key, in milliseconds of Unix time.
@@ -614,7 +614,7 @@ impl ScriptRunner {
             return None;
         }
         job.runs += 1;
-        self.backlog.note_run(job.request.source());
+        self.backlog.note_run(job.request.peer());
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let time_max = self.time_max(node);
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
