@@ -267,7 +267,9 @@ fn a_state_at_the_last_index_can_be_loaded_and_none_beyond_it() {
 fn a_key_beyond_all_limits_is_refused_at_once() {
     let mut machine = Machine::default();
     machine.begin_snapshot();
-    let head = take(&mut machine, 50);
+    let mut head = take(&mut machine, 50);
+    // The number of keys follows the version and two other numbers.
+    head[17..25].copy_from_slice(&1_u64.to_be_bytes());
     for (length, is_possible) in [(512 * 1024 * 1024, true), (512 * 1024 * 1024 + 1, false)] {
         let mut loader = Loader::default();
         loader.feed(&head).expect("a head");
