@@ -44,4 +44,11 @@ find "$work/counts" -name '*.profraw' -size +0 -exec "$profdata" merge --output 
 # Cargo builds again only if the name of the file changes.
 profile=$work/$(sha256sum <"$work/counts/all" | cut -c 1-16).profdata
 mv "$work/counts/all" "$profile"
-build_in optimised "-C profile-use=$profile"
+# With LLVM's own thresholds for inlining, srvraft has 10.2 MiB.
+inlining="-C llvm-args=-hot-callsite-threshold=1000 -C llvm-args=-inline-cold-callsite-threshold=15"
+programs=$(build_in optimised "-C profile-use=$profile $inlining")
+for program in srvraft cltraft; do
+    (($(wc -c <"$programs/$program") <= 10 << 20)) ||
+        die "$program is larger than 10 MiB" "lower the thresholds for inlining in scripts/profile.sh"
+done
+printf '%s\n' "$programs"
