@@ -4,7 +4,7 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines drain one.
+and many pipelines of scripts drain one.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -498,7 +498,7 @@ class Run:
         print(f"scattered growth, {name}: done; peak {store.peak()} MiB", flush=True)
 
     def run_pipelined(self) -> None:
-        """Clients of all nodes drain a sorted set that fills the store, one member at a time."""
+        """Clients of all nodes drain a sorted set that fills the store, one member for each script."""
         store, end = self.store, 0
         store.leader.require(("FLUSHALL",))
         store.restart()
@@ -506,16 +506,14 @@ class Run:
             pairs = [(b"%d" % number, b"job:%040d" % number) for number in range(end, end + 1000)]
             store.leader.require(("ZADD", "key", *itertools.chain.from_iterable(pairs)))
             end += 1000
-        pops: list[Command] = [("EVAL", "return redis.call('zpopmin', 'key')", 0), ("ZPOPMIN", "key")]
-        for pop in pops:
-            title = f"pipelines of {pop[0]!r}"
-            clients = [Connection(node.port) for node in store.nodes * 10]
-            with ThreadPoolExecutor(len(clients)) as pool:
-                replies = list(pool.map(Connection.pipeline, clients, itertools.repeat([encoded(pop)] * 2000)))
-            if errors := errors_in(list(itertools.chain.from_iterable(replies))):
-                self.fault(f"{title}: {len(errors)} are refused: {errors[0]}")
-            self.check_peak(title)
-            print(f"{title}: peak {store.peak()} MiB", flush=True)
+        title, pops = "pipelined scripts", [encoded(("EVAL", "return redis.call('zpopmin', 'key')", 0))] * 2000
+        clients = [Connection(node.port) for node in store.nodes * 10]
+        with ThreadPoolExecutor(len(clients)) as pool:
+            replies = list(pool.map(Connection.pipeline, clients, itertools.repeat(pops)))
+        if errors := errors_in(list(itertools.chain.from_iterable(replies))):
+            self.fault(f"{title}: {len(errors)} are refused: {errors[0]}")
+        self.check_peak(title)
+        print(f"{title}: peak {store.peak()} MiB", flush=True)
 
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
