@@ -24,7 +24,10 @@ rm -rf "$work/counts" "$work"/*.profdata
 # build_in NAME RUSTFLAGS ARGUMENT...: a directory of its own leaves the plain static build as it is.
 build_in() { TARGET_DIR=$work/$1 CARGO_TARGET_DIR=$work/$1 RUSTFLAGS="${RUSTFLAGS-} $2" build_static "${@:3}"; }
 
-counting=$(build_in counting "-C profile-generate" --bin srvraft)
+# LLVM would inline some calls before it has read the profile, also in cold code. srvraft then has 10.2 MiB.
+inlining="-C llvm-args=-disable-preinline"
+
+counting=$(build_in counting "-C profile-generate $inlining" --bin srvraft)
 if [[ -z ${RAFTKV_BENCH-} ]]; then
     cargo build --release --locked --manifest-path "$ROOT/bench/Cargo.toml" --example bench --target-dir "$work"
     RAFTKV_BENCH=$work/release/examples/bench
@@ -44,11 +47,9 @@ find "$work/counts" -name '*.profraw' -size +0 -exec "$profdata" merge --output 
 # Cargo builds again only if the name of the file changes.
 profile=$work/$(sha256sum <"$work/counts/all" | cut -c 1-16).profdata
 mv "$work/counts/all" "$profile"
-# With LLVM's own thresholds for inlining, srvraft has 10.2 MiB.
-inlining="-C llvm-args=-hot-callsite-threshold=1000 -C llvm-args=-inline-cold-callsite-threshold=15"
 programs=$(build_in optimised "-C profile-use=$profile $inlining")
 for program in srvraft cltraft; do
     (($(wc -c <"$programs/$program") <= 10 << 20)) ||
-        die "$program is larger than 10 MiB" "lower the thresholds for inlining in scripts/profile.sh"
+        die "$program is larger than 10 MiB" "scripts/package.sh also builds without a profile"
 done
 printf '%s\n' "$programs"
