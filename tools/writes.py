@@ -4,7 +4,7 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines of scripts drain one.
+and many pipelines of scripts and of pops drain one.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -497,8 +497,8 @@ class Run:
         self.check_peak(f"scattered growth, {name}")
         print(f"scattered growth, {name}: done; peak {store.peak()} MiB", flush=True)
 
-    def run_pipelined(self) -> None:
-        """Clients of all nodes drain a sorted set that fills the store, one member for each script."""
+    def run_pipelined(self, pop: Command) -> None:
+        """Clients of all nodes drain a sorted set that fills the store, one member for each request."""
         store, end = self.store, 0
         store.leader.require(("FLUSHALL",))
         store.restart()
@@ -506,7 +506,7 @@ class Run:
             pairs = [(b"%d" % number, b"job:%040d" % number) for number in range(end, end + 1000)]
             store.leader.require(("ZADD", "key", *itertools.chain.from_iterable(pairs)))
             end += 1000
-        title, pops = "pipelined scripts", [encoded(("EVAL", "return redis.call('zpopmin', 'key')", 0))] * 2000
+        title, pops = f"pipelined {pop[0]!s}", [encoded(pop)] * 2000
         clients = [Connection(node.port) for node in store.nodes * 10]
         with ThreadPoolExecutor(len(clients)) as pool:
             replies = list(pool.map(Connection.pipeline, clients, itertools.repeat(pops)))
@@ -543,7 +543,8 @@ class Run:
             for name in SCATTERED:
                 self.run_scattered(name)
         if not only or "pipelined" in only:
-            self.run_pipelined()
+            self.run_pipelined(("EVAL", "return redis.call('zpopmin', 'key')", 0))
+            self.run_pipelined(("ZPOPMIN", "key"))
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")

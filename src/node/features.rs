@@ -61,6 +61,8 @@ pub(crate) enum Feature {
     NamedClients,
     /// Followers commit by themselves, and hold read leases.
     Notices,
+    /// A leader answers every forwarded request, unless the connection or its term ends.
+    ReliableAnswers,
     /// An entry sets the log's time back.
     TimeShifts,
 }
@@ -78,7 +80,7 @@ impl Feature {
             BlamelessReturns | DatedEntries | DurableIndexes | LoggedMessages | NewerBackups
             | PagesByLogTime | PipelinedScripts | RegisteredPops | ScriptNotes => LEVEL_9,
             Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings | NamedClients
-            | Notices | TimeShifts => LEVEL_10,
+            | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
         }
     }
 

@@ -82,7 +82,7 @@ pub use pipeline::{RequestKind, Sequence};
 pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 pub use submission::request_bytes;
-pub(crate) use submission::{ScriptCall, Submission};
+pub(crate) use submission::{SCRIPT_STATE_BYTES, ScriptCall, Submission};
 pub(crate) use waiters::{ParkedCommand, WaitQueues, WaiterId};
 
 use crate::kv::{Answer, Limits, Machine, Request};

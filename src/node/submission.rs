@@ -106,6 +106,8 @@ impl Submitted {
 
 /// Memory of a waiting request besides its own bytes: its place in the maps.
 const REQUEST_BYTES: usize = 256;
+/// What a node keeps for a script besides its call, rounded up: its slots, its job and its results.
+pub(crate) const SCRIPT_STATE_BYTES: u16 = 3072;
 /// Memory of each of its keys besides the key's bytes.
 const KEY_BYTES: usize = 32;
 

@@ -21,6 +21,7 @@ mod clocks;
 mod connections;
 mod declared_users;
 mod error;
+mod forwards;
 mod handlers;
 mod housekeeping;
 mod leader_priority;
@@ -332,6 +333,7 @@ impl<D: Disk> Server<D> {
                 event => self.handle(event, now),
             }
         }
+        self.release_forwards(now);
         self.drop_abandoned(next_tick.is_some(), now);
         if let Some(next_tick) = next_tick {
             self.next_tick = next_tick;
@@ -376,6 +378,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.redis.has_work(self.replica.node(), &self.net)
             || self.handlers.redis.surveys.has_finished()
             || self.admission.has_work()
+            || self.may_release_forwards()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
         let tick = match self.rest.slept_ticks_max() {

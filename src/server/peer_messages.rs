@@ -3,11 +3,9 @@
 use super::Server;
 use super::admission::{Pause, Step};
 use super::handlers::redis::settings::adopt_cache_settings;
-use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::take_frame;
-use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::ConnId;
-use crate::node::{Forward, NodeMessage};
+use crate::node::NodeMessage;
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::message::{Durability, LoadedScript, Message, Publication};
 use crate::raft::NodeId;
@@ -23,6 +21,7 @@ impl<D: Disk> Server<D> {
         })?;
         let bytes = unread - self.unread(conn);
         match message {
+            message if self.must_hold(from, &message) => self.hold(from, message, bytes, now),
             Message::Node(message) => self.step_peer_message(from, message, now)?,
             Message::Cache(report) if self.peers.is_member(from) => {
                 adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);
@@ -75,14 +74,6 @@ impl<D: Disk> Server<D> {
 
     fn step_peer_message(&mut self, from: NodeId, message: NodeMessage, now: Instant) -> Step {
         match message {
-            NodeMessage::Forward(Forward { id, .. }) if self.has_enough_for(from) => {
-                let message = "more answers wait for the node that forwarded this than it takes; \
-                    nothing was done, try again later";
-                let (code, message) = (FailureCode::Overloaded, message.to_string());
-                let answer = Answer::Failed(Failure { code, message, leader: None });
-                let reply = NodeMessage::ForwardReply { id, answer };
-                self.peers.send(&mut self.net, from, &reply, now);
-            }
             NodeMessage::Published { channel, message } => {
                 let publication = Publication { after: 0, is_relayed: false, channel, message };
                 self.receive_publication(from, publication);
@@ -95,13 +86,5 @@ impl<D: Disk> Server<D> {
             }
         }
         Ok(())
-    }
-
-    /// Whether to execute nothing more for a peer's clients until it has taken some of their answers.
-    fn has_enough_for(&self, peer: NodeId) -> bool {
-        let node = self.replica.node();
-        let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);
-        let of_all = node.forwarded_bytes_of_all() + self.peers.forwarding_bytes_of_all();
-        bytes >= PEER_ANSWERS_BYTES_MAX || (bytes > 0 && self.admission.is_enough_for_peers(of_all))
     }
 }

@@ -16,7 +16,9 @@ use crate::kv::{Answer, FailureCode, QueuesChange, Request};
 use crate::node::answers::failure;
 use crate::node::checks::Checked;
 use crate::node::long_outcomes;
-use crate::node::{Forward, ForwardBody, Node, Origin, Routing, Submission, Submitted};
+use crate::node::{
+    Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
+};
 use crate::raft::{NodeId, QUEUED_BYTES_MAX};
 
 impl Node {
@@ -43,7 +45,7 @@ impl Node {
         if !request.is_write() || matches!(request, Request::Member(_)) {
             return self.scripts.defers_writes && self.due_keys_of(request).is_some();
         }
-        self.scripts.defers_writes || self.is_space_in_doubt(builds)
+        self.scripts.defers_writes || self.awaits_pending_writes(builds)
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
@@ -81,7 +83,7 @@ impl Node {
 
     /// A peer forwards a client's request. If this node does not lead either, it says so and does not
     /// forward again. So no request goes in circles.
-    pub(in crate::node) fn take_forward(&mut self, from: NodeId, forward: Forward) {
+    pub(crate) fn take_forward(&mut self, from: NodeId, forward: Forward) {
         let Forward { id, client, users, term, body } = forward;
         let origin = Origin::Peer { node: from, id, client, bytes: 0, users, term };
         let submission = match body {
@@ -115,7 +117,7 @@ impl Node {
             Ok(checked) => checked,
             Err(failure) => return self.answer(origin, Answer::Failed(failure)),
         };
-        let answer_bytes = request.submission.request().map_or(0, |it| {
+        let answer_bytes = request.submission.request().map_or(SCRIPT_STATE_BYTES.into(), |it| {
             long_outcomes::sent_bytes(it, checked.answer_bytes) + self.value_bytes(it)
         });
         let bytes = (request.submission.bytes() + answer_bytes).min(QUEUED_BYTES_MAX) as u32;

@@ -211,7 +211,8 @@ impl Node {
         #[cfg(debug_assertions)]
         self.pipelines.assert_invariants();
         self.follow_leader();
-        self.pipelines.renew_deadlines(self.deadline_ticks(), self.is_busy_with_log());
+        let (is_busy, applied) = (self.is_busy_with_log(), self.machine.applied());
+        self.pipelines.renew_deadlines(self.deadline_ticks(), is_busy, applied);
         let overdue = self.pipelines.tick(self.request_ticks(), self.read_indexes.fresh_below);
         for id in &overdue.in_flight {
             self.fail_forward(*id, "the leader did not answer in time");

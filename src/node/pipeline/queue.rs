@@ -446,9 +446,15 @@ impl Pipeline {
         self.extract(at, &|earlier| earlier.is_unsent() && conflicts(earlier), totals)
     }
 
-    /// For the requests that have reached a leader, from this arrival on, and those behind them.
-    pub fn renew_deadlines(&mut self, from: u64, deadline_ticks: u64) {
-        for slot in self.slots.iter_mut().skip_while(|it| it.arrival < from || !it.has_left()) {
+    /// For the requests that have reached a leader from this arrival on, the writes that wait at the
+    /// `working` leader, and all behind them.
+    pub fn renew_deadlines(&mut self, from: u64, working: Option<Leadership>, deadline_ticks: u64) {
+        let is_renewed = |slot: &Slot| {
+            (slot.arrival >= from && slot.has_left())
+                || matches!(slot.state, State::Sent(Attempt { to, trace: Trace::Envelope, logged: None })
+                    if Some(to) == working)
+        };
+        for slot in self.slots.iter_mut().skip_while(|it| !is_renewed(it)) {
             slot.deadline_ticks = deadline_ticks;
         }
     }

@@ -2,7 +2,7 @@
 
 use super::queue::{Attempt, Counts, Freshness, Pipeline, Slot, State, Totals};
 use super::route::Route;
-use crate::node::{Routing, Submitted};
+use crate::node::{Feature, Routing, Submitted};
 use crate::raft::Index;
 use slab::Slab;
 use std::cell::Cell;
@@ -19,6 +19,8 @@ pub(in crate::node) struct Pipelines {
     by_client: BTreeMap<u64, usize>,
     last_used: Cell<usize>,
     totals: Totals,
+    /// The last entry that the node had applied at the previous tick.
+    applied_at_tick: Index,
     route: Route,
     /// Only while this node steps down: see [`Pipelines::merge_returned_writes`].
     pub(super) returned_writes: Vec<(u64, Slot)>,
@@ -266,11 +268,22 @@ impl Pipelines {
 
     /// Once a tick. A request's time begins again whenever the work before it advances, so a backlog may
     /// take any time. That work is the writes that came earlier, or the log if the node `is_busy`.
-    pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool) {
-        let first_done = self.totals.first_done.take();
-        let Some(from) = is_busy.then_some(0).or(first_done) else { return };
-        for (_, queue) in &mut self.queues {
-            queue.renew_deadlines(from, deadline_ticks);
+    ///
+    /// A leader's clients take turns, so a write may also wait there for later ones. That is the leader's
+    /// to judge for as long as `applied` shows that it commits entries.
+    pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool, applied: Index) {
+        let has_advanced = std::mem::replace(&mut self.applied_at_tick, applied) < applied;
+        let working = match self.route {
+            Route::Leader { to, version, .. } if has_advanced => {
+                Feature::ReliableAnswers.is_in(version).then_some(to)
+            }
+            _ => None,
+        };
+        let from = is_busy.then_some(0).or(self.totals.first_done.take());
+        if from.is_some() || working.is_some() {
+            for (_, queue) in &mut self.queues {
+                queue.renew_deadlines(from.unwrap_or(u64::MAX), working, deadline_ticks);
+            }
         }
     }
 

@@ -245,7 +245,7 @@ fn without_a_leader_requests_end_at_their_deadline_and_their_queue_goes() {
 #[test]
 fn the_time_of_a_request_begins_again_only_when_the_work_before_it_advances() {
     let overdue_at = |it: &mut Driver, round: u64, is_busy| {
-        it.pipelines.renew_deadlines((round + 1) * DEADLINE_TICKS, is_busy);
+        it.pipelines.renew_deadlines((round + 1) * DEADLINE_TICKS, is_busy, 0);
         let overdue = it.pipelines.tick(round * DEADLINE_TICKS, 0);
         (overdue.in_flight.len(), overdue.has_reads)
     };

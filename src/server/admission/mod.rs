@@ -7,12 +7,14 @@
 //!   [`stalled`].
 //!
 //! [`memory`] and [`reply_backlog`] say what happens when all clients together have this node keep
-//! too much. [`uploads`] makes long messages of etcd's clients take turns.
+//! too much. [`uploads`] makes long messages of etcd's clients take turns, and [`forwards`] pauses the
+//! clients of other nodes.
 //!
 //! Admission sees a connection only as a [`Load`]. It never looks into a handler.
 
 pub(crate) mod allocator;
 pub mod fair_queue;
+mod forwards;
 pub mod greediest;
 pub mod history;
 pub mod memory;
@@ -29,6 +31,7 @@ use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
 use crate::protocol::binary::hello::Refused;
 use fair_queue::{Cost, FairQueue};
+use forwards::HeldForwards;
 use memory::{Memory, Total};
 use reply_backlog::ReplyBacklog;
 use session_rate::SessionRate;
@@ -91,10 +94,10 @@ pub struct Admission {
     pub memory: Memory,
     pub backlog: ReplyBacklog,
     pub uploads: UploadBudget,
+    pub(crate) forwards: HeldForwards,
     /// Bytes of all requests under way, with their expected answers.
     pub under_way: Total,
-    /// What this node keeps for them besides, which for short requests is far more. The leader keeps as
-    /// much, and cannot pause the clients of its followers.
+    /// What this node keeps for them besides, which for short requests is far more.
     pub(crate) request_state: Total,
     /// The limit of `under_way`. With as much `request_state`, pipelines have to be short.
     under_way_max: usize,
@@ -116,6 +119,7 @@ impl Admission {
             memory: Memory::new(config),
             backlog: ReplyBacklog::new(config),
             uploads: UploadBudget::new(config),
+            forwards: HeldForwards::new(config.under_way_bytes_max()),
             under_way: Total::default(),
             request_state: Total::default(),
             under_way_max: config.under_way_bytes_max(),

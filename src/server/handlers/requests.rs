@@ -8,7 +8,7 @@ use super::users::Login;
 use super::users::leases::DeferredRequest;
 use crate::kv::{Request, UsedKey};
 use crate::net::ConnId;
-use crate::node::{Node, RequestKind, Routing, Sequence, Submission, Ticket};
+use crate::node::{Node, RequestKind, Routing, SCRIPT_STATE_BYTES, Sequence, Submission, Ticket};
 use crate::protocol::redis;
 use crate::server::admission::Admission;
 use crate::server::admission::memory::{Charge, Total};
@@ -22,8 +22,6 @@ const HEAVY_WORK: u64 = 64 * 1024;
 const ANSWER_BYTES: usize = 64;
 /// What a node keeps for a request besides its bytes, rounded up: its ticket, its slots and its entry.
 const REQUEST_STATE_BYTES: u16 = 1024;
-/// The same for a script, which also has its job and its results.
-const SCRIPT_STATE_BYTES: u16 = 3072;
 
 /// Who waits for the answer to a request. A command that takes several requests has the same for each.
 #[derive(Debug, Clone, Copy)]

@@ -5,6 +5,7 @@
 //! more. A follower takes no more from its clients than `Config::under_way_bytes_max`, and a
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
+use crate::node::NodeMessage;
 use crate::protocol::binary::frame;
 use crate::raft::QUEUED_BYTES_MAX;
 use std::collections::VecDeque;
@@ -13,11 +14,10 @@ use std::time::Instant;
 /// More of it goes into the outbox when that has less.
 pub const IN_OUTBOX_BYTES: usize = 256 * 1024;
 /// Answers to one peer that wait, and about what those will take that are not known yet, together
-/// with their requests: twice what a follower of this version asks for. A request beyond it is
-/// refused and not carried out.
+/// with their requests: twice what a follower of this version asks for. A request beyond it waits.
 pub const PEER_ANSWERS_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Room for refusals beyond that. A peer that does not read these either is not told.
-const REFUSALS_BYTES_MAX: usize = 1024 * 1024;
+/// Room beyond that, for the answer that has crossed the limit and for refusals.
+const SPARE_BYTES: usize = QUEUED_BYTES_MAX + 1024 * 1024;
 /// A message of this length becomes the outbox, and is not copied into it.
 const LONG_BYTES: usize = 64 * 1024;
 /// What a message takes besides its bytes.
@@ -33,9 +33,31 @@ pub struct ForwardQueue {
 #[derive(Debug)]
 struct Waiting {
     frame: Vec<u8>,
-    /// The id, if it is a request.
-    request: Option<u64>,
+    kind: Kind,
     since: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// With its id.
+    Request(u64),
+    /// It is lost only with its connection, because the peer may wait for it without a deadline.
+    Answer,
+    Other,
+}
+
+impl Kind {
+    pub fn of(message: &NodeMessage) -> Self {
+        match message {
+            NodeMessage::Forward(forward) => Kind::Request(forward.id),
+            NodeMessage::ForwardReply { .. } => Kind::Answer,
+            _ => Kind::Other,
+        }
+    }
+
+    pub fn request(self) -> Option<u64> {
+        if let Kind::Request(id) = self { Some(id) } else { None }
+    }
 }
 
 impl Waiting {
@@ -59,23 +81,17 @@ impl ForwardQueue {
         self.bytes
     }
 
-    /// Queues the payload that `encode` writes. `request` is its id if it is a forwarded request, and is
-    /// returned if there is no room.
-    pub fn push(
-        &mut self,
-        request: Option<u64>,
-        encode: impl FnOnce(&mut Vec<u8>),
-        now: Instant,
-    ) -> Option<u64> {
-        if self.bytes >= PEER_ANSWERS_BYTES_MAX + REFUSALS_BYTES_MAX {
-            return request;
+    /// Queues the payload that `encode` writes. Returns false if there is no room.
+    pub fn push(&mut self, kind: Kind, encode: impl FnOnce(&mut Vec<u8>), now: Instant) -> bool {
+        if self.bytes >= PEER_ANSWERS_BYTES_MAX + SPARE_BYTES {
+            return false;
         }
         let mut frame = Vec::new();
         frame::put_frame(&mut frame, encode);
-        let waiting = Waiting { frame, request, since: now };
+        let waiting = Waiting { frame, kind, since: now };
         self.bytes += waiting.bytes();
         self.waiting.push_back(waiting);
-        None
+        true
     }
 
     /// Moves what has waited longest into an outbox, until that has enough.
@@ -100,17 +116,25 @@ impl ForwardQueue {
         Some(waiting)
     }
 
-    /// Ids of the requests that came before this and are still here: they go no more.
+    /// Drops what has come before this time, except answers. Returns the ids of the requests among it.
     pub fn give_up(&mut self, before: Instant, not_sent: &mut Vec<u64>) {
-        while self.waiting.front().is_some_and(|waiting| waiting.since < before) {
-            not_sent.extend(self.pop().and_then(|waiting| waiting.request));
+        if self.waits_since().is_none_or(|since| since >= before) {
+            return;
+        }
+        for waiting in std::mem::take(&mut self.waiting) {
+            if waiting.since >= before || waiting.kind == Kind::Answer {
+                self.waiting.push_back(waiting);
+            } else {
+                self.bytes -= waiting.bytes();
+                not_sent.extend(waiting.kind.request());
+            }
         }
     }
 
     /// The connection is gone. Returns the ids of the requests that were here.
     pub fn clear(&mut self, not_sent: &mut Vec<u64>) {
         while let Some(waiting) = self.pop() {
-            not_sent.extend(waiting.request);
+            not_sent.extend(waiting.kind.request());
         }
     }
 }
@@ -119,13 +143,12 @@ impl ForwardQueue {
 mod tests {
     use super::*;
     use crate::kv::{Answer, Request};
-    use crate::node::{Forward, NodeMessage};
+    use crate::node::Forward;
     use crate::protocol::binary::peer;
-    use crate::server::peers::sending::request_id;
     use std::time::Duration;
 
-    fn push(queue: &mut ForwardQueue, message: &NodeMessage, now: Instant) -> Option<u64> {
-        queue.push(request_id(message), |out| peer::put_message(message, out), now)
+    fn push(queue: &mut ForwardQueue, message: &NodeMessage, now: Instant) -> bool {
+        queue.push(Kind::of(message), |out| peer::put_message(message, out), now)
     }
 
     fn request(id: u64, bytes: usize) -> NodeMessage {
@@ -145,7 +168,7 @@ mod tests {
     fn little_of_it_is_in_the_outbox_at_a_time_and_its_order_stays() {
         let (mut queue, now) = (ForwardQueue::default(), Instant::now());
         let messages: Vec<_> = (0..20).map(|id| request(id, 50_000)).collect();
-        messages.iter().for_each(|message| assert_eq!(push(&mut queue, message, now), None));
+        messages.iter().for_each(|message| assert!(push(&mut queue, message, now)));
         let mut sent = Vec::new();
         while !queue.is_empty() {
             let mut outbox = vec![0; 1000];
@@ -169,12 +192,12 @@ mod tests {
         for id in 0..100 {
             push(&mut queue, &NodeMessage::ForwardReply { id, answer: answer.clone() }, now);
         }
-        assert!(queue.bytes() < PEER_ANSWERS_BYTES_MAX + REFUSALS_BYTES_MAX + 2 * 1024 * 1024);
-        assert_eq!(push(&mut queue, &request(7, 1), now), Some(7), "it was not taken");
+        assert!(queue.bytes() < PEER_ANSWERS_BYTES_MAX + SPARE_BYTES + 2 * 1024 * 1024);
+        assert!(!push(&mut queue, &request(7, 1), now), "it was not taken");
     }
 
     #[test]
-    fn requests_that_were_not_sent_are_named_and_answers_are_not() {
+    fn requests_that_were_not_sent_are_named_and_answers_stay() {
         let (mut queue, now) = (ForwardQueue::default(), Instant::now());
         let answer = Answer::Digest { digest: 0, keys: 0, index: 1, leader: 0 };
         push(&mut queue, &request(1, 10), now);
@@ -182,7 +205,7 @@ mod tests {
         push(&mut queue, &request(3, 10), now + Duration::from_secs(1));
         let mut not_sent = Vec::new();
         queue.give_up(now + Duration::from_millis(1), &mut not_sent);
-        assert_eq!(not_sent, [1]);
+        assert_eq!((&not_sent[..], queue.waits_since()), (&[1][..], Some(now)));
         queue.clear(&mut not_sent);
         assert_eq!((not_sent, queue.bytes()), (vec![1, 3], 0));
     }

@@ -1,10 +1,10 @@
 //! Messages to other nodes.
 
 use super::Peers;
-use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
+use super::forward_queue::{IN_OUTBOX_BYTES, Kind, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
 use crate::kv::FeatureLevel;
-use crate::net::Net;
+use crate::net::{ConnId, Net};
 use crate::node::{CacheReport, DiskSpace, NodeMessage};
 use crate::protocol::binary::message::{LoadedScript, Message, NewerKind, Publication};
 use crate::protocol::binary::{frame, peer};
@@ -27,8 +27,7 @@ enum Lane {
     Raft,
     /// A snapshot may keep the outbox filled for minutes, so messages for clients follow each piece.
     Snapshot,
-    /// It has the id of a forwarded request.
-    Clients(Option<u64>),
+    Clients(Kind),
 }
 
 impl Peers {
@@ -38,7 +37,7 @@ impl Peers {
     pub fn send(&mut self, net: &mut Net, to: NodeId, message: &NodeMessage, now: Instant) {
         let lane = match message {
             NodeMessage::Forward(_) | NodeMessage::ForwardReply { .. } => {
-                Lane::Clients(request_id(message))
+                Lane::Clients(Kind::of(message))
             }
             NodeMessage::Raft(raft::Message::InstallSnapshot { .. }) => Lane::Snapshot,
             _ => Lane::Raft,
@@ -78,17 +77,17 @@ impl Peers {
         encode: &impl Fn(&mut Vec<u8>),
         now: Instant,
     ) {
-        let (is_for_clients, request) = match lane {
-            Lane::Raft | Lane::Snapshot => (false, None),
-            Lane::Clients(request) => (true, request),
+        let (is_for_clients, kind) = match lane {
+            Lane::Raft | Lane::Snapshot => (false, Kind::Other),
+            Lane::Clients(kind) => (true, kind),
         };
         let max = self.outbox_bytes_max(to);
         let Some(link) = self.peers.get_mut(&number(to)) else {
-            return self.not_sent.extend(request);
+            return self.not_sent.extend(kind.request());
         };
         let Some(conn) = link.conn.filter(|_| link.id == Some(to)) else {
             link.traffic.send_failures += 1;
-            return self.not_sent.extend(request);
+            return self.not_sent.extend(kind.request());
         };
         let mut waiting = net.outbox_len(conn);
         if is_for_clients && waiting >= IN_OUTBOX_BYTES && link.forward_queue.is_empty() {
@@ -98,10 +97,12 @@ impl Peers {
         }
         if is_for_clients && (waiting >= IN_OUTBOX_BYTES || !link.forward_queue.is_empty()) {
             self.has_queued = true;
-            return self.not_sent.extend(link.forward_queue.push(request, encode, now));
-        }
-        if waiting > max {
+            if !link.forward_queue.push(kind, encode, now) {
+                self.lose(conn, kind);
+            }
+        } else if waiting > max {
             link.traffic.send_failures += 1;
+            self.lose(conn, kind);
         } else if let Some(outbox) = net.outbox(conn) {
             let before = outbox.len();
             frame::put_frame(outbox, encode);
@@ -109,6 +110,15 @@ impl Peers {
                 link.forward_queue.fill(outbox, 0);
             }
             link.traffic.sent_bytes += (outbox.len() - before) as u64;
+        }
+    }
+
+    /// There is no room for a message on this connection.
+    #[cold]
+    fn lose(&mut self, conn: ConnId, kind: Kind) {
+        self.not_sent.extend(kind.request());
+        if kind == Kind::Answer && self.unwanted.iter().all(|(other, _)| *other != conn) {
+            self.unwanted.push((conn, "it takes too few of its answers"));
         }
     }
 
@@ -260,7 +270,7 @@ impl Peers {
         message: &Message,
         now: Instant,
     ) -> bool {
-        self.send_in(Lane::Clients(None), net, to, message, now)
+        self.send_in(Lane::Clients(Kind::Other), net, to, message, now)
     }
 
     fn send_in(
@@ -298,13 +308,5 @@ impl Peers {
     /// Requests that will not be forwarded, since the last call.
     pub fn take_not_sent(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.not_sent)
-    }
-}
-
-/// The id of a request that is forwarded.
-pub(super) fn request_id(message: &NodeMessage) -> Option<u64> {
-    match message {
-        NodeMessage::Forward(forward) => Some(forward.id),
-        _ => None,
     }
 }

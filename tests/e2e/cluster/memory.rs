@@ -139,19 +139,33 @@ fn replies_that_a_peer_does_not_read_are_bounded_until_it_hangs() {
     assert!(held() < 40 * MIB, "{}", held());
     assert_eq!(cluster.nc(leader, "SET others served\n"), "+OK\r\n");
     let answers = answers(&mut peer, ASKED as usize);
-    let is_refused = |answer: &&Answer| match answer {
-        Answer::Failed(failure) => failure.code == FailureCode::Overloaded,
-        _ => false,
-    };
-    let refused = answers.iter().filter(is_refused).count();
-    let told = answers.iter().filter(|answer| matches!(answer, Answer::Value { .. })).count();
-    assert!(refused > 100 && told > 20 && refused + told == 200, "{refused}, {told}");
+    assert!(answers.iter().all(|answer| matches!(answer, Answer::Value { .. })));
     assert!(is_connected());
     // From now on it reads nothing at all.
     peer.send(&forwards(ASKED));
     await_condition("it to be given up", || !is_connected());
     await_condition("nothing to be left", || held() < 3 * MIB);
     assert!(cluster.peak_mib(leader) < 130, "{} MiB", cluster.peak_mib(leader));
+}
+
+#[test]
+fn a_peer_that_asks_for_far_more_than_its_clients_may_is_refused() {
+    const ASKED: u64 = 50_000;
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "128MiB"]].concat());
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    cluster.client().put(b"k", &vec![b'v'; 1_000_000]).expect("it is written");
+    let node = (leader + 1) % 3;
+    let speaker = member(&cluster, node, &cluster.info(node).expect("it answers"));
+    cluster.kill(node);
+    let (mut peer, reply) = Forger::connect(&cluster, leader, speaker);
+    assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
+    peer.send(&forwards(ASKED));
+    let is_refused = |answer: &Answer| match answer {
+        Answer::Failed(failure) => failure.code == FailureCode::Overloaded,
+        _ => false,
+    };
+    assert!((0..1000).any(|_| answers(&mut peer, 1).iter().any(is_refused)));
+    assert!(field(&cluster, leader, "buffers_peers_bytes") < 32 * MIB);
 }
 
 /// As many as a cluster may have beside its three nodes.

@@ -499,7 +499,7 @@ fn a_followers_read_behind_a_script_meets_no_key_that_has_expired_meanwhile() {
 }
 
 #[test]
-fn a_pipeline_of_scripts_outlasts_the_timeout_and_lets_other_clients_pass() {
+fn a_pipeline_of_slow_scripts_is_done_and_lets_other_clients_pass() {
     let cluster = Cluster::start(3, &[&STEADY[..], &["--request-timeout", "4s"]].concat());
     let leader = cluster.await_voters(&[0, 1, 2]);
     let [mut busy, mut other] = [1, 2].map(|after| Resp::connect(&cluster, (leader + after) % 3));

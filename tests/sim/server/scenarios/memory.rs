@@ -1,6 +1,6 @@
 //! Nodes whose memory differs, or that do not know yet how full the store is.
 
-use crate::support::processes::{Cluster, await_condition, sleep};
+use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -96,4 +96,41 @@ fn a_long_read_does_not_give_way_if_a_pop_waits_behind_it() {
     sleep(Duration::from_secs(1));
     assert_eq!(client.hear().len(), 6000 * 1001 + 1);
     assert_eq!(client.hear(), "a");
+}
+
+#[test]
+fn workers_at_followers_wait_while_their_jobs_exceed_the_buffers_of_the_leader() {
+    let cluster = Cluster::start(5, &["--memory-limit", "128MiB", "--election", "2s"]);
+    let leader = cluster.await_voters(&[0, 1, 2, 3, 4]);
+    let mut producer = Resp::connect(&cluster, leader);
+    for job in 0..400 {
+        producer.ask(&format!("RPUSH jobs {job:050000}"));
+    }
+    let connect = |number: usize| Resp::connect(&cluster, (leader + 1 + number % 4) % 5);
+    let mut workers: Vec<_> = (0..200).map(connect).collect();
+    workers.iter_mut().for_each(|it| it.expect(&[("LLEN jobs", ":400")]));
+    cluster.set_latency(Duration::from_millis(20));
+    workers.iter_mut().for_each(|it| it.send_at_once(&["LPOP jobs"; 2]));
+    for worker in &mut workers {
+        let [first, second] = [worker.hear(), worker.hear()];
+        assert!(first.len() == 50_000 && first < second, "{first:.99} {second:.99}");
+    }
+    producer.expect(&[("LLEN jobs", ":0")]);
+}
+
+#[test]
+fn builders_take_turns_for_longer_than_the_timeout() {
+    let flags = ["--store-bytes-max", "3MiB", "--election", "500ms", "--request-timeout", "2s"];
+    let cluster = Cluster::start(3, &flags);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let connect = |node: usize| Resp::connect(&cluster, node % 3);
+    let mut clients: Vec<_> = [leader; 100].into_iter().chain([leader + 1]).map(connect).collect();
+    for member in 0..100 {
+        clients[0].ask(&format!("ZADD big {member} {member:010000}"));
+    }
+    cluster.set_latency(Duration::from_millis(20));
+    let began = unix_time();
+    clients.iter_mut().for_each(|it| it.send_line("ZRANGESTORE top big 0 1 BYSCORE"));
+    clients.iter_mut().for_each(|it| assert_eq!(it.hear(), ":2"));
+    assert!(unix_time() - began > Duration::from_secs(3));
 }

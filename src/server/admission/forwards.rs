@@ -1,0 +1,72 @@
+//! Forwarded requests that wait until their node has taken earlier answers.
+//!
+//! A client with too much in flight is not read from. A peer has to be, because Raft's messages share
+//! its connection. So its requests wait here, as they might have in the network. They stay in flight at
+//! that peer, which therefore stops reading from its own clients.
+
+use crate::protocol::binary::message::Message;
+use crate::raft::NodeId;
+use std::collections::{BTreeMap, VecDeque};
+
+#[derive(Debug)]
+pub(crate) struct HeldForwards {
+    /// No queue is empty.
+    queues: BTreeMap<NodeId, Queue>,
+    /// What the clients of one node may have in flight.
+    under_way_max: usize,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// Each with its part of `bytes`.
+    messages: VecDeque<(Message, usize)>,
+    bytes: usize,
+}
+
+impl HeldForwards {
+    pub fn new(under_way_max: usize) -> Self {
+        HeldForwards { queues: BTreeMap::new(), under_way_max }
+    }
+
+    #[inline]
+    pub fn peers(&self) -> impl Iterator<Item = NodeId> {
+        self.queues.keys().copied()
+    }
+
+    #[inline]
+    pub fn has(&self, peer: NodeId) -> bool {
+        self.queues.contains_key(&peer)
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.queues.values().map(|queue| queue.bytes).sum()
+    }
+
+    pub fn push(&mut self, peer: NodeId, message: Message, frame_bytes: usize) {
+        // The request with which a peer crosses its own limit may have any length.
+        let bytes = size_of::<Message>() + frame_bytes.min(self.under_way_max / 2);
+        let queue = self.queues.entry(peer).or_default();
+        queue.bytes += bytes;
+        queue.messages.push_back((message, bytes));
+    }
+
+    /// Whether the peer has sent far more than a node with the same memory limit does.
+    pub fn overflows(&self, peer: NodeId) -> bool {
+        self.queues.get(&peer).is_some_and(|queue| queue.bytes > 2 * self.under_way_max)
+    }
+
+    pub fn pop(&mut self, peer: NodeId) -> Option<Message> {
+        let queue = self.queues.get_mut(&peer)?;
+        let (message, bytes) = queue.messages.pop_front()?;
+        queue.bytes -= bytes;
+        if queue.messages.is_empty() {
+            self.queues.remove(&peer);
+        }
+        Some(message)
+    }
+
+    /// The connection has ended. The peer treats these requests like those that were still on it.
+    pub fn forget(&mut self, peer: NodeId) {
+        self.queues.remove(&peer);
+    }
+}
