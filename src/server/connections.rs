@@ -388,7 +388,7 @@ impl<D: Disk> Server<D> {
         self.expect_pending_work(self.handlers.redis.pubsub().member_bytes());
         self.handlers.redis.pubsub_mut().forget_member(peer);
         self.lose_surveyable(peer);
-        self.admission.forwards.forget(peer);
+        self.peers.held.forget(peer);
         if !self.replica.node().traces_requests() {
             self.drop_not_sent();
         }

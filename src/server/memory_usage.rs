@@ -42,6 +42,8 @@ impl<D: Disk> Server<D> {
         peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
         admission.share_memory(config, kept_bytes, node.free_memory_bytes());
+        let members = node.raft().membership().members.len();
+        admission.limit_requests(config, node.free_memory_bytes(), members);
         net.limit_unserved(admission.memory.unserved_bytes_max);
     }
 

@@ -333,7 +333,7 @@ impl<D: Disk> Server<D> {
                 event => self.handle(event, now),
             }
         }
-        self.release_forwards(now);
+        self.release_forwards();
         self.drop_abandoned(next_tick.is_some(), now);
         if let Some(next_tick) = next_tick {
             self.next_tick = next_tick;

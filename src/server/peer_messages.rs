@@ -21,7 +21,9 @@ impl<D: Disk> Server<D> {
         })?;
         let bytes = unread - self.unread(conn);
         match message {
-            message if self.must_hold(from, &message) => self.hold(from, message, bytes, now),
+            Message::Node(NodeMessage::Forward(it)) if self.must_hold(from, &it) => {
+                self.hold(from, it, bytes, now);
+            }
             Message::Node(message) => self.step_peer_message(from, message, now)?,
             Message::Cache(report) if self.peers.is_member(from) => {
                 adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);

@@ -12,12 +12,12 @@ mod proposals;
 pub(super) mod scripts;
 mod undo;
 
-use crate::kv::{Answer, FailureCode, QueuesChange, Request};
+use crate::kv::{Answer, FailureCode, QueuesChange, ReadOp, Request};
 use crate::node::answers::failure;
 use crate::node::checks::Checked;
 use crate::node::long_outcomes;
 use crate::node::{
-    Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
+    Feature, Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
 };
 use crate::raft::{NodeId, QUEUED_BYTES_MAX};
 
@@ -45,7 +45,7 @@ impl Node {
         if !request.is_write() || matches!(request, Request::Member(_)) {
             return self.scripts.defers_writes && self.due_keys_of(request).is_some();
         }
-        self.scripts.defers_writes || self.awaits_pending_writes(builds)
+        self.scripts.defers_writes || self.is_space_in_doubt(builds)
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
@@ -124,6 +124,19 @@ impl Node {
         request.origin = Origin::Peer { node: from, id, client, bytes, users, term };
         *self.forwarded.entry(from).or_default() += bytes as usize;
         self.enqueue(request, &checked);
+    }
+
+    /// Whether only one client of the peer would notice if this had to wait. The peer's own messages
+    /// concern all its clients and have short answers, so they pass the requests that wait.
+    pub(crate) fn may_delay(&self, from: NodeId, forward: &Forward) -> bool {
+        let ForwardBody::Submission(submission) = &forward.body else { return false };
+        let names_due_keys = forward.client == 0
+            && self.peer_has(from, Feature::NamedClients)
+            && matches!(
+                submission.request(),
+                Some(Request::Read(ReadOp::Versions(_) | ReadOp::RandomKey))
+            );
+        !names_due_keys
     }
 
     /// The approximate bytes of the unanswered requests that this peer has forwarded, and of their

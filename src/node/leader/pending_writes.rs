@@ -5,8 +5,9 @@ use crate::node::Origin;
 use crate::node::in_order::InOrder;
 use crate::raft::{Index, Term};
 
-/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. Near the limit, writes
-/// wait outside the log, where their clients take turns (`scripts.rs`). Beyond it they are refused.
+/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, writes are
+/// refused as not done. Otherwise the last of them would be answered too late, and the log in memory
+/// would grow.
 pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
 
 #[derive(Debug)]

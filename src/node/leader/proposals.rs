@@ -91,7 +91,7 @@ impl Node {
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             };
         }
-        if let Err(failure) = self.check_needs(needs, checked.is_of_script) {
+        if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }
         let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_for(checked) };
@@ -180,15 +180,14 @@ impl Node {
         }
     }
 
-    /// Whether an entry with these needs may be proposed. A script has done its work once already, so
-    /// scripts cannot come much faster than they are applied.
-    fn check_needs(&self, needs: Needs, is_of_script: bool) -> Result<(), Failure> {
+    /// Whether an entry with these needs may be proposed.
+    fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
         if needs.work > ENTRY_WORK_MAX && !self.allows_large_requests() {
             let message = "the command would keep all others waiting for too long: nothing was done, \
                            send smaller ones";
             return Err(failure(FailureCode::TooLarge, message.to_string()));
         }
-        if !is_of_script && self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX {
+        if self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX {
             let what = "the writes before this one take too long already";
             return Err(overloaded(what.to_string()));
         }

@@ -9,14 +9,12 @@
 //! clients of an older peer count as one. Other sources go on.
 //!
 //! The leader defers the writes of all sources, in the same lanes, only while the log has to be applied:
-//! because a script cannot do without that, because nothing else can tell whether the store is full, or
-//! because it has much work already.
+//! because a script cannot do without that, or because nothing else can tell whether the store is full.
 
 use crate::kv::collections::Collection;
 use crate::kv::redis::Recording;
-use crate::kv::{Answer, Command, ENTRY_WORK_MAX, EntryKind, Outcome, Request, STEP_ANSWER_BYTES};
+use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES};
 use crate::node::answers::overloaded;
-use crate::node::leader::pending_writes::PENDING_WORK_MAX;
 use crate::node::leader::proposals::Caller;
 use crate::node::memory::growth::{counted_bytes, grows};
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
@@ -311,16 +309,9 @@ impl Node {
         self.store_reaches(|limit| limit)
     }
 
-    /// Whether the next write waits until some of the proposed ones are applied.
-    #[inline]
-    pub(in crate::node) fn awaits_pending_writes(&self, for_builder: bool) -> bool {
-        self.is_space_in_doubt(for_builder)
-            || (self.writes.work() > PENDING_WORK_MAX - ENTRY_WORK_MAX && self.scripts.is_enabled)
-    }
-
     /// Whether the store is full only if the proposed writes add as much as they may at most.
     #[inline]
-    fn is_space_in_doubt(&self, for_builder: bool) -> bool {
+    pub(crate) fn is_space_in_doubt(&self, for_builder: bool) -> bool {
         let factor = if for_builder { RESULT_FACTOR } else { 1 };
         let doubtful = self.writes.doubtful_bytes().saturating_mul(factor);
         doubtful > 0
@@ -417,7 +408,7 @@ impl Node {
         let ScriptRouting { lanes, unplaced, .. } = &self.scripts;
         lanes.iter().any(|(source, lane)| {
             let builds = lane.front().is_some_and(|it| it.builds);
-            !unplaced.contains_key(source) && !self.awaits_pending_writes(builds)
+            !unplaced.contains_key(source) && !self.is_space_in_doubt(builds)
         })
     }
 
@@ -471,13 +462,14 @@ impl Node {
         if self.scripts.follows_lane(&queued.request) {
             return Some(queued);
         }
-        let is_write = queued.request.submission.request().is_some_and(Request::is_write);
-        if is_write && !is_overdue && self.awaits_pending_writes(queued.builds) {
+        let is_in_doubt = queued.request.submission.request().is_some_and(Request::is_write)
+            && self.is_space_in_doubt(queued.builds);
+        if is_in_doubt && !is_overdue {
             self.defer_writes();
             return Some(queued);
         }
         let mut held = queued.request;
-        let checked = if self.is_space_in_doubt(queued.builds) && may_grow(&held.submission) {
+        let checked = if is_in_doubt && may_grow(&held.submission) {
             Err(overloaded("the writes before this one may fill the store".to_owned()))
         } else {
             self.check_or_lower(&mut held)

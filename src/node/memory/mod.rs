@@ -689,23 +689,6 @@ mod tests {
         assert_eq!(node.machine().store().key_count(), 31);
     }
 
-    #[test]
-    fn removals_that_may_be_much_work_wait_for_earlier_ones() {
-        let mut node = leader_at_level_10();
-        node.enable_scripts();
-        send_many(&mut node, 100, |_| format!("rpush jobs{}", " job".repeat(1000)));
-        send_many(&mut node, 100, |_| format!("rpush jobs {}", "x".repeat(100_000)));
-        finish(&mut node);
-        let before = node.machine().applied();
-        send_many(&mut node, 3000, |_| "lrem jobs 1 job".to_owned());
-        assert!(node.has_lanes());
-        while node.has_lanes() {
-            node.release_writes();
-            finish(&mut node);
-        }
-        assert_eq!(node.machine().applied() - before, 3000);
-    }
-
     fn leader_at_level_10() -> crate::node::Node {
         let mut node = leader();
         let level = crate::kv::MemberRequest::Level { level: crate::kv::LEVEL_10 };

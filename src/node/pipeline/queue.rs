@@ -450,9 +450,11 @@ impl Pipeline {
     /// `working` leader, and all behind them.
     pub fn renew_deadlines(&mut self, from: u64, working: Option<Leadership>, deadline_ticks: u64) {
         let is_renewed = |slot: &Slot| {
+            let is_at_leader = matches!(&slot.state, State::Sent(it)
+                if Some(it.to) == working && it.logged.is_none());
             (slot.arrival >= from && slot.has_left())
-                || matches!(slot.state, State::Sent(Attempt { to, trace: Trace::Envelope, logged: None })
-                    if Some(to) == working)
+                || (is_at_leader
+                    && matches!(slot.submission.request(), None | Some(Request::Write { .. })))
         };
         for slot in self.slots.iter_mut().skip_while(|it| !is_renewed(it)) {
             slot.deadline_ticks = deadline_ticks;

@@ -269,8 +269,8 @@ impl Pipelines {
     /// Once a tick. A request's time begins again whenever the work before it advances, so a backlog may
     /// take any time. That work is the writes that came earlier, or the log if the node `is_busy`.
     ///
-    /// A leader's clients take turns, so a write may also wait there for later ones. That is the leader's
-    /// to judge for as long as `applied` shows that it commits entries.
+    /// A leader's clients take turns, so a write may also wait there for later ones. The leader decides
+    /// on its timeout for as long as `applied` shows that entries are committed.
     pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool, applied: Index) {
         let has_advanced = std::mem::replace(&mut self.applied_at_tick, applied) < applied;
         let working = match self.route {

@@ -41,6 +41,8 @@ const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
 const CALLS_PART: usize = 2;
 /// The part for other nodes' clients.
 const PEERS_PART: usize = 4;
+/// A leader has a write in its inbox, in its log, and on the way to its disk and its followers.
+const REQUEST_COPIES: usize = 4;
 /// A node that is no member is not closed for holding less than this when peers hold too much.
 const STRANGER_BYTES: usize = 256 * 1024;
 /// Memory is short from this part below the limit on.
@@ -200,7 +202,6 @@ impl Buffers {
 impl Admission {
     /// Connections may keep `held_bytes`, and `free_bytes` more would keep the process within its limit.
     pub fn share_memory(&mut self, config: &Config, held_bytes: usize, free_bytes: usize) {
-        self.request_state_max = self.under_way_max + (free_bytes / 2).min(SHORT_PIPELINES_BYTES);
         let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(BUFFERS_BYTES_MIN));
         if config.buffers_borrow_memory() {
             (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);
@@ -208,6 +209,13 @@ impl Admission {
         } else {
             memory.max = max.min(config.buffers_bytes_max);
         }
+    }
+
+    /// The requests of all `members` meet at the leader, which has about as many `free_bytes`.
+    pub fn limit_requests(&mut self, config: &Config, free_bytes: usize, members: usize) {
+        let usual = config.under_way_bytes_max();
+        self.under_way_max = (free_bytes / REQUEST_COPIES / members.max(1)).clamp(usual / 4, usual);
+        self.request_state_max = usual + (free_bytes / 2).min(SHORT_PIPELINES_BYTES);
     }
 
     /// How many bytes more connections may hold.

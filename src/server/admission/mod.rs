@@ -7,14 +7,12 @@
 //!   [`stalled`].
 //!
 //! [`memory`] and [`reply_backlog`] say what happens when all clients together have this node keep
-//! too much. [`uploads`] makes long messages of etcd's clients take turns, and [`forwards`] pauses the
-//! clients of other nodes.
+//! too much. [`uploads`] makes long messages of etcd's clients take turns.
 //!
 //! Admission sees a connection only as a [`Load`]. It never looks into a handler.
 
 pub(crate) mod allocator;
 pub mod fair_queue;
-mod forwards;
 pub mod greediest;
 pub mod history;
 pub mod memory;
@@ -31,7 +29,6 @@ use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
 use crate::protocol::binary::hello::Refused;
 use fair_queue::{Cost, FairQueue};
-use forwards::HeldForwards;
 use memory::{Memory, Total};
 use reply_backlog::ReplyBacklog;
 use session_rate::SessionRate;
@@ -94,13 +91,14 @@ pub struct Admission {
     pub memory: Memory,
     pub backlog: ReplyBacklog,
     pub uploads: UploadBudget,
-    pub(crate) forwards: HeldForwards,
     /// Bytes of all requests under way, with their expected answers.
     pub under_way: Total,
     /// What this node keeps for them besides, which for short requests is far more.
     pub(crate) request_state: Total,
-    /// The limit of `under_way`. With as much `request_state`, pipelines have to be short.
+    /// The limit of `under_way`. It follows the free memory.
     under_way_max: usize,
+    /// With so much `request_state`, pipelines have to be short.
+    long_pipelines_max: usize,
     /// With so much `request_state`, all clients wait. It follows the free memory.
     request_state_max: usize,
     longest_request_bytes: usize,
@@ -119,10 +117,10 @@ impl Admission {
             memory: Memory::new(config),
             backlog: ReplyBacklog::new(config),
             uploads: UploadBudget::new(config),
-            forwards: HeldForwards::new(config.under_way_bytes_max()),
             under_way: Total::default(),
             request_state: Total::default(),
             under_way_max: config.under_way_bytes_max(),
+            long_pipelines_max: config.under_way_bytes_max(),
             request_state_max: config.under_way_bytes_max() + SHORT_PIPELINES_BYTES,
             longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,

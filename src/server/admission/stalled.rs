@@ -174,7 +174,7 @@ impl Admission {
 
     #[inline]
     fn has_many_requests(&self, divisor: usize) -> bool {
-        self.request_state.get() >= self.under_way_max / divisor
+        self.request_state.get() >= self.long_pipelines_max / divisor
     }
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.

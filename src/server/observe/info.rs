@@ -193,10 +193,10 @@ impl View<'_> {
 
     /// What all connections make this node keep.
     pub fn buffers(&self) -> Buffers {
-        let Admission { backlog, memory, under_way, forwards, .. } = self.admission;
+        let Admission { backlog, memory, under_way, .. } = self.admission;
         let for_peers = self.peers.forwarding_bytes_of_all()
             + self.node.forwarded_bytes_of_all()
-            + forwards.bytes();
+            + self.peers.held.bytes();
         Buffers {
             connections: self.net.connections_known() * CONNECTION_BYTES,
             clients: self.net.clients_held() + memory.calls.get(),

@@ -11,6 +11,7 @@ mod certificates;
 mod durability;
 pub mod forward_queue;
 pub mod handshake;
+mod held_forwards;
 mod link;
 mod logins;
 pub mod long_turns;
@@ -110,6 +111,7 @@ pub struct Peers {
     hangs_ticks: u64,
     /// Requests that were to be passed on, and never will be.
     not_sent: Vec<u64>,
+    pub(crate) held: held_forwards::HeldForwards,
     /// A [`forward_queue`] may have something.
     has_queued: bool,
     /// A member has not been told all changed numbers of subscribers.
@@ -183,6 +185,7 @@ impl Peers {
             raft_bytes_max: raft_bytes_max(config),
             raft_bytes_of_all_max: config.buffers_bytes_max / RAFT_PART,
             pass_on_within: config.request_timeout * 3 / 4,
+            held: held_forwards::HeldForwards::new(config.under_way_bytes_max()),
             hangs_ticks: config.ticks(HANGS),
             not_sent: Vec::new(),
             has_queued: false,

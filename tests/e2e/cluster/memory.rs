@@ -3,6 +3,7 @@
 
 use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition};
+use crate::support::resp::Resp;
 use raftkv::kv::{Answer, FailureCode, Request};
 use raftkv::node::PeerMessage;
 use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
@@ -112,6 +113,27 @@ fn a_followers_clients_wait_for_the_leader_and_never_cost_it_its_connection() {
         assert!(!log.contains("is disconnected"), "{log}");
     }
     assert_eq!(field(&cluster, leader, "raft_term"), term, "no election");
+}
+
+#[test]
+fn an_overloaded_node_refuses_no_worker_of_a_queue() {
+    const WORKERS: usize = 600;
+    let cluster = Cluster::start(1, &[]);
+    let node = cluster.await_leader();
+    let pops = ["LPOP jobs", "RPOPLPUSH jobs active", "EVAL return(redis.call('lpop','jobs')) 0"]
+        .repeat(4);
+    let push = format!("RPUSH jobs{}", format!(" {:010000}", 0).repeat(3));
+    let mut workers: Vec<_> = (0..WORKERS).map(|_| Resp::connect(&cluster, node)).collect();
+    for worker in &mut workers {
+        worker.pipeline(&[push.as_str(); 4]);
+    }
+    workers.iter_mut().for_each(|it| it.send_at_once(&pops));
+    for worker in &mut workers {
+        for pop in &pops {
+            let job = worker.hear();
+            assert_eq!(job.len(), 10_000, "{pop}: {job}");
+        }
+    }
 }
 
 /// The follower asks for very much and reads nothing, as if its machine were too slow.

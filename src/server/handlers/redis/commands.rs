@@ -195,7 +195,7 @@ impl RedisHandler {
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
         }
-        if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
+        if context.admission.is_late() && self.may_be_shed(call.row, &action) {
             self.consume_command(context, words, Some(call.command));
             context.shared.counts.commands.of(call.row).rejected += 1;
             self.surveys = None;
@@ -222,6 +222,19 @@ impl RedisHandler {
             self.info.end_caching();
         }
         step
+    }
+
+    /// Whether an overloaded node may refuse it. What costs the store nothing is always answered, and so
+    /// is what may drain a backlog.
+    fn may_be_shed(&self, row: &Row, action: &Action) -> bool {
+        let drains = (row.has(Flag::Write) && !row.has(Flag::DenyOom))
+            || matches!(row.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush");
+        match action {
+            Action::Store { .. } | Action::Edit(_) | Action::Scan { .. } => {
+                !drains && !self.collected.is_queueing()
+            }
+            Action::Script(_) | Action::Transaction(_) | Action::Local(_) => false,
+        }
     }
 
     /// `None`: the command is queued or executed as usual.
@@ -624,14 +637,6 @@ fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> 
 /// How many other nodes have everything that is committed: the rest of a majority.
 pub(super) fn sure_replicas(node: &Node) -> u32 {
     (node.raft().membership().voter_count() / 2) as u32
-}
-
-/// Whether an overloaded node may refuse it. What costs the store nothing is always answered.
-fn may_be_shed(action: &Action) -> bool {
-    match action {
-        Action::Store { .. } | Action::Edit(_) | Action::Script(_) | Action::Scan { .. } => true,
-        Action::Transaction(_) | Action::Local(_) => false,
-    }
 }
 
 fn put_time(out: &mut Vec<u8>, correction_ms: i64) {

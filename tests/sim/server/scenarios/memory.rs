@@ -134,3 +134,26 @@ fn builders_take_turns_for_longer_than_the_timeout() {
     clients.iter_mut().for_each(|it| assert_eq!(it.hear(), ":2"));
     assert!(unix_time() - began > Duration::from_secs(3));
 }
+
+#[test]
+fn reads_and_timeouts_at_a_follower_pass_the_writes_that_wait_at_the_leader() {
+    let cluster = Cluster::start(3, &["--memory-limit", "128MiB"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let connect = |after: usize| Resp::connect(&cluster, (leader + after) % 3);
+    let [mut reader, mut waiter] = [1, 1].map(connect);
+    let mut workers: Vec<_> = (0..300).map(|it| connect(1 + it % 2)).collect();
+    for job in 0..300 {
+        reader.ask(&format!("RPUSH jobs {job:050000}"));
+    }
+    reader.expect(&[("RPUSH ids 1 2", ":2"), ("SET due 1 PX 500", "+OK")]);
+    cluster.set_latency(Duration::from_millis(20));
+    let began = unix_time();
+    waiter.send_line("BLPOP empty 0.5");
+    workers.iter_mut().for_each(|it| it.send_at_once(&["SORT ids GET v* STORE top", "LPOP jobs"]));
+    await_condition("the key to expire", || reader.ask("EXISTS due") == ":0");
+    assert!(!waiter.hear().starts_with('-'));
+    assert!(unix_time() - began < Duration::from_secs(1));
+    for worker in &mut workers {
+        assert_eq!((worker.hear().as_str(), worker.hear().len()), (":2", 50_000));
+    }
+}

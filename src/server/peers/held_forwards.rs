@@ -4,7 +4,7 @@
 //! its connection. So its requests wait here, as they might have in the network. They stay in flight at
 //! that peer, which therefore stops reading from its own clients.
 
-use crate::protocol::binary::message::Message;
+use crate::node::Forward;
 use crate::raft::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +19,7 @@ pub(crate) struct HeldForwards {
 #[derive(Debug, Default)]
 struct Queue {
     /// Each with its part of `bytes`.
-    messages: VecDeque<(Message, usize)>,
+    requests: VecDeque<(Forward, usize)>,
     bytes: usize,
 }
 
@@ -42,12 +42,12 @@ impl HeldForwards {
         self.queues.values().map(|queue| queue.bytes).sum()
     }
 
-    pub fn push(&mut self, peer: NodeId, message: Message, frame_bytes: usize) {
+    pub fn push(&mut self, peer: NodeId, forward: Forward, frame_bytes: usize) {
         // The request with which a peer crosses its own limit may have any length.
-        let bytes = size_of::<Message>() + frame_bytes.min(self.under_way_max / 2);
+        let bytes = size_of::<Forward>() + frame_bytes.min(self.under_way_max / 2);
         let queue = self.queues.entry(peer).or_default();
         queue.bytes += bytes;
-        queue.messages.push_back((message, bytes));
+        queue.requests.push_back((forward, bytes));
     }
 
     /// Whether the peer has sent far more than a node with the same memory limit does.
@@ -55,14 +55,14 @@ impl HeldForwards {
         self.queues.get(&peer).is_some_and(|queue| queue.bytes > 2 * self.under_way_max)
     }
 
-    pub fn pop(&mut self, peer: NodeId) -> Option<Message> {
+    pub fn pop(&mut self, peer: NodeId) -> Option<Forward> {
         let queue = self.queues.get_mut(&peer)?;
-        let (message, bytes) = queue.messages.pop_front()?;
+        let (forward, bytes) = queue.requests.pop_front()?;
         queue.bytes -= bytes;
-        if queue.messages.is_empty() {
+        if queue.requests.is_empty() {
             self.queues.remove(&peer);
         }
-        Some(message)
+        Some(forward)
     }
 
     /// The connection has ended. The peer treats these requests like those that were still on it.
