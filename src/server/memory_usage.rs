@@ -41,7 +41,7 @@ impl<D: Disk> Server<D> {
         let pressure = MemoryReport::Pressure(pressure_bytes.next_multiple_of(PRESSURE_STEP_BYTES));
         peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
-        admission.share_memory(config, kept_bytes, node.free_memory_bytes());
+        admission.share_memory(config, kept_bytes, node.free_memory_bytes(), kernel_bytes);
         let members = node.raft().membership().members.len();
         admission.limit_requests(config, node.free_memory_bytes(), members);
         net.limit_unserved(admission.memory.unserved_bytes_max);

@@ -36,6 +36,7 @@ pub const PEER_BYTES: usize = 4 * 1024;
 /// The part of `--buffers-bytes-max` for what clients have this node keep.
 const KEPT_PART: usize = 8;
 /// What connections may hold however little memory is free, so that a full node serves and drains.
+/// Up to half of it goes to their sockets in the kernel.
 const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
 /// Long messages are refused instead of waiting when the calls of etcd's clients take this part.
 const CALLS_PART: usize = 2;
@@ -201,8 +202,15 @@ impl Buffers {
 
 impl Admission {
     /// Connections may keep `held_bytes`, and `free_bytes` more would keep the process within its limit.
-    pub fn share_memory(&mut self, config: &Config, held_bytes: usize, free_bytes: usize) {
-        let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(BUFFERS_BYTES_MIN));
+    pub fn share_memory(
+        &mut self,
+        config: &Config,
+        held_bytes: usize,
+        free_bytes: usize,
+        kernel_bytes: usize,
+    ) {
+        let least = BUFFERS_BYTES_MIN - kernel_bytes.min(BUFFERS_BYTES_MIN / 2);
+        let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(least));
         if config.buffers_borrow_memory() {
             (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);
             self.backlog.limit(max, (max / 8).min(config.unread_bytes_max / 2));

@@ -12,8 +12,11 @@ use std::ops::Bound;
 /// A client with at most so many bytes to serve and nothing under way goes on, although others have
 /// everything under way that all clients may have.
 const LITTLE_BYTES: usize = 4 * 1024;
-/// Room for such clients beyond the limit, and beyond the long request that has crossed it.
+/// Room for such clients beyond the limit.
 const OVERTAKING_BYTES: usize = 512 * 1024;
+/// A client with so few bytes also passes the long request that has crossed the limit. The state of such
+/// requests takes more than they do, so its limit bounds them.
+const TINY_BYTES: usize = 256;
 /// The unanswered requests of a client without scripts, while all together have very many.
 const SHORT_PIPELINE_MAX: usize = 128;
 /// Stalled clients that a tick looks at.
@@ -30,6 +33,9 @@ pub struct Stalled {
     resumed_last: Option<ConnId>,
     /// At the last look, each client could have only little, because all together had much.
     was_scarce: bool,
+    /// Even the room for overtaking was used up. The answered clients would keep it nearly so,
+    /// and the stalled ones would never resume. So all wait until those do.
+    is_draining: bool,
     /// The last client that [`Admission::next_stalled`] has returned.
     visited: Option<ConnId>,
 }
@@ -81,6 +87,7 @@ impl Admission {
     /// Stops reading from a client until [`Admission::resumable`] returns it.
     pub fn stall(&mut self, conn: ConnId, net: &mut Net) {
         self.stalled.insert(conn);
+        self.stalled.is_draining |= self.under_way.get() >= self.under_way_max + OVERTAKING_BYTES;
         net.pause_reading(conn, true);
     }
 
@@ -128,6 +135,7 @@ impl Admission {
         if self.is_under_way_full(2) {
             return Vec::new();
         }
+        self.stalled.is_draining = false;
         let mut ready = self.stalled.take_changed();
         ready.retain(|conn| {
             let load = load_of(*conn);
@@ -150,12 +158,15 @@ impl Admission {
     /// Whether to take in nothing more from a client for now.
     #[inline]
     pub fn is_full(&self, load: &Load) -> bool {
-        self.has_its_part(load, 1) || (self.is_under_way_full(1) && !self.may_overtake(load))
+        self.has_its_part(load, 1)
+            || (self.stalled.is_draining && load.unread > TINY_BYTES)
+            || (self.is_under_way_full(1) && !self.may_overtake(load))
     }
 
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
-        let room = self.under_way_max + OVERTAKING_BYTES + self.longest_request_bytes;
+        let passed = if load.unread <= TINY_BYTES { self.longest_request_bytes } else { 0 };
+        let room = self.under_way_max + OVERTAKING_BYTES + passed;
         let is_little = load.owed.answers == 0 && load.unread <= LITTLE_BYTES;
         is_little && self.under_way.get() < room && !self.is_exhausted()
     }

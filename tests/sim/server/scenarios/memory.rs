@@ -157,3 +157,21 @@ fn reads_and_timeouts_at_a_follower_pass_the_writes_that_wait_at_the_leader() {
         assert_eq!((worker.hear().as_str(), worker.hear().len()), (":2", 50_000));
     }
 }
+
+#[test]
+fn a_full_follower_forwards_few_requests_at_once_however_many_clients_send_one() {
+    let cluster = Cluster::start(3, &["--memory-limit", "128MiB", "--election", "2s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut workers: Vec<_> = (0..800).map(|_| Resp::connect(&cluster, (leader + 1) % 3)).collect();
+    (0..3).for_each(|it| cluster.machine(it).resident_bytes.set(112 << 20));
+    workers.iter_mut().for_each(|it| it.expect(&[("PING", "+PONG")]));
+    let mut observer = Resp::connect(&cluster, (leader + 1) % 3);
+    cluster.set_latency(Duration::from_millis(100));
+    workers.iter_mut().for_each(|it| it.send_line(&format!("LREM jobs 1 {:03900}", 0)));
+    sleep(Duration::from_millis(100));
+    let info = observer.ask("INFO everything");
+    let bytes = info.lines().find_map(|line| line.strip_prefix("buffers_under_way_bytes:"));
+    let bytes: usize = bytes.expect("it has that field").parse().expect("a number");
+    assert!((500_000..1_500_000).contains(&bytes), "{bytes}");
+    workers.iter_mut().for_each(|it| assert_eq!(it.hear(), ":0"));
+}
