@@ -17,9 +17,12 @@ impl<D: Disk> Server<D> {
 
     #[cold]
     pub(super) fn hold(&mut self, from: NodeId, forward: Forward, bytes: usize, now: Instant) {
-        self.peers.held.push(from, forward, bytes);
+        let in_flight_max = self.config.under_way_bytes_max();
+        // The request with which a peer crosses its own limit may have any length.
+        self.peers.held.push(from, forward, bytes.min(in_flight_max / 2));
         self.release_forwards();
-        while self.peers.held.overflows(from)
+        // A peer with the same memory limit sends far less.
+        while self.peers.held.bytes_of(from) > 2 * in_flight_max
             && let Some(Forward { id, .. }) = self.peers.held.pop(from)
         {
             let message = "more answers wait for the node that forwarded this than it takes; \

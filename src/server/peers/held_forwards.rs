@@ -8,12 +8,10 @@ use crate::node::Forward;
 use crate::raft::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HeldForwards {
     /// No queue is empty.
     queues: BTreeMap<NodeId, Queue>,
-    /// What the clients of one node may have in flight.
-    under_way_max: usize,
 }
 
 #[derive(Debug, Default)]
@@ -24,10 +22,6 @@ struct Queue {
 }
 
 impl HeldForwards {
-    pub fn new(under_way_max: usize) -> Self {
-        HeldForwards { queues: BTreeMap::new(), under_way_max }
-    }
-
     #[inline]
     pub fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.queues.keys().copied()
@@ -43,16 +37,14 @@ impl HeldForwards {
     }
 
     pub fn push(&mut self, peer: NodeId, forward: Forward, frame_bytes: usize) {
-        // The request with which a peer crosses its own limit may have any length.
-        let bytes = size_of::<Forward>() + frame_bytes.min(self.under_way_max / 2);
+        let bytes = size_of::<Forward>() + frame_bytes;
         let queue = self.queues.entry(peer).or_default();
         queue.bytes += bytes;
         queue.requests.push_back((forward, bytes));
     }
 
-    /// Whether the peer has sent far more than a node with the same memory limit does.
-    pub fn overflows(&self, peer: NodeId) -> bool {
-        self.queues.get(&peer).is_some_and(|queue| queue.bytes > 2 * self.under_way_max)
+    pub fn bytes_of(&self, peer: NodeId) -> usize {
+        self.queues.get(&peer).map_or(0, |queue| queue.bytes)
     }
 
     pub fn pop(&mut self, peer: NodeId) -> Option<Forward> {

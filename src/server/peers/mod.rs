@@ -185,7 +185,7 @@ impl Peers {
             raft_bytes_max: raft_bytes_max(config),
             raft_bytes_of_all_max: config.buffers_bytes_max / RAFT_PART,
             pass_on_within: config.request_timeout * 3 / 4,
-            held: held_forwards::HeldForwards::new(config.under_way_bytes_max()),
+            held: held_forwards::HeldForwards::default(),
             hangs_ticks: config.ticks(HANGS),
             not_sent: Vec::new(),
             has_queued: false,
