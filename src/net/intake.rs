@@ -175,6 +175,20 @@ impl Net {
         }
     }
 
+    pub(crate) fn has_grant(&self, conn: ConnId) -> bool {
+        self.known(conn).is_some_and(|it| it.has_turn)
+    }
+
+    /// Like [`Net::pause_reading`], but the client keeps its grant, whose time begins anew. If the grant
+    /// went round, all long requests would grow side by side, and none would complete.
+    pub(crate) fn pause_with_grant(&mut self, conn: ConnId) {
+        let Some(connection) = self.open(conn) else { return };
+        connection.paused = true;
+        if let Some((_, since)) = self.intake.turns.iter_mut().find(|(it, _)| *it == conn) {
+            *since = self.now;
+        }
+    }
+
     /// Clients that were closed because they did not complete their requests while others waited.
     pub fn unserved_closed(&self) -> u64 {
         self.intake.closed
@@ -272,9 +286,10 @@ impl Net {
         turns.retain(|(conn, since)| {
             let now = self.now;
             let Some(connection) = self.get(*conn) else { return false };
-            connection.has_turn &= is_scarce;
-            let is_over = !connection.has_turn;
             let is_stalled = others_wait && now >= *since + timeout;
+            // A paused client is not at fault.
+            connection.has_turn &= is_scarce && !(is_stalled && connection.paused);
+            let is_over = !connection.has_turn;
             if !is_over && is_stalled {
                 self.close_stalled(*conn);
             }

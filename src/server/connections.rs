@@ -74,6 +74,10 @@ impl<D: Disk> Server<D> {
                 let unread = self.unread(conn);
                 self.admission.queue(conn, unread, &mut self.net, now);
             }
+            Pause::Stalled if self.net.has_grant(conn) => {
+                let load = self.handlers.load(conn, self.net.outbox_len(conn), self.unread(conn));
+                self.admission.stall_with_grant(conn, &load, &mut self.net);
+            }
             Pause::Stalled => self.admission.stall(conn, &mut self.net),
             Pause::StalledUntilInput => self.admission.stall_until_input(conn),
             Pause::Refused(refused) => {
@@ -102,7 +106,8 @@ impl<D: Disk> Server<D> {
     fn hear_client(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
-        if !unread.is_empty() && !admission.has_share() {
+        // A client with a grant has waited for that instead.
+        if !unread.is_empty() && !admission.has_share() && !net.has_grant(conn) {
             return Err(Pause::TurnIsOver);
         }
         let is_stopping = self.stopping.is_some();
@@ -150,6 +155,9 @@ impl<D: Disk> Server<D> {
         out.clear();
         handlers.scratch = out;
         net.consume(conn, consumed);
+        if consumed > 0 {
+            admission.give_up_place(conn);
+        }
         if has_spoken {
             net.mark_spoken(conn);
         } else if consumed > 0 && matches!(handler, Handler::Http) {

@@ -12,8 +12,9 @@
 //! and takes nothing from the others.
 //!
 //! If for [`LATE`] no turn has reached every waiting client, the node is overloaded. Then it
-//! rejects requests that have waited that long. As long as every turn reaches all clients, only a
-//! client's own requests keep its last ones waiting. Those are not rejected.
+//! rejects binary requests that have waited that long, because their clients know to repeat them. As
+//! long as every turn reaches all clients, only a client's own requests keep its last ones waiting.
+//! Those are not rejected.
 
 use crate::net::ConnId;
 use std::collections::{BTreeMap, VecDeque};

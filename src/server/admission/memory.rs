@@ -222,7 +222,9 @@ impl Admission {
     /// The requests of all `members` meet at the leader, which has about as many `free_bytes`.
     pub fn limit_requests(&mut self, config: &Config, free_bytes: usize, members: usize) {
         let usual = config.under_way_bytes_max();
-        self.under_way_max = (free_bytes / REQUEST_COPIES / members.max(1)).clamp(usual / 4, usual);
+        let share = free_bytes / REQUEST_COPIES / members.max(1);
+        self.in_flight.limit(share.clamp(usual / 4, usual));
+        self.long_pipelines_max = usual;
         self.request_state_max = usual + (free_bytes / 2).min(SHORT_PIPELINES_BYTES);
     }
 

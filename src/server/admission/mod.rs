@@ -15,6 +15,7 @@ pub(crate) mod allocator;
 pub mod fair_queue;
 pub mod greediest;
 pub mod history;
+pub(crate) mod in_flight;
 pub mod memory;
 pub mod open_files;
 pub mod reply_backlog;
@@ -29,11 +30,13 @@ use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
 use crate::protocol::binary::hello::Refused;
 use fair_queue::{Cost, FairQueue};
+use in_flight::InFlight;
 use memory::{Memory, Total};
 use reply_backlog::ReplyBacklog;
 use session_rate::SessionRate;
 use stalled::Stalled;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::time::Instant;
 use uploads::UploadBudget;
 
@@ -91,17 +94,13 @@ pub struct Admission {
     pub memory: Memory,
     pub backlog: ReplyBacklog,
     pub uploads: UploadBudget,
-    /// Bytes of all requests under way, with their expected answers.
-    pub under_way: Total,
-    /// What this node keeps for them besides, which for short requests is far more.
+    pub(crate) in_flight: Rc<InFlight>,
+    /// What this node keeps for those requests besides, which for short ones is far more.
     pub(crate) request_state: Total,
-    /// The limit of `under_way`. It follows the free memory.
-    under_way_max: usize,
     /// With so much `request_state`, pipelines have to be short.
     long_pipelines_max: usize,
     /// With so much `request_state`, all clients wait. It follows the free memory.
     request_state_max: usize,
-    longest_request_bytes: usize,
     /// Requests that were rejected because they had waited too long.
     pub late: u64,
     sessions: SessionRate,
@@ -111,18 +110,17 @@ pub struct Admission {
 
 impl Admission {
     pub fn new(config: &Config) -> Self {
+        let longest_value_bytes = config.limits.value_bytes_max as usize;
         Admission {
             queue: FairQueue::default(),
             stalled: Stalled::default(),
             memory: Memory::new(config),
             backlog: ReplyBacklog::new(config),
             uploads: UploadBudget::new(config),
-            under_way: Total::default(),
+            in_flight: Rc::new(InFlight::new(config.under_way_bytes_max(), longest_value_bytes)),
             request_state: Total::default(),
-            under_way_max: config.under_way_bytes_max(),
             long_pipelines_max: config.under_way_bytes_max(),
             request_state_max: config.under_way_bytes_max() + SHORT_PIPELINES_BYTES,
-            longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,
             sessions: SessionRate::new(host::now()),
             clients_max: config.connections_max,
@@ -239,6 +237,7 @@ impl Admission {
 
     pub fn forget(&mut self, conn: ConnId) {
         self.stalled.remove(conn);
+        self.give_up_place(conn);
         self.queue.forget(conn);
     }
 }

@@ -6,17 +6,10 @@
 
 use super::{Admission, Load};
 use crate::net::{ConnId, Net};
-use std::collections::BTreeSet;
+use crate::util::sorting;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// A client with at most so many bytes to serve and nothing under way goes on, although others have
-/// everything under way that all clients may have.
-const LITTLE_BYTES: usize = 4 * 1024;
-/// Room for such clients beyond the limit.
-const OVERTAKING_BYTES: usize = 512 * 1024;
-/// A client with so few bytes also passes the long request that has crossed the limit. The state of such
-/// requests takes more than they do, so its limit bounds them.
-const TINY_BYTES: usize = 256;
 /// The unanswered requests of a client without scripts, while all together have very many.
 const SHORT_PIPELINE_MAX: usize = 128;
 /// Stalled clients that a tick looks at.
@@ -29,13 +22,12 @@ pub struct Stalled {
     until_input: BTreeSet<ConnId>,
     /// Those that may be able to go on.
     changed: BTreeSet<ConnId>,
-    /// The client that was resumed last. The next one comes after it.
-    resumed_last: Option<ConnId>,
+    /// The order in which they go on. A client keeps its place until it is served, because it may be
+    /// resumed, wait for its share of a turn, and then find the room taken.
+    places: BTreeMap<ConnId, u64>,
+    last_place: u64,
     /// At the last look, each client could have only little, because all together had much.
     was_scarce: bool,
-    /// Even the room for overtaking was used up. The answered clients would keep it nearly so,
-    /// and the stalled ones would never resume. So all wait until those do.
-    is_draining: bool,
     /// The last client that [`Admission::next_stalled`] has returned.
     visited: Option<ConnId>,
 }
@@ -44,6 +36,8 @@ impl Stalled {
     fn insert(&mut self, conn: ConnId) {
         self.all.insert(conn);
         self.changed.insert(conn);
+        self.last_place += 1;
+        self.places.entry(conn).or_insert(self.last_place);
     }
 
     pub fn remove(&mut self, conn: ConnId) {
@@ -71,15 +65,10 @@ impl Stalled {
     }
 
     fn take_changed(&mut self) -> Vec<ConnId> {
-        let mut changed: Vec<ConnId> = std::mem::take(&mut self.changed).into_iter().collect();
-        let had_their_turn = changed.partition_point(|conn| Some(*conn) <= self.resumed_last);
-        changed.rotate_left(had_their_turn);
-        changed
-    }
-
-    fn resumed(&mut self, conn: ConnId) {
-        self.remove(conn);
-        self.resumed_last = Some(conn);
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        let mut changed = Vec::from_iter(changed.map(|conn| (self.places.get(&conn), conn)));
+        sorting::sort_by_key(&mut changed, |(place, _)| *place);
+        changed.iter().map(|(_, conn)| *conn).collect()
     }
 }
 
@@ -87,8 +76,18 @@ impl Admission {
     /// Stops reading from a client until [`Admission::resumable`] returns it.
     pub fn stall(&mut self, conn: ConnId, net: &mut Net) {
         self.stalled.insert(conn);
-        self.stalled.is_draining |= self.under_way.get() >= self.under_way_max + OVERTAKING_BYTES;
         net.pause_reading(conn, true);
+    }
+
+    /// Like [`Admission::stall`], for a client that has a grant for a long request (`net/intake.rs`).
+    /// Others wait for that grant, so it goes on first, unless it waits for something of its own.
+    pub fn stall_with_grant(&mut self, conn: ConnId, load: &Load, net: &mut Net) {
+        if !self.is_in_flight_full() || load.is_blocked || self.has_its_part(load, 2) {
+            return self.stall(conn, net);
+        }
+        self.stalled.places.insert(conn, 0);
+        self.stalled.insert(conn);
+        net.pause_with_grant(conn);
     }
 
     /// Like [`Admission::stall`], but the client is also served again when it sends more.
@@ -114,6 +113,14 @@ impl Admission {
         is_resumed
     }
 
+    /// A client that is not stalled has been served, or has gone.
+    #[inline]
+    pub fn give_up_place(&mut self, conn: ConnId) {
+        if !self.stalled.places.is_empty() {
+            self.stalled.places.remove(&conn);
+        }
+    }
+
     /// Some stalled clients. Repeated calls go round all of them.
     pub fn next_stalled(&mut self) -> Vec<ConnId> {
         let after = self.stalled.visited.map_or(Bound::Unbounded, Bound::Excluded);
@@ -132,10 +139,9 @@ impl Admission {
     /// Stalled clients that may go on, in turns: the first few may use up what is left for all.
     pub fn resumable(&mut self, load_of: impl Fn(ConnId) -> Load) -> Vec<ConnId> {
         self.stalled.note_scarcity(self.is_backlog_scarce() || self.has_many_requests(2));
-        if self.is_under_way_full(2) {
+        if self.is_exhausted() || !self.in_flight.reopen() {
             return Vec::new();
         }
-        self.stalled.is_draining = false;
         let mut ready = self.stalled.take_changed();
         ready.retain(|conn| {
             let load = load_of(*conn);
@@ -146,11 +152,11 @@ impl Admission {
 
     /// Reads from a stalled client again, if there is still room for its requests.
     pub fn resume(&mut self, conn: ConnId, net: &mut Net) -> bool {
-        if self.is_under_way_full(1) {
+        if self.is_in_flight_full() {
             self.stalled.note(conn);
             return false;
         }
-        self.stalled.resumed(conn);
+        self.stalled.remove(conn);
         net.pause_reading(conn, false);
         true
     }
@@ -158,17 +164,12 @@ impl Admission {
     /// Whether to take in nothing more from a client for now.
     #[inline]
     pub fn is_full(&self, load: &Load) -> bool {
-        self.has_its_part(load, 1)
-            || (self.stalled.is_draining && load.unread > TINY_BYTES)
-            || (self.is_under_way_full(1) && !self.may_overtake(load))
+        self.has_its_part(load, 1) || (self.is_in_flight_full() && !self.may_overtake(load))
     }
 
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
-        let passed = if load.unread <= TINY_BYTES { self.longest_request_bytes } else { 0 };
-        let room = self.under_way_max + OVERTAKING_BYTES + passed;
-        let is_little = load.owed.answers == 0 && load.unread <= LITTLE_BYTES;
-        is_little && self.under_way.get() < room && !self.is_exhausted()
+        load.owed.answers == 0 && self.in_flight.may_overtake(load.unread) && !self.is_exhausted()
     }
 
     /// Whether a client has at least one `divisor`th of what it may have unread or unanswered.
@@ -188,9 +189,10 @@ impl Admission {
         self.request_state.get() >= self.long_pipelines_max / divisor
     }
 
-    /// Whether all clients have at least one `divisor`th under way of what they may have together.
-    pub fn is_under_way_full(&self, divisor: usize) -> bool {
-        self.under_way.get() >= self.under_way_max.div_ceil(divisor) || self.is_exhausted()
+    /// Whether all clients together have as much in flight as they may.
+    #[inline]
+    pub fn is_in_flight_full(&self) -> bool {
+        self.in_flight.is_closed() || self.is_exhausted()
     }
 
     #[inline]
@@ -238,9 +240,12 @@ mod tests {
     }
 
     #[test]
-    fn they_take_turns() {
-        let mut stalled = stalled(&[1, 2, 3, 4]);
-        stalled.resumed(ConnId::for_test(2));
-        assert_eq!(stalled.take_changed(), conns(&[3, 4, 1]));
+    fn the_client_that_has_waited_longest_goes_on_first_even_if_it_was_resumed_in_vain() {
+        let mut stalled = stalled(&[3, 1, 2]);
+        assert_eq!(stalled.take_changed(), conns(&[3, 1, 2]));
+        conns(&[3, 1, 2]).into_iter().for_each(|conn| stalled.remove(conn));
+        stalled.places.remove(&ConnId::for_test(3));
+        conns(&[3, 4, 2, 1]).into_iter().for_each(|conn| stalled.insert(conn));
+        assert_eq!(stalled.take_changed(), conns(&[1, 2, 3, 4]));
     }
 }

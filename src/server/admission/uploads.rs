@@ -49,7 +49,8 @@ impl Admission {
         let granted = self.uploads.granted.get();
         granted == 0
             || (granted + bytes <= self.uploads.granted_bytes_max
-                && !self.is_under_way_full(2)
+                && self.in_flight.is_half_free()
+                && !self.is_in_flight_full()
                 && !self.memory.is_short())
     }
 }

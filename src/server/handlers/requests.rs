@@ -11,9 +11,11 @@ use crate::net::ConnId;
 use crate::node::{Node, RequestKind, Routing, SCRIPT_STATE_BYTES, Sequence, Submission, Ticket};
 use crate::protocol::redis;
 use crate::server::admission::Admission;
-use crate::server::admission::memory::{Charge, Total};
+use crate::server::admission::in_flight::{InFlight, Lane};
+use crate::server::admission::memory::Charge;
 use slab::Slab;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Instant;
 
 /// A write whose work is more than this pays for its work, others for their bytes alone.
@@ -50,6 +52,7 @@ pub struct Asked {
     answer_bytes: usize,
     request_bytes: usize,
     state_bytes: u16,
+    lane: Lane,
 }
 
 /// The place of the answer on its connection.
@@ -91,8 +94,7 @@ pub struct Requests {
     deferred: BTreeMap<Ticket, DeferredRequest>,
     /// Expected bytes of all answers.
     pub awaited_bytes: usize,
-    /// Bytes of all requests, with their expected answers.
-    in_flight: Total,
+    in_flight: Rc<InFlight>,
     /// See [`Admission::request_state`].
     state: Charge,
     /// Work of all commands that cost more than their bytes. It only grows.
@@ -103,7 +105,7 @@ impl Requests {
     pub fn new(admission: &Admission) -> Self {
         let (asked, deferred) = (Slab::new(), BTreeMap::new());
         let (in_flight, state) =
-            (admission.under_way.clone(), Charge::new(&admission.request_state));
+            (admission.in_flight.clone(), Charge::new(&admission.request_state));
         Requests { asked, deferred, awaited_bytes: 0, in_flight, state, work: 0 }
     }
 
@@ -158,6 +160,7 @@ impl Requests {
             answer_bytes: 0,
             request_bytes,
             state_bytes,
+            lane: Lane::InTurn,
         });
         let answer_bytes = ANSWER_BYTES
             + match submission {
@@ -168,9 +171,10 @@ impl Requests {
             };
         let work = node.checked_work().wrapping_sub(checked_work);
         self.work += if work > HEAVY_WORK { work } else { 0 };
-        self.asked[ticket].answer_bytes = answer_bytes;
+        let asked = &mut self.asked[ticket];
+        asked.answer_bytes = answer_bytes;
+        asked.lane = self.in_flight.add(request_bytes + answer_bytes);
         self.awaited_bytes += answer_bytes;
-        self.in_flight.set(self.in_flight.get() + request_bytes + answer_bytes);
         request_bytes + answer_bytes
     }
 
@@ -183,6 +187,7 @@ impl Requests {
             answer_bytes: 0,
             request_bytes: 0,
             state_bytes: 0,
+            lane: Lane::InTurn,
         }) as Ticket
     }
 
@@ -213,7 +218,7 @@ impl Requests {
     pub fn take(&mut self, ticket: Ticket) -> Asked {
         let asked = self.asked.remove(usize::try_from(ticket).expect("tickets are slab keys"));
         self.awaited_bytes -= asked.answer_bytes;
-        self.in_flight.set(self.in_flight.get() - asked.bytes());
+        self.in_flight.remove(asked.lane, asked.bytes());
         self.state.take(asked.state_bytes.into());
         asked
     }

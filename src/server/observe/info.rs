@@ -193,7 +193,7 @@ impl View<'_> {
 
     /// What all connections make this node keep.
     pub fn buffers(&self) -> Buffers {
-        let Admission { backlog, memory, under_way, .. } = self.admission;
+        let Admission { backlog, memory, in_flight, .. } = self.admission;
         let for_peers = self.peers.forwarding_bytes_of_all()
             + self.node.forwarded_bytes_of_all()
             + self.peers.held.bytes();
@@ -202,7 +202,7 @@ impl View<'_> {
             clients: self.net.clients_held() + memory.calls.get(),
             replies: backlog.held.get(),
             kept: memory.kept.get(),
-            under_way: under_way.get(),
+            under_way: in_flight.bytes(),
             peers: self.net.peers_held() + self.peers.known() * PEER_BYTES + for_peers,
         }
     }

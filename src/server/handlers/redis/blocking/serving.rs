@@ -233,7 +233,7 @@ impl Serving<'_> {
             Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
         });
         checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;
-        blocking.is_paused |= what != Try::Park && self.admission.is_under_way_full(1);
+        blocking.is_paused |= what != Try::Park && self.admission.is_in_flight_full();
         blocking.send((id, what), client, (self.node, requests), self.now);
         Ok(())
     }
