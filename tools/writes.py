@@ -4,7 +4,8 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines of scripts and of pops drain one.
+and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
+and more clients than a node has memory for.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -17,10 +18,12 @@ import argparse
 import functools
 import itertools
 import math
+import resource
 import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from enum import Enum
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -136,6 +139,11 @@ SCATTERED = {
     "list": ("RPUSH key [{member}]", "LSET key {n} {member}" + "v" * 30),
     "small sets": ("EVAL {add_sets} 0 {step}", "SADD s{step} 512"),
 }
+
+# Each pair adds members, and removes all of them with one request of 3.6 MB.
+LONG_REMOVALS = {"MSET [job:{n} 1]": "DEL [job:{n}]", "ZADD key [1 job:{n}]": "ZREM key [job:{n}]"}
+CROWD = 3500
+SCENARIOS = ("scattered", "pipelined", "long", "crowd")
 
 KEYS = "MSET [k{n} {member}]"
 HASH = "HSET key [f{n} {member}]"
@@ -515,6 +523,39 @@ class Run:
         self.check_peak(title)
         print(f"{title}: peak {store.peak()} MiB", flush=True)
 
+    def run_long_removal(self, build: str, removal: str) -> None:
+        store, span = self.store, range(1_000_000, 1_200_000)
+        store.leader.require(("FLUSHALL",))
+        store.restart()
+        for first in span[::1000]:
+            store.leader.require(tuple(expand(build, range(first, first + 1000), 1000)))
+        await_condition("a full store", store.fill)
+        reply = store.follower.ask(*expand(removal, span, len(span)))
+        if reply != b":%d\r\n" % len(span):
+            self.fault(f"long {removal}: gets {reply!r}")
+        self.check_peak(f"long {removal}")
+        print(f"long {removal}: peak {store.peak()} MiB", flush=True)
+
+    def run_crowd(self) -> None:
+        """A full node may close some of very many clients, but none whose removal it has begun."""
+        store, answered = self.store, 0
+        store.leader.require(("FLUSHALL",))
+        store.restart()
+        store.leader.require(("SADD", "key", *range(CROWD)))
+        await_condition("a full store", store.fill)
+        clients = [Client(store.follower.socket.getpeername()[1]) for _ in range(CROWD)]
+        for number, client in enumerate(clients):
+            with suppress(ConnectionError):
+                client.socket.sendall(encoded(("SREM", "key", number, b"x" * 4000)))
+        for client in clients:
+            with suppress(ConnectionError), client.socket, client.input:
+                answered += client.reply() == b":1\r\n"
+        removed = CROWD - int(store.leader.require(("SCARD", "key")))
+        if removed != answered or answered < CROWD // 4:
+            self.fault(f"crowd: {removed} removals are done, and {answered} are answered")
+        self.check_peak("crowd")
+        print(f"crowd: {answered} of {CROWD} are served; peak {store.peak()} MiB", flush=True)
+
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
         suits_half_full = bool(case.names() & {"flushall", *self.denied_when_full})
@@ -530,7 +571,7 @@ class Run:
             raise Failure(f"add these writes to CASES: {' '.join(sorted(missing))}")
         if only := set(self.arguments.only):
             cases = [case for case in cases if only & {case.data, *case.names()}]
-        if not cases and not only & {"scattered", "pipelined"}:
+        if not cases and not only & {*SCENARIOS}:
             raise Failure("--only matches no case")
         for percent in self.arguments.full:
             chosen = [case for case in cases if self.runs_at(case, percent)]
@@ -545,6 +586,11 @@ class Run:
         if not only or "pipelined" in only:
             self.run_pipelined(("EVAL", "return redis.call('zpopmin', 'key')", 0))
             self.run_pipelined(("ZPOPMIN", "key"))
+        if not only or "long" in only:
+            for build, removal in LONG_REMOVALS.items():
+                self.run_long_removal(build, removal)
+        if not only or "crowd" in only:
+            self.run_crowd()
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")
@@ -555,11 +601,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=formatter)
     parser.add_argument("srvraft", help="a release build")
     parser.add_argument("--short", action="store_true", help="each case once, most with small keys")
-    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help="commands, data, scattered, pipelined")
+    parser.add_argument("--only", nargs="+", default=[], type=str.lower, help=f"commands, data, or {SCENARIOS}")
     parser.add_argument("--full", nargs="+", default=[50, 100], type=int, metavar="PERCENT")
     parser.add_argument("--limit", type=int, default=128, metavar="MIB")
     parser.add_argument("--cgroup", type=Path, help="the memory cgroup to make those of the nodes in")
     arguments = parser.parse_args()
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     # A busy machine must cause neither an election nor a timeout.
     timeouts = ["--election", "1500ms", "--request-timeout", "60s", "--script-timeout", "30s"]
     with cluster(arguments, *timeouts) as nodes:

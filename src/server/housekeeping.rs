@@ -27,6 +27,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A client that reads nothing for so long may be closed to free memory, even if it has popped elements.
 const UNREAD_POP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A client that holds no more is not closed for memory while it has a request in flight. That would
+/// free little, and the client would never learn what it has removed.
+const MODEST_CLIENT_BYTES: usize = 64 * 1024;
 const IDLE: &str = "it has asked nothing for --client-idle-timeout";
 /// After so many of the longest elections without a leader, there is no majority.
 const STUCK_ELECTIONS: u32 = 10;
@@ -303,11 +306,13 @@ fn holders(
     let holder = |(conn, buffers): (ConnId, usize)| {
         let handler = handlers.all.get(&conn);
         let stranger = strangers.iter().find(|(stranger, _)| *stranger == conn);
-        let is_client =
-            !handler.is_some_and(|one| one.is_with_node()) && !awaits_pop(conn, net, handlers);
         let (held, kept) = handler.map_or((0, 0), |one| one.held_and_kept_bytes());
         let forwarded = stranger.map_or(0, |(_, bytes)| *bytes);
         let bytes = CONNECTION_BYTES + buffers + held + kept + forwarded;
+        let is_spared = |it: &Handler| {
+            it.is_with_node() || (bytes <= MODEST_CLIENT_BYTES && it.owed().bytes > held)
+        };
+        let is_client = !handler.is_some_and(is_spared) && !awaits_pop(conn, net, handlers);
         (stranger.is_some() || (is_client && !only_strangers)).then_some(Holder { conn, bytes })
     };
     net.held_by_connection().filter_map(holder).collect()

@@ -34,6 +34,8 @@ pub(super) struct Words<'a> {
 
 /// What a word of a request counts besides its bytes. Its slice and its copies take four times as much.
 const WORD_BYTES: usize = 32;
+/// The same for a word that has only its slice, because its command becomes an entry as a whole.
+const SLICE_BYTES: usize = size_of::<&[u8]>() / 4;
 
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done, send less at a time";
@@ -79,7 +81,7 @@ impl RedisHandler {
         if context.limits_request_of(&self.info.login) {
             limits.command_bytes_max = UNAUTHENTICATED_REQUEST_BYTES_MAX;
         }
-        limits.arguments_max = affordable / WORD_BYTES;
+        limits.arguments_max = affordable / (resp::ARGUMENT_BYTES_MIN + SLICE_BYTES);
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -113,7 +115,7 @@ impl RedisHandler {
             }
             TextStep::Command { args, consumed }
                 if args.len() > ARGUMENTS_MAX
-                    && consumed + args.len() * WORD_BYTES > affordable =>
+                    && consumed + args.len() * word_bytes(args[0]) > affordable =>
             {
                 context.consume(consumed);
                 self.collected.fail();
@@ -195,13 +197,6 @@ impl RedisHandler {
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
         }
-        if context.admission.is_late() && self.may_be_shed(call.row, &action) {
-            self.consume_command(context, words, Some(call.command));
-            context.shared.counts.commands.of(call.row).rejected += 1;
-            self.surveys = None;
-            let answer = context.admission.refuse_late();
-            return self.answer_now(context, &answer, &Shape::Plain.into());
-        }
         self.consume_command(context, words, Some(call.command));
         context.shared.counts.commands.of(call.row).calls += u64::from(self.unbundled.is_none());
         self.command = Some(call.row);
@@ -222,19 +217,6 @@ impl RedisHandler {
             self.info.end_caching();
         }
         step
-    }
-
-    /// Whether an overloaded node may refuse it. What costs the store nothing is always answered, and so
-    /// is what may drain a backlog.
-    fn may_be_shed(&self, row: &Row, action: &Action) -> bool {
-        let drains = (row.has(Flag::Write) && !row.has(Flag::DenyOom))
-            || matches!(row.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush");
-        match action {
-            Action::Store { .. } | Action::Edit(_) | Action::Scan { .. } => {
-                !drains && !self.collected.is_queueing()
-            }
-            Action::Script(_) | Action::Transaction(_) | Action::Local(_) => false,
-        }
     }
 
     /// `None`: the command is queued or executed as usual.
@@ -614,6 +596,13 @@ impl RedisHandler {
         };
         context.last_words(self, &error)
     }
+}
+
+/// What each word of the command with this name counts besides its bytes.
+#[cold]
+fn word_bytes(name: &[u8]) -> usize {
+    let removes = |row: &Row| row.has(Flag::Write) && !row.has(Flag::DenyOom);
+    if redis::find(name).is_some_and(removes) { SLICE_BYTES } else { WORD_BYTES }
 }
 
 /// The answer from this node's present state. `None`: the request has to go the usual way.

@@ -112,7 +112,6 @@ impl RedisHandler {
             && !self.sequence.must_wait(RequestKind::Read, node.term_in_charge())
             && !self.collected.is_queueing()
             && self.context().is_none()
-            && !context.admission.is_late()
             && !context.shared.redis.oversight.sees_reads()
     }
 
