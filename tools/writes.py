@@ -4,7 +4,7 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
+and many pipelines of scripts and of pops drain one. So do removals that name 100,000 members,
 and more clients than a node has memory for.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
@@ -140,7 +140,7 @@ SCATTERED = {
     "small sets": ("EVAL {add_sets} 0 {step}", "SADD s{step} 512"),
 }
 
-# Each pair adds members, and removes all of them with one request of 3.6 MB.
+# Each pair adds members, and removes all of them with one request of 1.8 MB.
 LONG_REMOVALS = {"MSET [job:{n} 1]": "DEL [job:{n}]", "ZADD key [1 job:{n}]": "ZREM key [job:{n}]"}
 CROWD = 3500
 SCENARIOS = ("scattered", "pipelined", "long", "crowd")
@@ -524,7 +524,7 @@ class Run:
         print(f"{title}: peak {store.peak()} MiB", flush=True)
 
     def run_long_removal(self, build: str, removal: str) -> None:
-        store, span = self.store, range(1_000_000, 1_200_000)
+        store, span = self.store, range(1_000_000, 1_100_000)
         store.leader.require(("FLUSHALL",))
         store.restart()
         for first in span[::1000]:

@@ -21,10 +21,8 @@ pub const MULTIBULK_COUNT_MAX: i64 = 2_147_483_647;
 /// The most arguments of a command without keys, including its name. One with keys may have as many as
 /// fit into a request.
 pub const ARGUMENTS_MAX: usize = 1024;
-/// Most commands have no more arguments.
-const FEW_ARGUMENTS: usize = 8;
-/// What an empty argument takes in an array.
-pub(crate) const ARGUMENT_BYTES_MIN: usize = b"$0\r\n\r\n".len();
+/// Room that is allocated for arguments before they are read. Most commands have no more.
+const ROOM_FOR_ARGUMENTS: usize = 8;
 /// The longest `*N` or `$N` line, in bytes, with its end.
 const NUMBER_LINE_BYTES_MAX: usize = 32;
 
@@ -151,7 +149,7 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
             skip: SkipCommand::new(count, 0, Excess::Arguments),
         });
     }
-    let mut args = Vec::with_capacity(count.min(inbox.len() / ARGUMENT_BYTES_MIN));
+    let mut args = Vec::with_capacity(count.min(ROOM_FOR_ARGUMENTS));
     while args.len() < count {
         let Some((length, header)) = bulk_header(&inbox[at..])? else {
             return Ok(TextStep::NeedMore { at_least: inbox.len() + 1 });
@@ -190,7 +188,11 @@ impl Arrived {
     pub fn of(inbox: &[u8]) -> Option<Self> {
         let (arguments_left, bytes) =
             array_header(Some(inbox).filter(|it| it.starts_with(b"*"))?).ok()??;
-        (arguments_left > FEW_ARGUMENTS).then_some(Arrived { bytes, arguments: 0, arguments_left })
+        (arguments_left > ROOM_FOR_ARGUMENTS).then_some(Arrived {
+            bytes,
+            arguments: 0,
+            arguments_left,
+        })
     }
 
     /// Whether [`next_command`] would still need more bytes.

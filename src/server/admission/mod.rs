@@ -82,7 +82,7 @@ pub struct Load {
     pub owed: Owed,
     /// Bytes in its outbox.
     pub unsent: usize,
-    /// Bytes in its inbox.
+    /// Bytes that it has sent, and that are not in flight yet.
     pub unread: usize,
     /// Its next command would overtake an earlier one.
     pub is_blocked: bool,

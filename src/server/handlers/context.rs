@@ -157,7 +157,13 @@ impl Context<'_> {
     /// Whether to take in nothing more from a client for now.
     #[inline]
     pub fn is_full(&self, owed: Owed) -> bool {
-        let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len());
+        self.is_full_with(owed, 0)
+    }
+
+    /// Like `is_full`, for a client whose short `EXEC` would submit `queued_bytes`.
+    #[inline]
+    pub fn is_full_with(&self, owed: Owed, queued_bytes: usize) -> bool {
+        let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len() + queued_bytes);
         self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
     }
 

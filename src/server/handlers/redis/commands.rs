@@ -34,8 +34,6 @@ pub(super) struct Words<'a> {
 
 /// What a word of a request counts besides its bytes. Its slice and its copies take four times as much.
 const WORD_BYTES: usize = 32;
-/// The same for a word that has only its slice, because its command becomes an entry as a whole.
-const SLICE_BYTES: usize = size_of::<&[u8]>() / 4;
 
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done, send less at a time";
@@ -56,7 +54,7 @@ impl RedisHandler {
         if self.sequence.is_closed() {
             return Err(self.stall());
         }
-        if context.is_full(self.owed()) {
+        if context.is_full_with(self.owed(), self.collected.bytes()) {
             return Err(Pause::Stalled);
         }
         if context.holds_too_much_for(&self.info.login, 0) {
@@ -81,7 +79,7 @@ impl RedisHandler {
         if context.limits_request_of(&self.info.login) {
             limits.command_bytes_max = UNAUTHENTICATED_REQUEST_BYTES_MAX;
         }
-        limits.arguments_max = affordable / (resp::ARGUMENT_BYTES_MIN + SLICE_BYTES);
+        limits.arguments_max = affordable / WORD_BYTES;
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -115,7 +113,7 @@ impl RedisHandler {
             }
             TextStep::Command { args, consumed }
                 if args.len() > ARGUMENTS_MAX
-                    && consumed + args.len() * word_bytes(args[0]) > affordable =>
+                    && consumed + args.len() * WORD_BYTES > affordable =>
             {
                 context.consume(consumed);
                 self.collected.fail();
@@ -596,13 +594,6 @@ impl RedisHandler {
         };
         context.last_words(self, &error)
     }
-}
-
-/// What each word of the command with this name counts besides its bytes.
-#[cold]
-fn word_bytes(name: &[u8]) -> usize {
-    let removes = |row: &Row| row.has(Flag::Write) && !row.has(Flag::DenyOom);
-    if redis::find(name).is_some_and(removes) { SLICE_BYTES } else { WORD_BYTES }
 }
 
 /// The answer from this node's present state. `None`: the request has to go the usual way.
