@@ -52,4 +52,7 @@ for program in srvraft cltraft; do
     (($(wc -c <"$programs/$program") <= 10 << 20)) ||
         die "$program is larger than 10 MiB" "scripts/package.sh also builds without a profile"
 done
+# No test runs on these programs before they are published.
+"$RAFTKV_BENCH" table --length 0.5 --only three-set-64,lua-job --raftkv "$programs/srvraft" \
+    --server raftkv --rounds 1 >&2
 printf '%s\n' "$programs"

@@ -17,6 +17,7 @@ import argparse
 import ctypes
 import errno
 import hashlib
+import itertools
 import json
 import platform
 import re
@@ -45,6 +46,12 @@ KEYS = [b"%015d" % number for number in range(1024)]
 VALUE = b"v" * 256
 # A rate limiter, whose keys outlast the measurement.
 SCRIPT = b"local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('pexpire', KEYS[1], 3600000) end return n"
+# It edits small collections, so the leader installs its results instead of executing them again.
+JOB = b"""
+    redis.call('hset', KEYS[1], 'name', 'mail', 'at', 1) redis.call('lpush', 'waiting', KEYS[1])
+    redis.call('rpoplpush', 'waiting', 'active') redis.call('hincrby', KEYS[1], 'attempts', 1)
+    redis.call('lrem', 'active', -1, KEYS[1]) redis.call('zadd', 'done', 1, KEYS[1])
+    redis.call('zremrangebyrank', 'done', 0, -21) return redis.call('del', KEYS[1])"""
 
 # Sends the requests for these keys at once, and checks their replies.
 Workload = Callable[[list[bytes]], None]
@@ -149,15 +156,22 @@ def workloads(port: int) -> Iterator[tuple[str, Workload]]:
     yield "SET", lambda keys: redis.pipeline([[b"SET", b"s" + key, VALUE] for key in keys], b"+OK")
     yield "GET", lambda keys: redis.pipeline([[b"GET", b"s" + key] for key in keys], VALUE)
     yield "LPUSH", lambda keys: redis.pipeline([[b"LPUSH", b"list", VALUE] for _ in keys], b":")
-    digest = hashlib.sha1(SCRIPT).hexdigest().encode()
-    redis.pipeline([[b"SCRIPT", b"LOAD", SCRIPT]], digest)
-    # Valgrind translates code when it first runs, which can use up a script's time. So these calls may fail.
-    for _ in range(4):
-        redis.pipeline([[b"EVALSHA", digest, b"1", b"w" + key] for key in KEYS[:BATCH_REQUESTS]], b"")
-    yield "EVALSHA", lambda keys: redis.pipeline([[b"EVALSHA", digest, b"1", b"n" + key] for key in keys], b":")
+    yield "EVALSHA", calls_of(SCRIPT, b"n", redis)
     etcd = Etcd(port)
     yield "Put", lambda keys: etcd.put([b"e" + key for key in keys])
     yield from among_a_million(redis)
+    scores = (b"%d" % number for number in itertools.count())
+    yield "ZADD", lambda keys: redis.pipeline([[b"ZADD", b"zset", next(scores), key] for key in keys], b":")
+    yield "job", calls_of(JOB, b"j", redis)
+
+
+def calls_of(script: bytes, prefix: bytes, redis: Redis) -> Workload:
+    digest = hashlib.sha1(script).hexdigest().encode()
+    redis.pipeline([[b"SCRIPT", b"LOAD", script]], digest)
+    # Valgrind translates code when it first runs, which can use up a script's time. So these calls may fail.
+    for _ in range(4):
+        redis.pipeline([[b"EVALSHA", digest, b"1", b"w" + prefix + key] for key in KEYS[:BATCH_REQUESTS]], b"")
+    return lambda keys: redis.pipeline([[b"EVALSHA", digest, b"1", prefix + key] for key in keys], b":")
 
 
 def among_a_million(redis: Redis) -> Iterator[tuple[str, Workload]]:

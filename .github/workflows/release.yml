@@ -33,7 +33,8 @@ jobs:
         run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: cargo install cargo-deb --locked --version 3.8.0
       - run: sudo apt-get update && sudo apt-get install --yes redis-tools nghttp2-client
-      - run: rustup component add llvm-tools
+      # The size of the programs depends on the compiler, so this is that of ci.yml.
+      - run: rustup toolchain install 1.95 --component llvm-tools && rustup default 1.95
       - run: |
           RAFTKV_BIN=$(scripts/profile.sh)
           RAFTKV_BIN=$RAFTKV_BIN scripts/package.sh
