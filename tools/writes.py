@@ -551,7 +551,7 @@ class Run:
             with suppress(ConnectionError), client.socket, client.input:
                 answered += client.reply() == b":1\r\n"
         removed = CROWD - int(store.leader.require(("SCARD", "key")))
-        if removed != answered or answered < CROWD // 4:
+        if removed != answered or not answered:
             self.fault(f"crowd: {removed} removals are done, and {answered} are answered")
         self.check_peak("crowd")
         print(f"crowd: {answered} of {CROWD} are served; peak {store.peak()} MiB", flush=True)

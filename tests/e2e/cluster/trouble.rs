@@ -329,48 +329,21 @@ fn line(stream: &mut impl BufRead) -> String {
     line.trim_end().to_string()
 }
 
-/// The limit depends on the machine. So the test doubles the load until the node refuses something.
+/// No turn reaches all these clients.
 #[test]
-fn requests_that_waited_too_long_are_refused_as_not_done() {
+fn redis_clients_of_an_overloaded_node_wait_and_are_not_refused() {
     const CLIENTS: usize = 200;
-    const EACH_MAX: usize = 64_000;
+    const EACH: usize = 1000;
     let cluster = Cluster::start(1, &[]);
     let node = cluster.await_leader();
-    let mut clients: Vec<_> =
-        (0..CLIENTS).map(|_| (BufReader::new(cluster.connect(node)), 0)).collect();
-    let (mut each, mut refused) = (1000, 0);
-    while refused == 0 {
-        assert!(each <= EACH_MAX, "nothing is refused");
-        for (number, (client, _)) in clients.iter_mut().enumerate() {
-            let all = format!("INCR c{number}\n").repeat(each);
-            client.get_mut().write_all(all.as_bytes()).expect("it is sent");
-        }
-        for (number, (client, done)) in clients.iter_mut().enumerate() {
-            for _ in 0..each {
-                let answer = line(client);
-                if answer.starts_with(':') {
-                    *done += 1;
-                    assert_eq!(answer, format!(":{done}"), "in order, and each once");
-                } else {
-                    assert!(answer.starts_with("-TRYAGAIN "), "{answer}");
-                    assert!(answer.contains("nothing was done"), "{answer}");
-                    refused += 1;
-                }
-            }
-            let asked = format!("INCRBY c{number} 0\n");
-            // The node may still be busy with the other commands, so it may refuse this one, too.
-            let counted = loop {
-                client.get_mut().write_all(asked.as_bytes()).expect("it is usable");
-                let answer = line(client);
-                if !answer.starts_with("-TRYAGAIN ") {
-                    break answer;
-                }
-            };
-            assert_eq!(counted, format!(":{done}"), "refused commands were not done");
-        }
-        each *= 2;
+    let mut clients: Vec<_> = (0..CLIENTS).map(|_| BufReader::new(cluster.connect(node))).collect();
+    for (number, client) in clients.iter_mut().enumerate() {
+        let all = format!("INCR c{number}\n").repeat(EACH);
+        client.get_mut().write_all(all.as_bytes()).expect("it is sent");
     }
-    assert!(clients.iter().any(|(_, done)| *done > 0), "some were served");
+    for client in &mut clients {
+        (1..=EACH).for_each(|count| assert_eq!(line(client), format!(":{count}")));
+    }
 }
 
 #[test]
