@@ -281,6 +281,12 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::Bookkeeping)
     }
 
+    /// Whether it only removes, because the expiry time that it gives has passed.
+    pub(crate) fn expires_at_once(&self, now_ms: u64) -> bool {
+        let NewExpiry::NotBefore(time) = self.row.new_expiry else { return false };
+        self.adds_bookkeeping() && time(self, now_ms).is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
     /// An estimate of what it adds to the store, in bytes.
     pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>) -> usize {
         let bytes_of = |key| store?.record(key).map(|record| record.loaded_bytes());

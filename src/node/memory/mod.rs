@@ -149,10 +149,15 @@ impl Memory {
 }
 
 /// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
-fn adds_expiry_time(op: &Op<'_>, store: &Store) -> bool {
+fn adds_expiry_time(op: &Op<'_>, store: &Store, now_ms: u64) -> bool {
     let (Op::Expire { key, expiry, .. } | Op::Set { key, expiry, .. }) = *op else { return false };
-    matches!(expiry, Expiry::After(_) | Expiry::At(_) | Expiry::Lease(_))
-        && store.stay_of(key) == Some(Stay::FOREVER)
+    let is_ahead = match expiry {
+        Expiry::After(ms) => ms > 0,
+        Expiry::At(ms) => ms > now_ms as i64,
+        Expiry::Lease(_) => true,
+        Expiry::Never | Expiry::Keep => false,
+    };
+    is_ahead && store.stay_of(key) == Some(Stay::FOREVER)
 }
 
 /// From this much resident memory on, the store does not grow.
@@ -475,20 +480,23 @@ impl Node {
             is_in_place && matches!(command, Command::Write { op, .. } if !op.grows());
         let step_bytes = if only_removes { OUTCOME_BYTES } else { STEP_BYTES };
         if let Command::Write { op, .. } = command {
-            let ops = op.ops();
+            let (ops, now_ms) = (op.ops(), self.now_ms());
             ops.for_each_step(|step| {
                 if !is_in_place && copies_for_undo(&ops) {
                     undone.add_step(self.machine.store(), step);
                 }
                 let store = self.machine.store().database(step.db);
-                adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
+                adds_bookkeeping |=
+                    store.is_some_and(|store| adds_expiry_time(&step.op, store, now_ms));
                 if let Op::Command(command) = step.op {
-                    adds_bookkeeping |= command.adds_bookkeeping();
+                    adds_bookkeeping |=
+                        command.adds_bookkeeping() && !command.expires_at_once(now_ms);
                     // A running command has a copy of its words.
                     running_bytes = command.words.len().max(running_bytes);
                 }
                 built_bytes += match step.op {
                     Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
+                    Op::Command(command) if command.expires_at_once(now_ms) => step_bytes,
                     Op::Command(command) => step_bytes + command.element_bytes(store),
                     Op::Watch { .. } => 0,
                     _ => step_bytes,
@@ -720,6 +728,22 @@ mod tests {
                 .map(|it| it / MIB)
         });
         assert_eq!(allowances, [8, 10, 9].map(Some));
+    }
+
+    #[test]
+    fn an_expiry_time_that_has_passed_removes_although_no_memory_is_left() {
+        let mut node = leader_at_level_10();
+        send_many(&mut node, 3, |it| format!("hset h{it} f 1"));
+        finish(&mut node);
+        measure(&mut node, 120);
+        for line in ["hexpire h0 0 fields 1 f", "hexpireat h1 0 fields 1 f"] {
+            send(&mut node, line);
+        }
+        let before = node.raft().log().last().index;
+        send(&mut node, "hexpire h2 9 fields 1 f");
+        assert_eq!(node.raft().log().last().index, before);
+        finish(&mut node);
+        assert_eq!(node.machine().store().key_count(), 1);
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.
