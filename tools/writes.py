@@ -5,7 +5,7 @@ Each write goes to a follower of three nodes: alone, repeated in MULTI, and repe
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
 and many pipelines of scripts and of pops drain one. So do removals that name 100,000 members,
-and more clients than a node has memory for.
+many long transactions at once, and more clients than a node has memory for.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -141,9 +141,13 @@ SCATTERED = {
 }
 
 # Each pair adds members, and removes all of them with one request of 1.8 MB.
-LONG_REMOVALS = {"MSET [job:{n} 1]": "DEL [job:{n}]", "ZADD key [1 job:{n}]": "ZREM key [job:{n}]"}
+LONG_REMOVALS = {
+    "MSET [job:{n} 1]": "DEL [job:{n}]",
+    "ZADD key [1 job:{n}]": "ZREM key [job:{n}]",
+    "HSET key [job:{n} 1]": "HEXPIRE key 0 FIELDS {listed} [job:{n}]",
+}
 CROWD = 3500
-SCENARIOS = ("scattered", "pipelined", "long", "crowd")
+SCENARIOS = ("scattered", "pipelined", "long", "transactions", "crowd")
 
 KEYS = "MSET [k{n} {member}]"
 HASH = "HSET key [f{n} {member}]"
@@ -399,6 +403,10 @@ class Store:
     def peak(self) -> int:
         return max(node.measure() for node in self.nodes)
 
+    def start_empty(self) -> None:
+        self.leader.require(("FLUSHALL",))
+        self.restart()
+
     def restart(self) -> None:
         """One node starts from a new snapshot, and the others replay their logs."""
         self.follower.require(("SAVE",))
@@ -481,8 +489,7 @@ class Run:
     def run_scattered(self, name: str) -> None:
         """Sends ever shorter requests, to find about the longest one that the leader accepts."""
         store, (build, grow) = self.store, SCATTERED[name]
-        store.leader.require(("FLUSHALL",))
-        store.restart()
+        store.start_empty()
         end = 0
         while store.used_bytes() < store.capacity - 2 * MIB:
             store.leader.require(tuple(expand(build, range(end, end + 1000), 1000, end // 1000)))
@@ -508,8 +515,7 @@ class Run:
     def run_pipelined(self, pop: Command) -> None:
         """Clients of all nodes drain a sorted set that fills the store, one member for each request."""
         store, end = self.store, 0
-        store.leader.require(("FLUSHALL",))
-        store.restart()
+        store.start_empty()
         while store.used_bytes() < store.capacity - 2 * MIB:
             pairs = [(b"%d" % number, b"job:%040d" % number) for number in range(end, end + 1000)]
             store.leader.require(("ZADD", "key", *itertools.chain.from_iterable(pairs)))
@@ -525,22 +531,40 @@ class Run:
 
     def run_long_removal(self, build: str, removal: str) -> None:
         store, span = self.store, range(1_000_000, 1_100_000)
-        store.leader.require(("FLUSHALL",))
-        store.restart()
+        store.start_empty()
         for first in span[::1000]:
             store.leader.require(tuple(expand(build, range(first, first + 1000), 1000)))
         await_condition("a full store", store.fill)
         reply = store.follower.ask(*expand(removal, span, len(span)))
-        if reply != b":%d\r\n" % len(span):
-            self.fault(f"long {removal}: gets {reply!r}")
+        if reply.startswith(b"-") or int(store.leader.require(("DBSIZE",))):
+            self.fault(f"long {removal}: gets {reply[:200]!r}")
         self.check_peak(f"long {removal}")
         print(f"long {removal}: peak {store.peak()} MiB", flush=True)
+
+    def run_transactions(self, members_per_command: int) -> None:
+        """150 clients of one follower each remove 2,000 members in MULTI. Not all of that fits at once."""
+        store, title = self.store, f"transactions with {members_per_command} members in a command"
+        store.start_empty()
+        transactions = []
+        for first in range(0, 300_000, 2000):
+            members = [b"%0100d" % number for number in range(first, first + 2000)]
+            store.leader.require(("SADD", "key", *members))
+            starts = range(0, len(members), members_per_command)
+            removals = [encoded(("SREM", "key", *members[at : at + members_per_command])) for at in starts]
+            transactions.append([encoded(("MULTI",)), *removals, encoded(("EXEC",))])
+        await_condition("a full store", store.fill)
+        clients = [Connection(store.follower.socket.getpeername()[1]) for _ in transactions]
+        with ThreadPoolExecutor(len(clients)) as pool:
+            replies = list(itertools.chain.from_iterable(pool.map(Connection.pipeline, clients, transactions)))
+        if left := int(store.leader.require(("SCARD", "key"))):
+            self.fault(f"{title}: {left} members are left: {errors_in(replies)[:1]}")
+        self.check_peak(title)
+        print(f"{title}: peak {store.peak()} MiB", flush=True)
 
     def run_crowd(self) -> None:
         """A full node may close some of very many clients, but none whose removal it has begun."""
         store, answered = self.store, 0
-        store.leader.require(("FLUSHALL",))
-        store.restart()
+        store.start_empty()
         store.leader.require(("SADD", "key", *range(CROWD)))
         await_condition("a full store", store.fill)
         clients = [Client(store.follower.socket.getpeername()[1]) for _ in range(CROWD)]
@@ -589,6 +613,9 @@ class Run:
         if not only or "long" in only:
             for build, removal in LONG_REMOVALS.items():
                 self.run_long_removal(build, removal)
+        if not only or "transactions" in only:
+            self.run_transactions(2000)
+            self.run_transactions(1)
         if not only or "crowd" in only:
             self.run_crowd()
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")

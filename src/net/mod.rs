@@ -20,6 +20,7 @@ mod connection;
 mod counts;
 mod dialer;
 pub mod dns;
+mod grants;
 mod intake;
 mod listener;
 mod newcomers;
@@ -215,6 +216,7 @@ pub struct Net {
     tls_port: Option<tls::PortCredentials>,
     dialer: Dialer,
     intake: Intake,
+    grants: grants::Grants,
     /// `None`: this node has no certificate.
     tls: Option<(Arc<TlsCredentials>, TlsMode)>,
     connections: Slab<Connection>,
@@ -276,6 +278,7 @@ impl Net {
             tls_port: None,
             dialer: Dialer::new(&config),
             intake: Intake::new(config.unserved_bytes_max, config.inbox_bytes_max),
+            grants: grants::Grants::default(),
             tls: None,
             connections: Slab::new(),
             next_generation: 0,

@@ -400,52 +400,70 @@ impl Net {
             connection.listed = false;
             handshakes_left -= usize::from(is_handshaking);
             let budget = if is_client { READ_PER_TURN.min(left) } else { READ_PER_TURN };
-            let budget = self.intake(conn, budget);
-            let Some(connection) = self.connections.get_mut(conn.slot as usize) else { continue };
-            let result = connection.read(&mut self.scratch, budget);
-            self.received_bytes += result.bytes as u64;
-            if result.bytes > 0 {
-                connection.active_at = self.now;
-                connection.read_at = self.now;
-                has_read_peer |= !is_client;
-            }
-            if result.bytes >= BULK_BYTES_MIN {
-                connection.bulk_read_at = Some(self.now);
-            }
-            left -= if is_client { result.bytes } else { 0 };
-            let news = result.bytes > 0 || std::mem::take(&mut connection.announce);
-            let releases_replies = connection.delays_replies && result.bytes > 0;
-            let half_closed = connection.half_closed;
-            let is_open = connection.phase == Phase::Open;
-            let worth_telling = news && (half_closed || !connection.inbox.bytes().is_empty());
-            if is_open && (worth_telling || matches!(result.end, Some(ReadEnd::HalfClosed))) {
-                self.queued.push(NetEvent::Readable(conn));
-            }
-            connection.count_unserved(&mut self.intake.bytes);
-            if is_handshaking {
-                connection.acknowledge_handshake();
-                // Its next part, or what had to wait for its end.
-                self.mark_dirty(conn);
-            }
-            if releases_replies {
-                self.flush(conn);
-            }
-            self.time_newcomer(conn, is_handshaking);
-            self.count_held(conn);
-            match result.end {
-                None => self.list_readable(conn),
-                Some(ReadEnd::Failed(error)) => {
-                    self.fail(conn, &error);
-                    continue;
-                }
-                Some(ReadEnd::HalfClosed) => self.on_half_closed(conn),
-            }
-            self.update_interest(conn);
+            let bytes = self.read_one(conn, budget, is_handshaking, true);
+            has_read_peer |= !is_client && bytes > 0;
+            left -= if is_client { bytes } else { 0 };
         }
         // Connections that were not read in this turn come first in the next.
         self.readable.rotate_left(left_out_from.unwrap_or(0));
         self.reading = reading;
         has_read_peer
+    }
+
+    /// Reads the next few bytes from a client with a grant, without an event. Returns how many.
+    pub(crate) fn read_granted(&mut self, conn: ConnId) -> usize {
+        let has_more = self.open(conn).is_some_and(|it| it.has_turn && it.wants_reading());
+        if has_more { self.read_one(conn, READ_PER_TURN, false, false) } else { 0 }
+    }
+
+    #[inline]
+    fn read_one(
+        &mut self,
+        conn: ConnId,
+        budget: usize,
+        is_handshaking: bool,
+        tells: bool,
+    ) -> usize {
+        let budget = self.intake(conn, budget);
+        let Some(connection) = self.connections.get_mut(conn.slot as usize) else { return 0 };
+        let result = connection.read(&mut self.scratch, budget);
+        self.received_bytes += result.bytes as u64;
+        if result.bytes > 0 {
+            connection.active_at = self.now;
+            connection.read_at = self.now;
+        }
+        if result.bytes >= BULK_BYTES_MIN {
+            connection.bulk_read_at = Some(self.now);
+        }
+        let news = tells && (result.bytes > 0 || std::mem::take(&mut connection.announce));
+        let releases_replies = connection.delays_replies && result.bytes > 0;
+        let half_closed = connection.half_closed;
+        let is_open = connection.phase == Phase::Open;
+        let worth_telling = news && (half_closed || !connection.inbox.bytes().is_empty());
+        if is_open && (worth_telling || matches!(result.end, Some(ReadEnd::HalfClosed))) {
+            self.queued.push(NetEvent::Readable(conn));
+        }
+        connection.count_unserved(&mut self.intake.bytes);
+        if is_handshaking {
+            connection.acknowledge_handshake();
+            // Its next part, or what had to wait for its end.
+            self.mark_dirty(conn);
+        }
+        if releases_replies {
+            self.flush(conn);
+        }
+        self.time_newcomer(conn, is_handshaking);
+        self.count_held(conn);
+        match result.end {
+            None => self.list_readable(conn),
+            Some(ReadEnd::Failed(error)) => {
+                self.fail(conn, &error);
+                return result.bytes;
+            }
+            Some(ReadEnd::HalfClosed) => self.on_half_closed(conn),
+        }
+        self.update_interest(conn);
+        result.bytes
     }
 
     fn on_half_closed(&mut self, conn: ConnId) {

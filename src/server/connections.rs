@@ -4,7 +4,7 @@
 
 use super::Server;
 use super::admission::fair_queue::Cost;
-use super::admission::{Load, Pause, Step};
+use super::admission::{Admission, Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
@@ -24,9 +24,29 @@ use crate::wal::Disk;
 use log::debug;
 use std::time::Instant;
 
+/// What a client with a grant (`net/grants.rs`) is read and served in a turn. It has waited for that
+/// instead of a share.
+const GRANTED_BYTES_PER_TURN: usize = 256 * 1024;
+
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
     pub(super) fn read(&mut self, conn: ConnId, now: Instant) {
+        let mut read_bytes = 0;
+        loop {
+            self.read_inbox(conn, now);
+            if !self.net.has_grant(conn) || read_bytes >= GRANTED_BYTES_PER_TURN {
+                return;
+            }
+            // Only its handler knows where the request ends, so a long one comes in small steps.
+            match self.net.read_granted(conn) {
+                0 => return,
+                bytes => read_bytes += bytes,
+            }
+        }
+    }
+
+    #[inline]
+    fn read_inbox(&mut self, conn: ConnId, now: Instant) {
         if self.net.inbox(conn).is_none()
             || !(self.admission.admits(conn) || self.admission.resume_on_input(conn))
         {
@@ -43,7 +63,8 @@ impl<D: Disk> Server<D> {
             Handler::Undecided
         });
         self.admission.serve(conn, now);
-        self.expect_input(self.unread(conn), handler.pending_bytes(), now);
+        let arrived = self.unread(conn);
+        self.expect_input(arrived, handler.pending_bytes(), now);
         let pause = loop {
             if self.unread(conn) == 0 && !matches!(&handler, Handler::Etcd(it) if it.has_parked()) {
                 break Pause::NeedMore;
@@ -54,7 +75,7 @@ impl<D: Disk> Server<D> {
                 | Handler::AwaitingWelcome { .. }
                 | Handler::AwaitingProof { .. } => self.hear_node(conn, &mut handler, now),
                 _ if self.has_left_unread(conn, &handler) => Err(Pause::CloseAfterFlush),
-                _ => self.hear_client(conn, &mut handler, now),
+                _ => self.hear_client(conn, &mut handler, arrived, now),
             };
             if let Err(pause) = step {
                 break pause;
@@ -68,18 +89,28 @@ impl<D: Disk> Server<D> {
             self.expect_large_message(&handler, incomplete, now);
         }
         self.handlers.all.insert(conn, handler);
+        self.pause(conn, pause, now);
+        self.do_what_clients_want(now);
+    }
+
+    #[inline]
+    fn pause(&mut self, conn: ConnId, pause: Pause, now: Instant) {
         match pause {
             Pause::NeedMore => self.close_if_done(conn),
             Pause::TurnIsOver => {
                 let unread = self.unread(conn);
                 self.admission.queue(conn, unread, &mut self.net, now);
             }
+            Pause::NeedsGrant => {
+                self.net.demand_grants(true);
+                self.net.await_grant(conn);
+            }
             Pause::Stalled if self.net.has_grant(conn) => {
                 let load = self.handlers.load(conn, self.net.outbox_len(conn), self.unread(conn));
                 self.admission.stall_with_grant(conn, &load, &mut self.net);
             }
             Pause::Stalled => self.admission.stall(conn, &mut self.net),
-            Pause::StalledUntilInput => self.admission.stall_until_input(conn),
+            Pause::StalledUntilInput => self.admission.stall_until_input(conn, &self.net),
             Pause::Refused(refused) => {
                 self.handlers.counts.rejected += 1;
                 self.peers.note_refused(&self.net, conn, None, &refused, now);
@@ -94,7 +125,6 @@ impl<D: Disk> Server<D> {
             }
             Pause::CloseAfterFlush => self.let_go(conn),
         }
-        self.do_what_clients_want(now);
     }
 
     #[inline]
@@ -102,12 +132,20 @@ impl<D: Disk> Server<D> {
         self.net.inbox(conn).map_or(0, <[u8]>::len)
     }
 
-    /// The next messages of a client, if it has a share of the turn left.
-    fn hear_client(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
+    /// The next messages of a client, if it has a share of the turn left. `arrived`: what its inbox had
+    /// before the first.
+    fn hear_client(
+        &mut self,
+        conn: ConnId,
+        handler: &mut Handler,
+        arrived: usize,
+        now: Instant,
+    ) -> Step {
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
-        // A client with a grant has waited for that instead.
-        if !unread.is_empty() && !admission.has_share() && !net.has_grant(conn) {
+        let has_grant = net.has_grant(conn);
+        let is_granted = has_grant && arrived < unread.len() + GRANTED_BYTES_PER_TURN;
+        if !unread.is_empty() && !admission.has_share() && !is_granted {
             return Err(Pause::TurnIsOver);
         }
         let is_stopping = self.stopping.is_some();
@@ -135,6 +173,7 @@ impl<D: Disk> Server<D> {
             is_encrypted,
             encryption,
             login,
+            has_grant,
             has_spoken: false,
             has_more: false,
             is_silent: false,
@@ -154,10 +193,7 @@ impl<D: Disk> Server<D> {
         }
         out.clear();
         handlers.scratch = out;
-        net.consume(conn, consumed);
-        if consumed > 0 {
-            admission.give_up_place(conn);
-        }
+        consume(conn, consumed, handler, net, admission);
         if has_spoken {
             net.mark_spoken(conn);
         } else if consumed > 0 && matches!(handler, Handler::Http) {
@@ -335,7 +371,7 @@ impl<D: Disk> Server<D> {
         if handler.owes_answers() || !self.admission.admits(conn) {
             return;
         }
-        if handler.is_leaving() || half_closed {
+        if handler.is_leaving() || (half_closed && !self.net.awaits_grant(conn)) {
             self.let_go(conn);
         }
     }
@@ -412,11 +448,30 @@ impl<D: Disk> Server<D> {
     }
 }
 
+/// A transaction is one request, so its client keeps its grant and its place until it ends.
+#[inline]
+fn consume(
+    conn: ConnId,
+    bytes: usize,
+    handler: &Handler,
+    net: &mut Net,
+    admission: &mut Admission,
+) {
+    if matches!(handler, Handler::Redis(client) if client.collected.is_queueing()) {
+        return net.consume_part(conn, bytes);
+    }
+    net.consume(conn, bytes);
+    if bytes > 0 {
+        admission.give_up_place(conn);
+    }
+}
+
 /// Takes in one message, or a Redis client's commands up to the first that has its reply at once. With
-/// a backlog, the caller checks before each command whether the client has left.
+/// a backlog, the caller checks before each command whether the client has left. With a grant, it
+/// checks whether that has ended.
 #[inline]
 fn receive_all(handler: &mut Handler, context: &mut Context<'_>, has_backlog: bool) -> Step {
-    let is_pipeline = matches!(handler, Handler::Redis(_)) && !has_backlog;
+    let is_pipeline = matches!(handler, Handler::Redis(_)) && !has_backlog && !context.has_grant;
     let work = |context: &Context<'_>| context.node.search_steps() + context.shared.work();
     loop {
         let (consumed, worked) = (context.consumed, work(context));

@@ -269,6 +269,7 @@ impl<D: Disk> Server<D> {
         }
         self.admission.note_exhaustion(self.view(now).buffers().total());
         self.net.be_short_of_memory(self.admission.memory.is_short());
+        self.net.demand_grants(self.admission.memory.transactions_take_turns());
     }
 }
 
@@ -310,7 +311,7 @@ fn holders(
         let forwarded = stranger.map_or(0, |(_, bytes)| *bytes);
         let bytes = CONNECTION_BYTES + buffers + held + kept + forwarded;
         let is_spared = |it: &Handler| {
-            it.is_with_node() || (bytes <= MODEST_CLIENT_BYTES && it.owed().bytes > held)
+            it.is_with_node() || (bytes <= MODEST_CLIENT_BYTES && it.has_request_in_flight())
         };
         let is_client = !handler.is_some_and(is_spared) && !awaits_pop(conn, net, handlers);
         (stranger.is_some() || (is_client && !only_strangers)).then_some(Holder { conn, bytes })

@@ -5,7 +5,7 @@
 //! (`node/memory/mod.rs`), or less if a flag says so:
 //!
 //! - Near the limit (`NEAR_PART`) long requests take turns, and each client may have only little
-//!   unread. Commands for which the node would keep more are refused as not done.
+//!   unread. Subscriptions and watches are refused as not done.
 //! - At the limit, new clients are refused, and the connections that hold most are closed. Members
 //!   never are, nor are clients that have popped elements on their way. If that frees too little, no
 //!   command is served until they have read.
@@ -35,6 +35,8 @@ pub const KERNEL_SOCKET_BYTES: usize = 4 * 1024;
 pub const PEER_BYTES: usize = 4 * 1024;
 /// The part of `--buffers-bytes-max` for what clients have this node keep.
 const KEPT_PART: usize = 8;
+/// What a client may collect for a request without waiting for others.
+pub(crate) const SHORT_TRANSACTION_BYTES: usize = 4 * 1024;
 /// What connections may hold however little memory is free, so that a full node serves and drains.
 /// Up to half of it goes to their sockets in the kernel.
 const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
@@ -98,6 +100,9 @@ pub struct OnlyStrangers(pub bool);
 pub struct Memory {
     /// What clients have this node keep: transactions, watched keys, subscriptions, names.
     pub kept: Total,
+    /// The part of that in transactions beyond [`SHORT_TRANSACTION_BYTES`].
+    pub(crate) long_transactions: Total,
+    has_many_transactions: bool,
     /// The state of etcd's connections: calls, streams, header tables, and incomplete messages.
     pub calls: Total,
     /// Everything that connections hold, and the part in `kept`, as of the end of the last turn.
@@ -126,6 +131,8 @@ impl Memory {
     pub fn new(config: &Config) -> Self {
         Memory {
             kept: Total::default(),
+            long_transactions: Total::default(),
+            has_many_transactions: false,
             calls: Total::default(),
             seen: (0, 0),
             max: config.buffers_bytes_max,
@@ -153,6 +160,13 @@ impl Memory {
     /// Whether each client may have only little, because all together have much.
     pub fn is_short(&self) -> bool {
         self.seen.0 >= near(self.max)
+    }
+
+    /// Whether long transactions take turns. If all grew side by side, none might have memory to end.
+    pub(crate) fn transactions_take_turns(&mut self) -> bool {
+        let part = if self.has_many_transactions { 4 } else { 3 };
+        self.has_many_transactions = self.long_transactions.get() >= self.kept_max / part;
+        self.has_many_transactions || self.held() >= near(self.max)
     }
 
     /// Whether one more long message may wait for its turn, with the beginning that has arrived.
@@ -237,6 +251,18 @@ impl Admission {
     /// Connections still hold so much after those were closed that may be.
     pub fn note_exhaustion(&mut self, held_bytes: usize) {
         self.memory.is_exhausted = held_bytes > self.memory.max && self.backlog.bytes() > 0;
+    }
+
+    /// Like [`Admission::may_keep`], for a request that may drain the store and ends by itself. It may
+    /// use the memory near the limit. Its client has collected `own_bytes` before.
+    pub(crate) fn may_collect(&mut self, own_bytes: usize, bytes: usize) -> Result<(), Failure> {
+        let Memory { kept, kept_max, max, .. } = &self.memory;
+        let all = self.memory.held() + bytes;
+        let fits = match own_bytes + bytes <= SHORT_TRANSACTION_BYTES {
+            true => all <= *max,
+            false => kept.get() + bytes <= *kept_max && all <= max - max / FREED_PART,
+        };
+        if fits { Ok(()) } else { self.may_keep(bytes) }
     }
 
     /// Whether so many bytes more may be kept for a client. The error says that nothing was done.

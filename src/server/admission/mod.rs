@@ -54,6 +54,8 @@ pub enum Pause {
     Stalled,
     /// Like `Stalled`, but further input may also end the wait.
     StalledUntilInput,
+    /// Its transaction has to wait for others to end (`net/grants.rs`).
+    NeedsGrant,
     /// The client has used its share of this turn.
     TurnIsOver,
     /// The client has to go. It speaks text, and hears why.
@@ -73,6 +75,8 @@ pub struct Owed {
     pub answers: usize,
     /// An estimate, with the requests.
     pub bytes: usize,
+    /// What a short `EXEC` would add to that.
+    pub queued_bytes: usize,
     pub has_scripts: bool,
 }
 
@@ -199,7 +203,7 @@ impl Admission {
     /// The client has used its share. `unread`: bytes that it has sent beyond it.
     pub fn queue(&mut self, conn: ConnId, unread: usize, net: &mut Net, now: Instant) {
         self.queue.push(conn, unread, now);
-        net.pause_reading(conn, true);
+        net.pause_with_grant(conn);
     }
 
     /// How many clients wait for a turn, without those that wait for long answers.

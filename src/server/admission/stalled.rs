@@ -9,6 +9,7 @@ use crate::net::{ConnId, Net};
 use crate::util::sorting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::time::Instant;
 
 /// The unanswered requests of a client without scripts, while all together have very many.
 const SHORT_PIPELINE_MAX: usize = 128;
@@ -24,7 +25,7 @@ pub struct Stalled {
     changed: BTreeSet<ConnId>,
     /// The order in which they go on. A client keeps its place until it is served, because it may be
     /// resumed, wait for its share of a turn, and then find the room taken.
-    places: BTreeMap<ConnId, u64>,
+    places: BTreeMap<ConnId, (Instant, u64)>,
     last_place: u64,
     /// At the last look, each client could have only little, because all together had much.
     was_scarce: bool,
@@ -33,11 +34,11 @@ pub struct Stalled {
 }
 
 impl Stalled {
-    fn insert(&mut self, conn: ConnId) {
+    fn insert(&mut self, conn: ConnId, waits_since: Instant) {
         self.all.insert(conn);
         self.changed.insert(conn);
         self.last_place += 1;
-        self.places.entry(conn).or_insert(self.last_place);
+        self.places.entry(conn).or_insert((waits_since, self.last_place));
     }
 
     pub fn remove(&mut self, conn: ConnId) {
@@ -75,24 +76,23 @@ impl Stalled {
 impl Admission {
     /// Stops reading from a client until [`Admission::resumable`] returns it.
     pub fn stall(&mut self, conn: ConnId, net: &mut Net) {
-        self.stalled.insert(conn);
+        self.stalled.insert(conn, net.waits_since(conn));
         net.pause_reading(conn, true);
     }
 
-    /// Like [`Admission::stall`], for a client that has a grant for a long request (`net/intake.rs`).
-    /// Others wait for that grant, so it goes on first, unless it waits for something of its own.
+    /// Like [`Admission::stall`], for a client that has a grant for a long request (`net/grants.rs`).
+    /// It keeps that, unless it waits for something of its own.
     pub fn stall_with_grant(&mut self, conn: ConnId, load: &Load, net: &mut Net) {
         if !self.is_in_flight_full() || load.is_blocked || self.has_its_part(load, 2) {
             return self.stall(conn, net);
         }
-        self.stalled.places.insert(conn, 0);
-        self.stalled.insert(conn);
+        self.stalled.insert(conn, net.waits_since(conn));
         net.pause_with_grant(conn);
     }
 
     /// Like [`Admission::stall`], but the client is also served again when it sends more.
-    pub fn stall_until_input(&mut self, conn: ConnId) {
-        self.stalled.insert(conn);
+    pub fn stall_until_input(&mut self, conn: ConnId, net: &Net) {
+        self.stalled.insert(conn, net.waits_since(conn));
         self.stalled.until_input.insert(conn);
     }
 
@@ -139,7 +139,7 @@ impl Admission {
     /// Stalled clients that may go on, in turns: the first few may use up what is left for all.
     pub fn resumable(&mut self, load_of: impl Fn(ConnId) -> Load) -> Vec<ConnId> {
         self.stalled.note_scarcity(self.is_backlog_scarce() || self.has_many_requests(2));
-        if self.is_exhausted() || !self.in_flight.reopen() {
+        if self.is_exhausted() || !self.in_flight.reopen() || self.stalled.changed.is_empty() {
             return Vec::new();
         }
         let mut ready = self.stalled.take_changed();
@@ -169,7 +169,8 @@ impl Admission {
 
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
-        load.owed.answers == 0 && self.in_flight.may_overtake(load.unread) && !self.is_exhausted()
+        let bytes = load.unread + load.owed.queued_bytes;
+        load.owed.answers == 0 && self.in_flight.may_overtake(bytes) && !self.is_exhausted()
     }
 
     /// Whether a client has at least one `divisor`th of what it may have unread or unanswered.
@@ -211,7 +212,7 @@ mod tests {
 
     fn stalled(slots: &[u32]) -> Stalled {
         let mut stalled = Stalled::default();
-        conns(slots).into_iter().for_each(|conn| stalled.insert(conn));
+        conns(slots).into_iter().for_each(|conn| stalled.insert(conn, Instant::now()));
         stalled
     }
 
@@ -245,7 +246,7 @@ mod tests {
         assert_eq!(stalled.take_changed(), conns(&[3, 1, 2]));
         conns(&[3, 1, 2]).into_iter().for_each(|conn| stalled.remove(conn));
         stalled.places.remove(&ConnId::for_test(3));
-        conns(&[3, 4, 2, 1]).into_iter().for_each(|conn| stalled.insert(conn));
+        conns(&[3, 4, 2, 1]).into_iter().for_each(|conn| stalled.insert(conn, Instant::now()));
         assert_eq!(stalled.take_changed(), conns(&[1, 2, 3, 4]));
     }
 }

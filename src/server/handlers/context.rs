@@ -113,6 +113,8 @@ pub struct Context<'a> {
     pub encryption: Result<(), Refused>,
     /// Who it is as long as it does not say so.
     pub login: Login,
+    /// It is this client's turn to complete a long request (`net/grants.rs`).
+    pub has_grant: bool,
     /// The other side has said something valid, so it counts as a client from now on.
     pub has_spoken: bool,
     /// More waits for it than its outbox takes.
@@ -157,13 +159,7 @@ impl Context<'_> {
     /// Whether to take in nothing more from a client for now.
     #[inline]
     pub fn is_full(&self, owed: Owed) -> bool {
-        self.is_full_with(owed, 0)
-    }
-
-    /// Like `is_full`, for a client whose short `EXEC` would submit `queued_bytes`.
-    #[inline]
-    pub fn is_full_with(&self, owed: Owed, queued_bytes: usize) -> bool {
-        let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len() + queued_bytes);
+        let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len());
         self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
     }
 

@@ -192,6 +192,13 @@ impl Handler {
         }
     }
 
+    pub(crate) fn has_request_in_flight(&self) -> bool {
+        match self {
+            Handler::Redis(client) => client.owed().bytes > client.held_bytes(),
+            _ => self.owed().answers > 0,
+        }
+    }
+
     /// Whether the client still listens after its last request: `echo GET a | nc` and `echo CHANGES
     /// | nc` do. A subscriber does not, as in Redis: messages are so rare that nobody would notice
     /// that it has gone.

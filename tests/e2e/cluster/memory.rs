@@ -284,6 +284,37 @@ fn memory_for_what_clients_collect_is_bounded_for_all_together() {
     assert_eq!(line(&mut again), "+OK");
 }
 
+/// Side by side, they would take several times what clients may collect.
+#[test]
+fn long_transactions_take_turns_and_pass_one_that_stays_open() {
+    const CLIENTS: usize = 60;
+    let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
+    let node = cluster.await_leader();
+    let removal = command(&[b"SREM", b"jobs", &[b'j'; 20_000]]);
+    let mut open = cluster.connect(node);
+    assert_eq!(ask(&mut open, &[b"MULTI"]), "+OK");
+    for _ in 0..80 {
+        open.write_all(&removal).expect("it is sent");
+        assert_eq!(line(&mut open), "+QUEUED");
+    }
+    let transaction = [command(&[b"MULTI"]), removal.repeat(20), command(&[b"EXEC"])].concat();
+    let expected = format!("+OK\r\n{}*20\r\n{}", "+QUEUED\r\n".repeat(20), ":0\r\n".repeat(20));
+    let clients: Vec<_> = (0..CLIENTS).map(|_| cluster.connect(node)).collect();
+    thread::scope(|scope| {
+        for mut client in clients {
+            let (transaction, expected) = (&transaction, &expected);
+            scope.spawn(move || {
+                client.write_all(transaction).expect("it is read some time");
+                client.shutdown(Shutdown::Write).expect("it is open");
+                let mut replies = String::new();
+                client.read_to_string(&mut replies).expect("it answers");
+                assert_eq!(&replies, expected);
+            });
+        }
+    });
+    assert_eq!(ask(&mut open, &[b"EXEC"]), "*80");
+}
+
 #[test]
 fn strangers_are_few_and_leave_nothing_behind() {
     const MAX: usize = 32;

@@ -105,6 +105,27 @@ fn clients_whose_messages_do_not_end_are_closed_if_others_wait() {
     assert!(closed.len() < CLIENTS, "clients that delay nobody may stay");
 }
 
+/// Its message has filled the few bytes exactly, so its socket may seem to have more.
+#[test]
+fn a_client_that_has_nothing_more_to_send_keeps_nobody_waiting() {
+    let mut node = node(Duration::from_secs(600));
+    let (mut done, conn) = node.client();
+    let before = node.net.inbox(conn).unwrap().len();
+    node.net.consume(conn, before);
+    node.net.be_short_of_memory(true);
+    done.write_all(&[b'x'; FEW]).unwrap();
+    node.inbox_of(conn, FEW);
+    node.turn();
+    node.net.consume(conn, FEW);
+    let mut other = node.connect();
+    other.write_all(&[&[b'x'; BODY][..], &[END]].concat()).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while turn(&mut node).0 == 0 {
+        assert!(Instant::now() < deadline, "the other message ends");
+    }
+    assert_eq!(node.net.unserved_closed(), 0);
+}
+
 #[test]
 fn unfinished_messages_are_forgotten_with_their_client() {
     let mut node = node(Duration::from_secs(60));

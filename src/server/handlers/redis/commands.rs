@@ -54,7 +54,7 @@ impl RedisHandler {
         if self.sequence.is_closed() {
             return Err(self.stall());
         }
-        if context.is_full_with(self.owed(), self.collected.bytes()) {
+        if context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
         if context.holds_too_much_for(&self.info.login, 0) {
@@ -227,6 +227,9 @@ impl RedisHandler {
     ) -> Option<Step> {
         if let Some(error) = call.subcommand_error(action) {
             return Some(self.refuse_command(context, words, error));
+        }
+        if self.needs_grant(context, action, words.bytes) {
+            return Some(Err(Pause::NeedsGrant));
         }
         // As in Redis, the client learns of a full store before `EXEC`, if this node knows of it.
         let space = if let Action::Store { request, .. } = action {

@@ -163,6 +163,7 @@ impl RedisHandler {
         Owed {
             answers: self.slots.len(),
             bytes: self.awaited_bytes + self.slots.held_bytes(),
+            queued_bytes: self.collected.bytes(),
             has_scripts: !self.scripts.is_empty(),
         }
     }

@@ -290,7 +290,7 @@ impl RedisHandler {
         }
         let bytes =
             command.awaited.memory_bytes() + crate::node::request_bytes(command.as_request());
-        if let Err(failure) = context.admission.may_keep(bytes) {
+        if let Err(failure) = context.admission.may_collect(0, bytes) {
             return context.say_failed(self, failure);
         }
         if self.info.is_tracked() && command.taking() == Try::Read {

@@ -25,6 +25,7 @@ use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
+use crate::server::admission::memory::{Charge, SHORT_TRANSACTION_BYTES};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
@@ -91,7 +92,9 @@ impl RedisHandler {
         }
         // While they are looked up, and when they are watched.
         let new: usize = keys.iter().map(|key| WATCH_BYTES + key.len()).sum();
-        if let Err(failure) = context.admission.may_keep((1 + HELD_TIMES) * new) {
+        if let Err(failure) =
+            context.admission.may_collect(self.collected.kept_bytes(), (1 + HELD_TIMES) * new)
+        {
             self.collected.watch_has_failed = true;
             return context.say_failed(self, failure);
         }
@@ -103,6 +106,19 @@ impl RedisHandler {
         let request = Request::Read(self.scope(context).read_here(ReadOp::Versions(keys)));
         self.submit(context, Pending::Watch(Box::new(pending)), RequestKind::Read, request);
         Ok(())
+    }
+
+    /// Whether a command of so many bytes has to wait before it is queued.
+    pub(super) fn needs_grant(
+        &self,
+        context: &mut Context<'_>,
+        action: &Action,
+        bytes: usize,
+    ) -> bool {
+        !context.has_grant
+            && context.admission.memory.transactions_take_turns()
+            && !matches!(action, Action::Transaction(_) | Action::Local(Local::Quit | Local::Reset))
+            && self.collected.kept_bytes() + (1 + HELD_TIMES) * bytes > SHORT_TRANSACTION_BYTES
     }
 
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
@@ -138,9 +154,9 @@ impl RedisHandler {
             || call.row.has(Flag::ReadOnly);
         let read_keys = || call.keys().filter(|_| is_read);
         let read_keys_bytes: usize = read_keys().map(|key| KEY_BYTES + key.len()).sum();
-        if let Err(failure) =
-            context.admission.may_keep(HELD_TIMES * bytes + allocated + read_keys_bytes)
-        {
+        let (kept, more) =
+            (self.collected.kept_bytes(), HELD_TIMES * bytes + allocated + read_keys_bytes);
+        if let Err(failure) = context.admission.may_collect(kept, more) {
             self.collected.fail();
             return context.say_failed(self, failure);
         }
@@ -163,6 +179,10 @@ impl RedisHandler {
         let place = queue.commands.len() - 1;
         queue.publishing_steps.extend(logged.map(|(channel, count)| (place, channel, count)));
         queue.allocated_bytes += allocated;
+        if kept + more > SHORT_TRANSACTION_BYTES {
+            let total = &context.admission.memory.long_transactions;
+            queue.charge.get_or_insert_with(|| Charge::new(total)).set(kept + more);
+        }
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 

@@ -11,6 +11,7 @@ use crate::protocol::acl::{readmit_ops, readmit_row};
 use crate::protocol::redis::shard_channels::channel_name;
 use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
 use crate::raft::Index;
+use crate::server::admission::memory::Charge;
 use crate::server::handlers::users::Login;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -79,6 +80,8 @@ pub(super) struct Queue {
     /// A queued command that needs the whole store, which scripts do not have.
     pub(super) needs_store: Option<&'static str>,
     pub(super) words: QueuedWords,
+    /// Its part of all long transactions, once it is one.
+    pub(super) charge: Option<Charge>,
 }
 
 impl Queue {
