@@ -60,6 +60,17 @@ impl Inbox {
         }
     }
 
+    /// Frees the unused memory, if that is worth moving the bytes.
+    pub(crate) fn shrink(&mut self) {
+        let len = self.bytes().len();
+        if self.held() > len + len / GROWTH_PART {
+            self.bytes.truncate(self.end);
+            self.bytes.drain(..self.start);
+            self.bytes.shrink_to_fit();
+            (self.start, self.end) = (0, len);
+        }
+    }
+
     /// Bytes that still fit.
     #[inline]
     pub(crate) fn room(&self) -> usize {

@@ -60,9 +60,11 @@ impl Net {
 
     /// Reads nothing from a client until it has a grant, or needs none. It is then reported as readable.
     pub(crate) fn await_grant(&mut self, conn: ConnId) {
-        if self.open(conn).is_some_and(|it| !std::mem::replace(&mut it.withheld, true)) {
-            self.grants.waiting.push_back((conn, self.now));
-        }
+        let Some(connection) = self.open(conn).filter(|it| !it.withheld) else { return };
+        connection.withheld = true;
+        connection.inbox.shrink();
+        self.count_held(conn);
+        self.grants.waiting.push_back((conn, self.now));
     }
 
     pub(super) fn stop_awaiting_grant(&mut self, conn: ConnId) {

@@ -457,11 +457,13 @@ fn consume(
     net: &mut Net,
     admission: &mut Admission,
 ) {
-    if matches!(handler, Handler::Redis(client) if client.collected.is_queueing()) {
-        return net.consume_part(conn, bytes);
+    let collected =
+        if let Handler::Redis(client) = handler { Some(&client.collected) } else { None };
+    match net.has_grant(conn) && collected.is_some_and(|it| it.is_open()) {
+        true => net.consume_part(conn, bytes),
+        false => net.consume(conn, bytes),
     }
-    net.consume(conn, bytes);
-    if bytes > 0 {
+    if bytes > 0 && !collected.is_some_and(|it| it.is_queueing()) {
         admission.give_up_place(conn);
     }
 }

@@ -316,6 +316,21 @@ fn long_transactions_take_turns_and_pass_one_that_stays_open() {
 }
 
 #[test]
+fn transactions_that_watch_many_keys_take_turns() {
+    let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
+    let node = cluster.await_leader();
+    let keys: String = (0..300).map(|key| format!(" {key:0100}")).collect();
+    let transaction = format!("WATCH{keys}\r\nMULTI\r\nDEL{keys}\r\nEXEC\r\n");
+    let mut clients: Vec<_> = (0..200).map(|_| cluster.connect(node)).collect();
+    for client in &mut clients {
+        client.write_all(transaction.as_bytes()).expect("it is sent");
+    }
+    for client in &mut clients {
+        assert_eq!([(); 5].map(|()| line(client)), ["+OK", "+OK", "+QUEUED", "*1", ":0"]);
+    }
+}
+
+#[test]
 fn strangers_are_few_and_leave_nothing_behind() {
     const MAX: usize = 32;
     let cluster = Cluster::start(1, &["--auto-members", "off"]);

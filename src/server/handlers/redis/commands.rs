@@ -181,6 +181,11 @@ impl RedisHandler {
         if context.node.machine().is_following() && self.is_refused_by_replica(context, &call)? {
             return self.refuse_command(context, words, READ_ONLY_REPLICA);
         }
+        if (self.collected.is_queueing() || matches!(action, Action::Transaction(_)))
+            && self.needs_grant(context, &action, words.bytes)
+        {
+            return Err(Pause::NeedsGrant);
+        }
         if self.collected.is_queueing()
             && let Some(step) = self.dispatch_in_transaction(context, words, &call, &action)
         {
@@ -227,9 +232,6 @@ impl RedisHandler {
     ) -> Option<Step> {
         if let Some(error) = call.subcommand_error(action) {
             return Some(self.refuse_command(context, words, error));
-        }
-        if self.needs_grant(context, action, words.bytes) {
-            return Some(Err(Pause::NeedsGrant));
         }
         // As in Redis, the client learns of a full store before `EXEC`, if this node knows of it.
         let space = if let Action::Store { request, .. } = action {

@@ -25,7 +25,6 @@ use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
-use crate::server::admission::memory::{Charge, SHORT_TRANSACTION_BYTES};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
@@ -108,17 +107,28 @@ impl RedisHandler {
         Ok(())
     }
 
-    /// Whether a command of so many bytes has to wait before it is queued.
+    /// Whether a command of so many bytes has to wait before it is queued, or watches its keys.
     pub(super) fn needs_grant(
         &self,
         context: &mut Context<'_>,
         action: &Action,
         bytes: usize,
     ) -> bool {
-        !context.has_grant
-            && context.admission.memory.transactions_take_turns()
-            && !matches!(action, Action::Transaction(_) | Action::Local(Local::Quit | Local::Reset))
-            && self.collected.kept_bytes() + (1 + HELD_TIMES) * bytes > SHORT_TRANSACTION_BYTES
+        let memory = &mut context.admission.memory;
+        if context.has_grant || !memory.transactions_take_turns() {
+            return false;
+        }
+        let bytes = if let Action::Transaction(TransactionCommand::Watch(keys)) = action {
+            bytes + keys.len() * WATCH_BYTES
+        } else if matches!(
+            action,
+            Action::Transaction(_) | Action::Local(Local::Quit | Local::Reset)
+        ) {
+            return false;
+        } else {
+            bytes
+        };
+        self.collected.kept_bytes() + (1 + HELD_TIMES) * bytes > memory.out_of_turn_bytes()
     }
 
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
@@ -179,10 +189,6 @@ impl RedisHandler {
         let place = queue.commands.len() - 1;
         queue.publishing_steps.extend(logged.map(|(channel, count)| (place, channel, count)));
         queue.allocated_bytes += allocated;
-        if kept + more > SHORT_TRANSACTION_BYTES {
-            let total = &context.admission.memory.long_transactions;
-            queue.charge.get_or_insert_with(|| Charge::new(total)).set(kept + more);
-        }
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 

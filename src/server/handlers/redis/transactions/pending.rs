@@ -1,7 +1,7 @@
 //! `WATCH` and `EXEC` while they wait for the node's answer.
 
 use super::long_reply::LongReply;
-use super::queue::{Collected, WATCH_BYTES};
+use super::queue::{Collected, HELD_TIMES, WATCH_BYTES};
 use crate::kv::{Answer, CreationWatch, Found, Outcome};
 use crate::node::Node;
 use crate::protocol::redis::resp::put_simple;
@@ -23,8 +23,9 @@ impl PendingWatch {
         PendingWatch { keys, generation: collected.generation }
     }
 
+    /// What its keys will take once they are watched, when it is too late to let it wait.
     pub fn bytes(&self) -> usize {
-        self.keys.iter().map(|(key, _)| WATCH_BYTES + key.len()).sum()
+        self.keys.iter().map(|(key, _)| HELD_TIMES * (WATCH_BYTES + key.len())).sum()
     }
 
     /// Watches the keys from here on, unless all were forgotten meanwhile. Returns the reply.

@@ -11,7 +11,6 @@ use crate::protocol::acl::{readmit_ops, readmit_row};
 use crate::protocol::redis::shard_channels::channel_name;
 use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
 use crate::raft::Index;
-use crate::server::admission::memory::Charge;
 use crate::server::handlers::users::Login;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -80,8 +79,6 @@ pub(super) struct Queue {
     /// A queued command that needs the whole store, which scripts do not have.
     pub(super) needs_store: Option<&'static str>,
     pub(super) words: QueuedWords,
-    /// Its part of all long transactions, once it is one.
-    pub(super) charge: Option<Charge>,
 }
 
 impl Queue {
@@ -133,6 +130,11 @@ pub(super) enum Queued {
 impl Collected {
     pub fn is_queueing(&self) -> bool {
         self.queue.is_some()
+    }
+
+    /// Whether a transaction has begun, with `WATCH` or `MULTI`.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_queueing() || self.keys_asked > 0 || !self.watched_keys.is_empty()
     }
 
     /// How many commands are queued, after `MULTI`.
