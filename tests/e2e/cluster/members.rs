@@ -653,6 +653,8 @@ fn a_leader_that_is_stopped_hands_over_within_a_term_and_without_a_timeout() {
 fn a_second_signal_ends_a_leader_that_cannot_hand_over_at_once() {
     let mut cluster = Cluster::start(3, &["--heartbeat", "50ms", "--election", "10s"]);
     let leader = cluster.await_voters(&ALL);
+    // A leader has no successor until a follower has answered it.
+    assert_eq!(cluster.nc(leader, "SET k v\n"), "+OK\r\n");
     let others: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
     others.iter().for_each(|node| cluster.pause(*node));
     cluster.ask_to_stop(leader);
