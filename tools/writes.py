@@ -536,7 +536,8 @@ class Run:
             store.leader.require(tuple(expand(build, range(first, first + 1000), 1000)))
         await_condition("a full store", store.fill)
         reply = store.follower.ask(*expand(removal, span, len(span)))
-        if reply.startswith(b"-") or int(store.leader.require(("DBSIZE",))):
+        expected = b"*" + b":2\r\n" * len(span) if "FIELDS" in removal else b":%d\r\n" % len(span)
+        if reply != expected or int(store.leader.require(("DBSIZE",))):
             self.fault(f"long {removal}: gets {reply[:200]!r}")
         self.check_peak(f"long {removal}")
         print(f"long {removal}: peak {store.peak()} MiB", flush=True)
