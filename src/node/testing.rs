@@ -75,6 +75,7 @@ pub fn measure(node: &mut Node, resident_mib: usize) {
         kernel_bytes: 0,
         voters_limit_bytes: None,
         voters_pressure_bytes: 0,
+        voters_extra_bytes: 0,
     });
     node.defragment(0);
 }

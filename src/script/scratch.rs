@@ -96,6 +96,8 @@ struct Used {
     worked: usize,
     /// What they have added to keys, as far as it is not in their steps.
     built: usize,
+    /// The part of that which is in collections.
+    results: usize,
     /// What apply counts for the commands that write: their replies, and what they build.
     replied: usize,
 }
@@ -171,21 +173,22 @@ impl<'a> Scratch<'a> {
         let missing = std::mem::take(&mut self.keys.missing);
         let recording = std::mem::take(&mut self.keys.recording);
         let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
-        let Used { written: step_bytes, built, worked, replied } = self.used;
+        let Used { written: step_bytes, built, results, worked, replied } = self.used;
         let lists_written = self.keys.written_count() <= self.setting.written_keys_max;
         let is_predictable = lists_written && !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written, growth_bytes) =
             self.keys.finish(lists_written, &|| self.clock.keep_pulse(self.pulse));
         let peak_bytes = self.clock.memory.peak_bytes();
+        // A copy or a run of zeros takes no memory yet. A node that loads a string has it twice for a
+        // moment.
+        let loaded_bytes = built.min(growth_bytes) + (built - results).min(growth_bytes);
         Effects {
             seen,
             written,
             steps: self.steps,
             recording,
             published: self.published,
-            // A copy or a run of zeros takes no memory yet. A node that loads it has it twice for a
-            // moment.
-            built_bytes: step_bytes + built.min(peak_bytes).max(2 * built.min(growth_bytes)),
+            built_bytes: step_bytes + built.min(peak_bytes).max(loaded_bytes),
             is_certain: step_bytes + worked + replied <= CERTAIN_BYTES,
             needs_replay,
             growth_bytes,
@@ -324,8 +327,10 @@ impl<'a> Scratch<'a> {
                 (Some(reply), None) => {
                     if !is_read {
                         self.used.worked += (run.used().work / WORK_PER_BYTE) as usize;
-                        self.used.built += run.used().built_bytes;
-                        self.used.replied += reply.len() + run.used().built_bytes;
+                        let built_bytes = run.used().built_bytes.max(run.result_bytes());
+                        self.used.built += built_bytes;
+                        self.used.results += run.result_bytes();
+                        self.used.replied += reply.len() + built_bytes;
                     }
                     return Ok(reply);
                 }

@@ -12,6 +12,8 @@ use log::info;
 
 /// The pressure is rounded up to this, so that a busy node does not report it in every turn.
 const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
+/// For the same reason, the memory of connections is rounded down to this part of the limit.
+const CONNECTIONS_STEP_PART: usize = 32;
 
 impl<D: Disk> Server<D> {
     pub(super) fn measure_memory(&mut self, buffers: Buffers) {
@@ -27,19 +29,24 @@ impl<D: Disk> Server<D> {
         }
         let (held_bytes, kernel_bytes) =
             (buffers.total(), net.connections_known() * KERNEL_SOCKET_BYTES);
+        let connection_bytes = held_bytes + kernel_bytes;
+        let (voters_pressure_bytes, voters_connection_bytes) = peers.highest_memory_reports();
         replica.inputs().set_memory(MemoryUsage {
             limit_bytes,
             resident_bytes: own_bytes + kernel_bytes,
             kernel_bytes,
             voters_limit_bytes: peers.lowest_memory_limit(),
-            voters_pressure_bytes: peers.highest_memory_pressure(),
+            voters_pressure_bytes,
+            voters_extra_bytes: voters_connection_bytes.saturating_sub(connection_bytes),
             sends_removed: handlers.redis.streamed.sends_removed(),
         });
-        replica.inputs().defragment(held_bytes + kernel_bytes);
+        replica.inputs().defragment(connection_bytes);
         let node = replica.node();
         let pressure_bytes = node.memory_pressure_bytes(held_bytes - buffers.connections);
         let pressure = MemoryReport::Pressure(pressure_bytes.next_multiple_of(PRESSURE_STEP_BYTES));
-        peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure]);
+        let step_bytes = (limit_bytes / CONNECTIONS_STEP_PART).max(1);
+        let connections = MemoryReport::Connections(connection_bytes / step_bytes * step_bytes);
+        peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure, connections]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
         admission.share_memory(config, kept_bytes, node.free_memory_bytes(), kernel_bytes);
         let members = node.raft().membership().members.len();

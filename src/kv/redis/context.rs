@@ -4,6 +4,7 @@
 //! `run.rs` acts on the message before it calls the command again.
 
 use super::numbers::format_double;
+use super::results::{member_bytes, scored_bytes, share_of_allowance};
 use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::costs::units::BYTES_PER_WORK;
@@ -81,6 +82,11 @@ pub(super) struct Context {
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
+    /// See [`super::Invocation::grows`].
+    pub grows: bool,
+    /// What a builder has made (`results.rs`), and the length of its longest element.
+    pub result_bytes: Cell<usize>,
+    pub longest_built: Cell<usize>,
     /// At how many places it has changed collections. Every node counts the same.
     pub edits: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
@@ -298,8 +304,26 @@ impl Context {
         self.built_bytes.set(self.built_bytes.get().saturating_add(ELEMENT_BYTES + bytes));
     }
 
+    /// Whether the collections that the command builds count as in `results.rs`.
+    pub fn counts_results(&self) -> bool {
+        self.grows && self.agreed_level >= LEVEL_10
+    }
+
+    /// The result grows by so many bytes. Inserting an element of this `length` makes two copies of it
+    /// for a moment.
+    #[inline(never)]
+    pub fn build_result(&self, bytes: usize, length: usize) {
+        let longest = self.longest_built.replace(self.longest_built.get().max(length));
+        let bytes = bytes + 2 * length.saturating_sub(longest);
+        self.result_bytes.set(self.result_bytes.get().saturating_add(bytes));
+        self.built_bytes.set(self.built_bytes.get().saturating_add(share_of_allowance(bytes)));
+    }
+
     /// Like `build`, for an element of a list or a set.
     pub fn build_member(&self, bytes: usize) {
+        if self.counts_results() {
+            return self.build_result(member_bytes(bytes), bytes);
+        }
         let overhead = if self.agreed_level >= LEVEL_10 { MEMBER_BYTES } else { ELEMENT_BYTES };
         self.built_bytes.set(self.built_bytes.get().saturating_add(overhead + bytes));
     }
@@ -307,6 +331,9 @@ impl Context {
     /// Like `build`, for a member of a sorted set. A very long one counts twice, for the copies that its
     /// insertion makes.
     pub fn build_scored(&self, bytes: usize) {
+        if self.counts_results() {
+            return self.build_result(scored_bytes(bytes), bytes);
+        }
         let is_shared = self.agreed_level >= LEVEL_10 && bytes < BUFFER_BYTES_MIN;
         self.build(bytes + if is_shared { bytes.min(INDEXED_BYTES_MAX) } else { bytes });
     }

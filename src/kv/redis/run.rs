@@ -1,6 +1,7 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
 use super::context::{Change, Context, Done, ELEMENT_WORK, LateHead, Mailbox, Wanted};
+use super::results::result_bytes_max;
 use super::{
     BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Recording, commands,
     level_not_agreed,
@@ -279,6 +280,9 @@ impl Run {
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
+            grows: invocation.grows,
+            result_bytes: Cell::new(0),
+            longest_built: Cell::new(0),
             edits: Cell::new(0),
             pause_at: Cell::new(0),
         });
@@ -315,6 +319,11 @@ impl Run {
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
     }
 
+    /// See [`Context::result_bytes`].
+    pub fn result_bytes(&self) -> usize {
+        self.context.result_bytes.get()
+    }
+
     /// See [`Context::edits`].
     pub fn edits(&self) -> usize {
         self.context.edits.get()
@@ -332,7 +341,17 @@ impl Run {
 
     /// Why it is beyond its bounds, if it is.
     pub fn excess(&self) -> Option<String> {
-        self.bounds.exceeded_by(self.used())
+        self.bounds.exceeded_by(self.used()).map(|error| self.with_bound_of_result(error))
+    }
+
+    /// The error of a builder names what its result may have.
+    #[cold]
+    fn with_bound_of_result(&self, error: String) -> String {
+        if self.result_bytes() == 0 {
+            return error;
+        }
+        let reply_bytes = result_bytes_max(self.bounds.built_bytes);
+        Bounds { reply_bytes, ..self.bounds }.error_for(self.used())
     }
 
     /// Goes on for about this much work. Returns the reply once the command has ended.

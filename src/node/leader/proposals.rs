@@ -140,7 +140,7 @@ impl Node {
         let sources = self.sources.bytes_of(state, index, |at| self.raft.log().get(at));
         // The allowance is half of the free memory, and no result takes more than all of it.
         let allowance = stamp.allowance_bytes.unwrap_or(Bounds::MAX.built_bytes);
-        let doubtful = sources.map_or(allowance, |bytes| bytes.min(allowance.saturating_mul(2)));
+        let doubtful = sources.unwrap_or(usize::MAX).min(allowance.saturating_mul(2));
         (write.growth_bytes - write.doubtful_bytes + doubtful, doubtful)
     }
 

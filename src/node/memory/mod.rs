@@ -62,6 +62,8 @@ pub(crate) struct MemoryUsage {
     pub voters_limit_bytes: Option<usize>,
     /// The highest [`Node::memory_pressure_bytes`] among them.
     pub voters_pressure_bytes: usize,
+    /// How much more their connections take than those of this node, at most.
+    pub voters_extra_bytes: usize,
     /// A client is being sent what it has removed, which must not be given up.
     pub sends_removed: bool,
 }
@@ -81,6 +83,7 @@ pub(super) struct Memory {
     /// The resident memory before the present snapshot, or the present freeing of garbage, has begun.
     quiet_resident_bytes: usize,
     voters_pressure_bytes: usize,
+    voters_extra_bytes: usize,
     sends_removed: bool,
     store_bytes_max: Option<usize>,
     defragmentation: Defragmentation,
@@ -98,6 +101,7 @@ impl Memory {
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
             voters_pressure_bytes: 0,
+            voters_extra_bytes: 0,
             sends_removed: false,
             store_bytes_max,
             defragmentation: Defragmentation::default(),
@@ -221,6 +225,7 @@ impl Node {
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
             voters_pressure_bytes,
+            voters_extra_bytes: usage.voters_extra_bytes,
             sends_removed: usage.sends_removed,
             defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
@@ -381,7 +386,9 @@ impl Node {
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
         if write.builds {
-            let left = usual.saturating_sub(self.writes.growth_bytes() / 2);
+            // A pending result can take twice the size of its sources.
+            let pending_bytes = self.writes.growth_bytes() + 2 * self.writes.doubtful_bytes();
+            let left = usual.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
             return Some(left.max(ALLOWANCE_BYTES_MIN));
         }
         if !(write.may_drain && self.applies_in_place()) {
@@ -533,6 +540,11 @@ impl Node {
         built_bytes: usize,
     ) -> Result<(), Failure> {
         let entry_bytes = steps_bytes + reply_bytes;
+        if let Some(memory) = &self.capacity.memory
+            && built_bytes > steps_bytes + ALLOWANCE_BYTES_MIN
+        {
+            self.check_free_memory(entry_bytes, 1, built_bytes + memory.voters_extra_bytes)?;
+        }
         // Beside the entry, one after the other: two forms of its steps while it is made, its copy on
         // the way to the disk, and its results with the reply as an outcome and in the client's outbox.
         let beside_bytes = (2 * steps_bytes).max(entry_bytes).max(built_bytes + 2 * reply_bytes);

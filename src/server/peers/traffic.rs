@@ -39,13 +39,14 @@ pub struct Traffic {
     pub(super) durable: DurableIndexes,
     /// The topics whose numbers of subscribers it lacks. `None`: all.
     pub(super) unsent_topics: Option<BTreeSet<Topic>>,
-    /// The memory limit and pressure of this node that were sent last on it.
-    sent_memory: [Option<MemoryReport>; 2],
+    /// The reports of this node's memory that were sent last on it.
+    sent_memory: [Option<MemoryReport>; 3],
     /// The limit of the peer, in bytes. It outlasts the connection, because the peer has to catch up
     /// when it returns.
     memory_limit: Option<usize>,
-    /// The pressure that the peer has reported on the present connection, in bytes.
+    /// What the peer has reported on the present connection, in bytes.
     memory_pressure: usize,
+    connection_memory: usize,
     /// The peer's `--sentinel-port`, as it has said on the present or last connection.
     pub sentinel_port: Option<u16>,
     /// Whether that of this node was sent on the present connection.
@@ -70,9 +71,10 @@ impl Traffic {
             scripts: (0, 0),
             unsent_topics: None,
             durable: DurableIndexes::default(),
-            sent_memory: [None; 2],
+            sent_memory: [None; 3],
             memory_limit: None,
             memory_pressure: 0,
+            connection_memory: 0,
             sentinel_port: None,
             has_sent_sentinel_port: false,
             sent_listeners: false,
@@ -85,7 +87,7 @@ impl Traffic {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
         (self.setting, self.scripts, self.sent_memory) = Default::default();
-        self.memory_pressure = 0;
+        (self.memory_pressure, self.connection_memory) = (0, 0);
         self.sentinel_port = None;
         self.has_sent_sentinel_port = false;
         (self.sent_listeners, self.listeners) = Default::default();
@@ -124,14 +126,15 @@ impl Peers {
     }
 
     /// Sends each report to the members that lack it.
-    pub(crate) fn share_memory(&mut self, net: &mut Net, reports: [MemoryReport; 2]) {
+    pub(crate) fn share_memory(&mut self, net: &mut Net, reports: [MemoryReport; 3]) {
         let has_news = |link: &&mut Link| link.traffic.sent_memory != reports.map(Some);
         for link in self.peers.values_mut().filter(has_news) {
             if !link.is_member(&self.membership) || !link.keeps_up(net) {
                 continue;
             }
             for (at, report) in reports.into_iter().enumerate() {
-                if link.traffic.sent_memory[at].replace(report) != Some(report) {
+                let sent = link.traffic.sent_memory[at].replace(report);
+                if sent.unwrap_or(MemoryReport::Connections(0)) != report {
                     link.send(net, &Message::Memory(report));
                 }
             }
@@ -143,6 +146,7 @@ impl Peers {
         match report {
             MemoryReport::Limit(bytes) => link.traffic.memory_limit = Some(bytes),
             MemoryReport::Pressure(bytes) => link.traffic.memory_pressure = bytes,
+            MemoryReport::Connections(bytes) => link.traffic.connection_memory = bytes,
         }
     }
 
@@ -185,11 +189,14 @@ impl Peers {
         }
     }
 
-    /// The highest pressure among the other voters that are connected.
-    pub(crate) fn highest_memory_pressure(&self) -> usize {
+    /// The highest pressure among the other voters that are connected, and the most that the
+    /// connections of one take.
+    pub(crate) fn highest_memory_reports(&self) -> (usize, usize) {
         let links = self.membership.voters().filter_map(|id| self.peers.get(&number(id)));
         let connected = links.filter(|link| link.conn.is_some());
-        connected.map(|link| link.traffic.memory_pressure).max().unwrap_or(0)
+        connected.fold((0, 0), |(pressure, connections), Link { traffic, .. }| {
+            (traffic.memory_pressure.max(pressure), traffic.connection_memory.max(connections))
+        })
     }
 
     /// The lowest limit that another voter has sent.

@@ -10,8 +10,8 @@ use std::net::TcpStream;
 
 /// Longer than any message that a node sends to one.
 const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// `AskClock`, `Ping`, `MemoryPressure`, `LongTurn` and `MemoryLimit`, which a node sends unasked.
-const NOTICES: [u8; 6] = [0x66, 0x70, 0x77, 0x7a, 0x7b, 0x7d];
+/// `AskClock`, `Ping`, `LongTurn` and the reports of memory, which a node sends unasked.
+const NOTICES: [u8; 7] = [0x62, 0x66, 0x70, 0x77, 0x7a, 0x7b, 0x7d];
 
 pub struct Forger {
     stream: TcpStream,

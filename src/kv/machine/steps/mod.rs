@@ -299,6 +299,7 @@ struct SliceResult {
     used: Bounds,
     /// [`Run`] explains these.
     rewritten_bytes: usize,
+    result_bytes: usize,
     is_refused: bool,
     is_too_large: bool,
     is_cut_short: bool,
@@ -327,6 +328,7 @@ fn run(
     let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(run.work() - work_before);
     let (rewritten_bytes, is_refused) = (run.rewritten_bytes, run.is_refused());
+    let result_bytes = run.result_bytes();
     let Run { is_too_large, has_written, .. } = *run;
     let (edits, edited, is_cut_short) = (run.edits(), run.edited.clone(), run.is_cut_short());
     if reply.is_some() {
@@ -336,6 +338,7 @@ fn run(
         reply,
         used,
         rewritten_bytes,
+        result_bytes,
         is_refused,
         is_too_large,
         is_cut_short,

@@ -8,6 +8,7 @@
 //!
 //! The allowance is half of the free memory. Replies and results share two thirds of that memory, and
 //! the old versions have a quarter. An undo that cannot be dropped gets half, at the replies' expense.
+//! A builder's collection may have nearly all of it (`kv/redis/results.rs`), also at their expense.
 //!
 //! A pop takes less than its count only if its transaction does nothing else.
 //!
@@ -19,7 +20,9 @@ use super::needs::Needs;
 use super::{Place, SliceResult, StepsDone, Stop, moment_of, run};
 use crate::kv::entry::op::{Op, Step};
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Bounds, Db, Edited, Invocation, Reading, Run, Writable};
+use crate::kv::redis::{
+    Bounds, Db, Edited, Invocation, Reading, Run, Writable, share_of_allowance,
+};
 use crate::kv::{Budget, Found, Key, StepOutcome, Steps, Store};
 use std::collections::BTreeMap;
 
@@ -189,6 +192,9 @@ impl StepsDone {
         // `SORT` replies beside what it has built.
         if bounds.is_allowance && command.1.builds_from_keys() {
             bounds.reply_bytes /= 2;
+            let replied_bytes = self.used.reply_bytes.saturating_sub(Bounds::ALLOWANCE_BYTES_MIN);
+            let left_bytes = bounds.built_bytes.saturating_sub(share_of_allowance(replied_bytes));
+            bounds.built_bytes = left_bytes.max(STEP_BYTES_MIN);
         }
         let mut run = Run::new(command, moment, &Writable(store, place.at.index), bounds);
         if self.bounds.is_allowance {
@@ -287,6 +293,11 @@ impl StepsDone {
         self.outcomes.push(StepOutcome::Found(Found::reply(reply)));
         used.built_bytes = used.built_bytes.saturating_sub(slice.rewritten_bytes);
         self.used = used;
+        if slice.result_bytes > 0 && self.bounds.is_allowance {
+            let least = self.bounds.reply_bytes.min(used.reply_bytes + Bounds::ALLOWANCE_BYTES_MIN);
+            let left_bytes = self.bounds.reply_bytes.saturating_sub(slice.result_bytes / 4 * 3);
+            self.bounds.reply_bytes = left_bytes.max(least);
+        }
         self.limit_typed_outcomes();
         Ok(())
     }

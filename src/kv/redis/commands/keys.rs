@@ -4,6 +4,7 @@ use super::prelude::*;
 use crate::kv::collections::SMALL_FIELDS_MAX;
 use crate::kv::redis::Db;
 use crate::kv::redis::context::Change;
+use crate::kv::redis::results::copy_bytes;
 use crate::kv::store::EventClass;
 use crate::kv::{ReadOp, Stay, parse_integer};
 
@@ -147,7 +148,10 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.flag(false));
     }
     check_lease(stored.stay, db)?;
-    cx.build(stored.data.bytes(cx.agreed_level));
+    match &stored.data {
+        Data::Collection(it) if cx.counts_results() => cx.build_result(copy_bytes(it), 0),
+        data => cx.build(data.bytes(cx.agreed_level)),
+    }
     cx.create_in(db, to, stored);
     note(cx, db, to, "copy_to");
     Ok(cx.flag(true))

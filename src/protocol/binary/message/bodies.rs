@@ -88,6 +88,8 @@ pub(crate) enum MemoryReport {
     Limit(usize),
     /// How far the node is beyond the memory at which the store must not grow.
     Pressure(usize),
+    /// What its connections take.
+    Connections(usize),
 }
 
 /// Ping and Pong measure the round trip, and tell the sender's release.

@@ -108,6 +108,7 @@ newer_kinds! {
     ForwardNamed = 0x5f, since 10;
     Notice = 0x60, since 10;
     LeaderPriority = 0x61, since 10;
+    ConnectionMemory = 0x62, since 10;
     AskClock = 0x66, since 10;
     Clock = 0x67, since 10;
     HasListeners = 0x68, since 10;
@@ -151,6 +152,7 @@ impl Message {
             Message::LongTurn(_) => NewerKind::LongTurn,
             Message::Memory(MemoryReport::Limit(_)) => NewerKind::MemoryLimit,
             Message::Memory(MemoryReport::Pressure(_)) => NewerKind::MemoryPressure,
+            Message::Memory(MemoryReport::Connections(_)) => NewerKind::ConnectionMemory,
             Message::Ping(Ping { is_pong: false, .. }) => NewerKind::Ping,
             Message::Ping(Ping { is_pong: true, .. }) => NewerKind::Pong,
             Message::Publication(_) => NewerKind::Publication,
@@ -191,7 +193,11 @@ impl Message {
                 put_option(out, text.as_deref(), put_blob);
             }
             Message::LongTurn(turn) => turn.put(out),
-            Message::Memory(MemoryReport::Limit(bytes) | MemoryReport::Pressure(bytes)) => {
+            Message::Memory(
+                MemoryReport::Limit(bytes)
+                | MemoryReport::Pressure(bytes)
+                | MemoryReport::Connections(bytes),
+            ) => {
                 put_u64(out, *bytes as u64);
             }
             Message::Ping(ping) => put_blob(out, ping.release.as_bytes()),
@@ -271,6 +277,9 @@ impl Message {
             }
             NewerKind::CacheReport => Message::Cache(bodies::read_cache_report(reader)?),
             NewerKind::MemoryLimit => Message::Memory(MemoryReport::Limit(read_bytes(reader)?)),
+            NewerKind::ConnectionMemory => {
+                Message::Memory(MemoryReport::Connections(read_bytes(reader)?))
+            }
             NewerKind::MemoryPressure => {
                 Message::Memory(MemoryReport::Pressure(read_bytes(reader)?))
             }

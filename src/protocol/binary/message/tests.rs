@@ -44,6 +44,7 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
         (Message::SentinelPort(26379), b"\x6f\x67\x0b"),
         (Message::Ping(Ping { is_pong: true, release: "0.2.0".into() }), b"\x71\0\0\0\x050.2.0"),
         (Message::SyncTime(Duration::from_micros(258)), b"\x75\0\0\x01\x02"),
+        (Message::Memory(MemoryReport::Connections(1 << 20)), b"\x62\0\0\0\0\0\x10\0\0"),
         (Message::Memory(MemoryReport::Pressure(1 << 20)), b"\x77\0\0\0\0\0\x10\0\0"),
         (Message::Setting(setting), b"\x78\0\0\0\0\0\0\0\x05\0\0\x08\x01"),
         (

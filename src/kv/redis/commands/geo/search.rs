@@ -206,6 +206,8 @@ async fn find<'a>(cx: &'a Context, set: &Collection, area: Area, query: &Query<'
             found.put([order, rank as u64].map(u64::to_be_bytes).as_flattened(), &[]);
             if found.len() > count {
                 found.remove_at(count);
+            } else if cx.counts_results() {
+                cx.build_member(2 * size_of::<u64>());
             } else {
                 cx.build(2 * size_of::<u64>());
             }
