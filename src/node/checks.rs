@@ -13,6 +13,8 @@ use crate::node::{Node, Origin, REQUESTS_MAX, Submission, Submitted};
 /// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
 /// comes from the keys that the write reads, and may be far too high.
 const CERTAIN_GROWTH_PER_BYTE: usize = 16;
+/// The copies of a shorter request fit into what is left beside its allowance.
+const SHORT_BYTES_MAX: usize = 512 * 1024;
 
 /// What the check of a request has found out. The check decodes the command, and nobody decodes it again
 /// until it is applied.
@@ -32,6 +34,8 @@ pub(super) struct Checked {
     pub doubtful_bytes: usize,
     /// A step makes a value out of whole keys.
     pub builds: bool,
+    /// The most that the words of a long step take while it runs.
+    pub running_bytes: usize,
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     pub earliest_expiry_ms: Option<u64>,
@@ -42,7 +46,6 @@ pub(super) struct Checked {
 }
 
 fn is_short_transaction(op: &WriteOp<'_>, encoded: &[u8]) -> bool {
-    const SHORT_BYTES_MAX: usize = 512 * 1024;
     matches!(op, WriteOp::Timed { op: TimedOp::Transaction(_), .. })
         && encoded.len() <= SHORT_BYTES_MAX
 }
@@ -228,10 +231,15 @@ impl Node {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
         let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
-        let mut builds = false;
+        let (mut builds, mut running_bytes) = (false, 0);
         let command = limits.decode_visiting(bytes, self.counts(), |step| {
             of_steps.add(step, store);
-            builds |= matches!(&step.op, Op::Command(it) if it.grows && it.builds_from_keys());
+            if let Op::Command(command) = &step.op {
+                builds |= command.grows && command.builds_from_keys();
+                if command.words.len() > SHORT_BYTES_MAX {
+                    running_bytes = command.running_bytes().max(running_bytes);
+                }
+            }
             if let Some(times) = times {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
@@ -262,6 +270,7 @@ impl Node {
                     id,
                     doubtful_bytes,
                     builds: builds && may_be_doubtful,
+                    running_bytes,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),
                     may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),

@@ -258,6 +258,18 @@ impl<'a> Invocation<'a> {
         count * ELEMENT_BYTES + of_key
     }
 
+    /// What it takes while it runs: a copy of its words, a slice of each, and maybe a number for each in
+    /// its reply.
+    pub(crate) fn running_bytes(&self) -> usize {
+        let further_bytes = match self.row.signature.name {
+            // These also keep a set of the ids.
+            "xdelex" | "xackdel" => 40,
+            _ if self.has_short_reply() => 0,
+            _ => 8,
+        };
+        self.words.len() + self.argument_count() * (size_of::<&[u8]>() + further_bytes)
+    }
+
     /// Whether it may remove many members that it does not name from one of its keys.
     #[inline]
     pub fn scatters(&self) -> bool {
@@ -265,8 +277,9 @@ impl<'a> Invocation<'a> {
     }
 
     pub fn keys(&self) -> Vec<&'a [u8]> {
-        let arguments: Vec<_> = self.arguments().collect();
         let specs = self.row.signature.keys.iter();
+        let needed = specs.clone().map(|spec| spec.arguments_needed()).max().unwrap_or(0);
+        let arguments: Vec<_> = self.arguments().take(needed).collect();
         specs.flat_map(|spec| spec.places(&arguments)).map(|place| arguments[place]).collect()
     }
 

@@ -114,6 +114,11 @@ impl KeySpec {
         }
     }
 
+    /// How many of the arguments [`KeySpec::places`] needs at most.
+    pub(super) fn arguments_needed(&self) -> usize {
+        if let Positions::One(at) = self.positions { at + 1 } else { usize::MAX }
+    }
+
     /// Whether the positions depend on the arguments.
     pub fn is_movable(&self) -> bool {
         self.fixed_range().is_none()

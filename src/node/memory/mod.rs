@@ -136,6 +136,14 @@ impl Memory {
         (self.lowest_limit_bytes / 16 * 15).saturating_sub(used_bytes)
     }
 
+    /// A write that drains the store may use memory up to 31/32 of the limit, like a script. That
+    /// counts from the growth mark at least, because followers report no pressure below it.
+    fn draining_bytes(&self) -> usize {
+        let of_followers = growth_mark(self.lowest_limit_bytes) + self.voters_pressure_bytes;
+        (self.lowest_limit_bytes / 32 * 31)
+            .saturating_sub(self.resident_bytes.get().max(of_followers))
+    }
+
     /// Whether this limit of the store follows from the memory.
     pub fn gives(&self, bytes_max: usize) -> bool {
         self.store_bytes_max() == Some(bytes_max) || bytes_max == store_share(self.limit_bytes)
@@ -377,14 +385,14 @@ impl Node {
         )
     }
 
-    /// A transaction that drains the store may use memory up to 31/32 of the limit, like a script. That
-    /// counts from the growth mark at least, because followers report nothing below it.
+    /// The allowance of an entry, without what its own words and the entries before it will take.
     #[inline]
     pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
         if write.is_of_script {
             return self.script_allowance_bytes();
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
+        let usual = usual.saturating_sub(write.running_bytes / 2).max(ALLOWANCE_BYTES_MIN);
         if write.builds {
             // A pending result can take twice the size of its sources.
             let pending_bytes = self.writes.growth_bytes() + 2 * self.writes.doubtful_bytes();
@@ -394,10 +402,7 @@ impl Node {
         if !(write.may_drain && self.applies_in_place()) {
             return Some(usual);
         }
-        let of_followers = growth_mark(memory.lowest_limit_bytes) + memory.voters_pressure_bytes;
-        let used = memory.resident_bytes.get().max(of_followers);
-        let free = (memory.lowest_limit_bytes / 32 * 31).saturating_sub(used);
-        Some((free / 2).clamp(usual, Stamp::ALLOWANCE_BYTES_MAX))
+        Some((memory.draining_bytes() / 2).clamp(usual, Stamp::ALLOWANCE_BYTES_MAX))
     }
 
     /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
@@ -496,15 +501,13 @@ impl Node {
                 adds_bookkeeping |=
                     store.is_some_and(|store| adds_expiry_time(&step.op, store, now_ms));
                 if let Op::Command(command) = step.op {
-                    adds_bookkeeping |=
-                        command.adds_bookkeeping() && !command.expires_at_once(now_ms);
-                    // A running command has a copy of its words.
-                    running_bytes = command.words.len().max(running_bytes);
+                    let expires_at_once = command.expires_at_once(now_ms);
+                    adds_bookkeeping |= command.adds_bookkeeping() && !expires_at_once;
+                    built_bytes += if expires_at_once { 0 } else { command.element_bytes(store) };
+                    running_bytes = command.running_bytes().max(running_bytes);
                 }
                 built_bytes += match step.op {
                     Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
-                    Op::Command(command) if command.expires_at_once(now_ms) => step_bytes,
-                    Op::Command(command) => step_bytes + command.element_bytes(store),
                     Op::Watch { .. } => 0,
                     _ => step_bytes,
                 };
@@ -522,7 +525,14 @@ impl Node {
             return Ok(());
         }
         let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
-        self.check_free_memory(bytes, copies, built_bytes + running_bytes + undone.bytes)
+        let further_bytes = built_bytes + running_bytes + undone.bytes;
+        let needed_bytes = bytes * copies + further_bytes + self.writes.growth_bytes();
+        let may_drain = |memory: &Memory| needed_bytes <= memory.draining_bytes();
+        if only_removes && !adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(may_drain)
+        {
+            return Ok(());
+        }
+        self.check_free_memory(bytes, copies, further_bytes)
     }
 
     /// A request that adds to the store is there too, and a follower has it on its way in both

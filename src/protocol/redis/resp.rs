@@ -149,7 +149,9 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
             skip: SkipCommand::new(count, 0, Excess::Arguments),
         });
     }
-    let mut args = Vec::with_capacity(count.min(ROOM_FOR_ARGUMENTS));
+    // A list that grows would be there twice for a moment.
+    let may_have_arrived = count <= inbox.len() / b"$0\r\n\r\n".len();
+    let mut args = Vec::with_capacity(if may_have_arrived { count } else { ROOM_FOR_ARGUMENTS });
     while args.len() < count {
         let Some((length, header)) = bulk_header(&inbox[at..])? else {
             return Ok(TextStep::NeedMore { at_least: inbox.len() + 1 });

@@ -6,12 +6,15 @@
 //! where the leader can lower it (`kv/redis/lowering.rs`), and the older form only where that notices a
 //! collection.
 
-use super::action::{Action, Parsed, ask, read, write};
+use super::action::{Action, Parsed, ask, read};
 use super::reply::{Format, Shape};
 use super::resp::Version;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Reading, RedisOp, Sees, Writing};
 use crate::kv::{Command, FeatureLevel, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
+
+/// Space for what a command has before an operation in a database.
+const PLACED_HEAD_BYTES: usize = 32;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Scope {
@@ -89,7 +92,13 @@ impl Scope {
                 {
                     let mut step = Vec::with_capacity(command.len());
                     TransactionStep::from(op).encode(&mut step);
-                    write(RedisOp::to_write(self.db, Writing::Op(&step)), format)
+                    // Each form is freed once the next is made, so a long one is there only twice.
+                    drop(request);
+                    let mut placed = Vec::with_capacity(PLACED_HEAD_BYTES + step.len());
+                    let op = RedisOp::to_write(self.db, Writing::Op(&step));
+                    Command::Write { request: None, op }.encode(&mut placed);
+                    drop(step);
+                    ask(Request::Write { command: placed.into() }, format)
                 }
                 _ => ask(request, format),
             },

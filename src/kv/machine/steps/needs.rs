@@ -6,6 +6,7 @@
 
 use crate::kv::collections::{ElementLengths, Type};
 use crate::kv::entry::op::Op;
+use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Invocation, Reading, count_by_score};
 use crate::kv::{Key, ReadOp, Steps, Store};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// What a reply or a collection has for an element besides its bytes.
 const ELEMENT_BYTES: usize = 32;
+/// More words than the options of any command have.
+const LISTED_WORDS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Needs {
@@ -198,7 +201,13 @@ impl Survey<'_> {
     /// Returns whether the step has a bound.
     #[cold]
     fn add_command(&mut self, command: &Invocation<'_>) -> bool {
-        let (keys, arguments) = (command.keys(), command.arguments().collect::<Vec<_>>());
+        let keys = command.keys();
+        // A removal from one key may have more words than there is memory to list. No such command has
+        // patterns, or searches.
+        let only_removes =
+            command.row.signature.has(Flag::Write) && !command.row.signature.has(Flag::DenyOom);
+        let listed = if only_removes && keys.len() == 1 { LISTED_WORDS_MAX } else { usize::MAX };
+        let arguments: Vec<_> = command.arguments().take(listed).collect();
         let changes_sizes =
             command.row.writes_with(&arguments) && (command.grows || keys.len() > 1);
         if command.has_short_reply() && !changes_sizes {

@@ -54,7 +54,7 @@ pub async fn xack(cx: &Context, mut args: Args<'_>) -> Done {
     if stream.group(group).is_none() {
         return Ok(cx.count(0));
     }
-    for id in args.rest().iter().map(|id| strict_id(id)).collect::<Result<Vec<_>, _>>()? {
+    for id in strict_ids(args.rest())? {
         acknowledged += usize::from(stream.remove_pending(group, id));
         cx.step(4 * group.len()).await;
     }

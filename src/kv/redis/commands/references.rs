@@ -1,7 +1,7 @@
 //! Removing the entries of a stream with regard to the consumer groups that still refer to them.
 
 use super::prelude::*;
-use super::stream_ids::strict_id;
+use super::stream_ids::strict_ids;
 use crate::kv::collections::{EntryId, PendingList};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -143,7 +143,7 @@ async fn delete(cx: &Context, mut args: Args<'_>, acknowledges: bool) -> Done {
         }
         return Ok(Replied);
     }
-    let ids = ids.iter().map(|id| strict_id(id)).collect::<Result<Vec<_>, _>>()?;
+    let ids = strict_ids(ids)?;
     let groups = match policy {
         Policy::KeepReferences => Groups::NONE,
         Policy::DeleteReferences | Policy::OnlyAcknowledged => Groups::of(cx, &stream).await,

@@ -29,7 +29,13 @@ pub fn strict_id(text: &[u8]) -> Result<EntryId, String> {
     id_or(text, 0)
 }
 
-/// The same, or `-` or `+`.
+/// Checks all of them first. Parsing them twice takes no memory, which a full node may lack.
+pub fn strict_ids<'a>(texts: &'a [&[u8]]) -> Result<impl Iterator<Item = EntryId> + 'a, String> {
+    texts.iter().try_for_each(|text| strict_id(text).map(drop))?;
+    Ok(texts.iter().filter_map(|text| strict_id(text).ok()))
+}
+
+/// Like [`strict_id`], or `-` or `+`.
 pub fn any_id(text: &[u8], missing_sequence: u64) -> Result<EntryId, String> {
     match text {
         b"-" => Ok(EntryId::MIN),

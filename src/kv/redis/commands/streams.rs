@@ -3,7 +3,7 @@
 use super::keys;
 use super::prelude::*;
 use super::references::{Groups, Policy};
-use super::stream_ids::{put_id, split_id, strict_id};
+use super::stream_ids::{put_id, split_id, strict_id, strict_ids};
 use crate::kv::collections::{EntryId, Top};
 use crate::util::resp::{put_array, put_bulk};
 use std::ops::Range;
@@ -308,7 +308,7 @@ pub async fn xdel(cx: &Context, mut args: Args<'_>) -> Done {
     if stream.is_empty() {
         return Ok(cx.count(0));
     }
-    let ids = args.rest().iter().map(|id| strict_id(id)).collect::<Result<Vec<_>, _>>()?;
+    let ids = strict_ids(args.rest())?;
     Ok(cx.count(remove_entries(cx, &mut stream, ids).await))
 }
 

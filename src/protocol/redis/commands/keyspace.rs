@@ -4,7 +4,7 @@ use super::admin::{Admin, admin};
 use super::prelude::*;
 use super::strings::read_part;
 use crate::kv::redis::parts::Part;
-use crate::kv::{Blobs, ReadOp, USERS_LEVEL, WriteOp};
+use crate::kv::{Blobs, Command, ReadOp, Request, USERS_LEVEL, WriteOp};
 use crate::protocol::redis::edits;
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
@@ -85,9 +85,13 @@ fn del(args: &mut Args<'_>) -> Parsed {
     if let [key] = keys {
         return write(WriteOp::Delete { key }, Shape::Plain);
     }
-    let keys = Blobs::to_bytes(keys.iter().copied());
-    let keys = Blobs::new(&keys).map_err(|malformed| format!("ERR {malformed}"))?;
-    write(WriteOp::DeleteMany { keys }, Shape::Plain)
+    // The list is freed before the command is copied, because a full node has little memory.
+    let command = {
+        let keys = Blobs::to_bytes(keys.iter().copied());
+        let keys = Blobs::new(&keys).map_err(|malformed| format!("ERR {malformed}"))?;
+        Command::Write { request: None, op: WriteOp::DeleteMany { keys } }.to_bytes()
+    };
+    ask(Request::Write { command: command.into() }, Shape::Plain)
 }
 
 /// No typed operation reaches another database.

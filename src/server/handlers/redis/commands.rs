@@ -34,6 +34,7 @@ pub(super) struct Words<'a> {
 
 /// What a word of a request counts besides its bytes. Its slice and its copies take four times as much.
 const WORD_BYTES: usize = 32;
+const SLICE_BYTES: usize = size_of::<&[u8]>();
 
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done, send less at a time";
@@ -79,7 +80,7 @@ impl RedisHandler {
         if context.limits_request_of(&self.info.login) {
             limits.command_bytes_max = UNAUTHENTICATED_REQUEST_BYTES_MAX;
         }
-        limits.arguments_max = affordable / WORD_BYTES;
+        limits.arguments_max = affordable / SLICE_BYTES;
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -115,14 +116,34 @@ impl RedisHandler {
                 if args.len() > ARGUMENTS_MAX
                     && consumed + args.len() * WORD_BYTES > affordable =>
             {
-                context.consume(consumed);
-                self.collected.fail();
-                context.say_error(self, NO_MEMORY)
+                self.take_many_words(context, &Words { args, bytes: consumed, is_line })
             }
             TextStep::Command { args, consumed } => {
                 self.dispatch(context, &Words { args, bytes: consumed, is_line })
             }
         }
+    }
+
+    /// Takes a command whose words do not fit into an allocation each. A removal needs none: it goes
+    /// into its entry as it is, which is there twice for a moment.
+    #[cold]
+    fn take_many_words(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+        let is_removal = Call::new(&words.args).is_ok_and(|call| {
+            let has_one_key = call.is_only_logged() && call.keys().take(2).count() == 1;
+            (has_one_key || matches!(call.row.name, "del" | "unlink"))
+                && call.row.has(Flag::Write)
+                && !call.row.has(Flag::DenyOom)
+                && !call.row.has(Flag::Blocking)
+        });
+        let needed_bytes = 2 * words.bytes + words.args.len() * SLICE_BYTES;
+        if is_removal && context.node.script_memory_bytes().is_none_or(|free| needed_bytes <= free)
+        {
+            self.collected.keep_no_words();
+            return self.dispatch(context, words);
+        }
+        context.consume(words.bytes);
+        self.collected.fail();
+        context.say_error(self, NO_MEMORY)
     }
 
     /// What the next command may have to work through, besides the bytes in the inbox. `EXEC` takes all

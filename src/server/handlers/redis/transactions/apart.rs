@@ -44,6 +44,10 @@ impl QueuedWords {
         self.encoded.len() - before
     }
 
+    pub(super) fn give_up(&mut self) {
+        self.commands_on_keys = self.commands_on_keys.max(2);
+    }
+
     fn are_complete(&self) -> bool {
         self.commands_on_keys <= 1
     }

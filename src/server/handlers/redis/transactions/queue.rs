@@ -158,6 +158,13 @@ impl Collected {
         }
     }
 
+    /// There is no memory for a copy of the next command in [`QueuedWords`].
+    pub(crate) fn keep_no_words(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            queue.words.give_up();
+        }
+    }
+
     /// `WATCH` was refused, so the next transaction is not protected.
     pub fn fail_watch(&mut self) {
         self.watch_has_failed = true;
