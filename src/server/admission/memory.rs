@@ -261,8 +261,8 @@ impl Admission {
         self.memory.is_exhausted = held_bytes > self.memory.max && self.backlog.bytes() > 0;
     }
 
-    /// Like [`Admission::may_keep`], for a request that may drain the store and ends by itself. It may
-    /// use the memory near the limit. Its client has collected `own_bytes` before.
+    /// Like [`Admission::may_keep`], for a request that may drain the store. It may use the memory near
+    /// the limit. Its client has collected `own_bytes` before.
     pub(crate) fn may_collect(&mut self, own_bytes: usize, bytes: usize) -> Result<(), Failure> {
         let Memory { kept, kept_max, max, .. } = &self.memory;
         let all = self.memory.held() + bytes;

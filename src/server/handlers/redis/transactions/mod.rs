@@ -202,6 +202,8 @@ impl RedisHandler {
     }
 
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
+        // The next transaction of a pipeline waits behind the other clients.
+        context.admission.give_up_place(context.conn);
         let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
             &mut *self.collected;
         (*watched_keys, *absent) = Default::default();
