@@ -4,8 +4,9 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines of scripts and of pops drain one. So do removals that name 100,000 members,
-many long transactions at once, and more clients than a node has memory for.
+and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
+many long transactions at once, and more clients than a node has memory for. A builder makes a result that
+takes most of the free memory.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -140,14 +141,14 @@ SCATTERED = {
     "small sets": ("EVAL {add_sets} 0 {step}", "SADD s{step} 512"),
 }
 
-# Each pair adds members, and removes all of them with one request of 1.8 MB.
+# Each pair adds members, and removes all of them with one request of 3.6 MB.
 LONG_REMOVALS = {
     "MSET [job:{n} 1]": "DEL [job:{n}]",
     "ZADD key [1 job:{n}]": "ZREM key [job:{n}]",
     "HSET key [job:{n} 1]": "HEXPIRE key 0 FIELDS {listed} [job:{n}]",
 }
 CROWD = 3500
-SCENARIOS = ("scattered", "pipelined", "long", "transactions", "crowd")
+SCENARIOS = ("scattered", "pipelined", "long", "transactions", "crowd", "result")
 
 KEYS = "MSET [k{n} {member}]"
 HASH = "HSET key [f{n} {member}]"
@@ -530,7 +531,7 @@ class Run:
         print(f"{title}: peak {store.peak()} MiB", flush=True)
 
     def run_long_removal(self, build: str, removal: str) -> None:
-        store, span = self.store, range(1_000_000, 1_100_000)
+        store, span = self.store, range(1_000_000, 1_200_000)
         store.start_empty()
         for first in span[::1000]:
             store.leader.require(tuple(expand(build, range(first, first + 1000), 1000)))
@@ -581,6 +582,21 @@ class Run:
         self.check_peak("crowd")
         print(f"crowd: {answered} of {CROWD} are served; peak {store.peak()} MiB", flush=True)
 
+    def run_large_result(self) -> None:
+        """A union takes two thirds of the free memory. A second one does not fit."""
+        store = self.store
+        store.start_empty()
+        for first in itertools.count(step=100):
+            if store.used_bytes() > store.capacity * 0.44:
+                break
+            store.leader.require(("SADD", "key", *[b"%01200d" % n for n in range(first, first + 100)]))
+        replies = [store.follower.ask("SUNIONSTORE", name, "key") for name in ("first", "second")]
+        if replies[0] != b":%d\r\n" % first or not replies[1].startswith(b"-OOM"):
+            self.fault(f"large result: gets {replies}")
+        store.restart()
+        self.check_peak("large result")
+        print(f"large result: peak {store.peak()} MiB", flush=True)
+
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
         suits_half_full = bool(case.names() & {"flushall", *self.denied_when_full})
@@ -619,6 +635,8 @@ class Run:
             self.run_transactions(1)
         if not only or "crowd" in only:
             self.run_crowd()
+        if not only or "result" in only:
+            self.run_large_result()
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")

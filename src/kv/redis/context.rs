@@ -82,8 +82,8 @@ pub(super) struct Context {
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
-    /// See [`super::Invocation::grows`].
-    pub grows: bool,
+    /// It stores a value that it makes out of whole keys.
+    pub is_builder: bool,
     /// What a builder has made (`results.rs`), and the length of its longest element.
     pub result_bytes: Cell<usize>,
     pub longest_built: Cell<usize>,
@@ -306,7 +306,7 @@ impl Context {
 
     /// Whether the collections that the command builds count as in `results.rs`.
     pub fn counts_results(&self) -> bool {
-        self.grows && self.agreed_level >= LEVEL_10
+        self.is_builder && self.agreed_level >= LEVEL_10
     }
 
     /// The result grows by so many bytes. Inserting an element of this `length` makes two copies of it

@@ -19,12 +19,13 @@ pub(super) fn result_bytes_max(allowance_bytes: usize) -> usize {
 /// An element of a list, a set or a hash. Size classes add up to a quarter, and a leaf has only few
 /// long elements.
 pub(super) fn member_bytes(length: usize) -> usize {
-    8 + length + length / 4 + length.saturating_sub(64).min(64)
+    let in_sparse_leaf = if (256..384).contains(&length) { length / 5 } else { 0 };
+    8 + length + length / 4 + length.saturating_sub(64).min(64) + in_sparse_leaf
 }
 
 /// A member of a sorted set, whose two elements share it if it is long.
 pub(super) fn scored_bytes(length: usize) -> usize {
-    if length < 96 { 32 + length * 5 / 2 } else { 48 + member_bytes(length) }
+    if length < 96 { 32 + length * 11 / 4 } else { 128 + length + length / 4 }
 }
 
 /// A copy, once it no longer shares its memory.

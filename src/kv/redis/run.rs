@@ -280,7 +280,7 @@ impl Run {
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
-            grows: invocation.grows,
+            is_builder: invocation.grows && invocation.builds_from_keys(),
             result_bytes: Cell::new(0),
             longest_built: Cell::new(0),
             edits: Cell::new(0),

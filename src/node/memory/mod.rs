@@ -527,7 +527,8 @@ impl Node {
         let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
         let further_bytes = built_bytes + running_bytes + undone.bytes;
         let needed_bytes = bytes * copies + further_bytes + self.writes.growth_bytes();
-        let may_drain = |memory: &Memory| needed_bytes <= memory.draining_bytes();
+        let may_drain =
+            |memory: &Memory| needed_bytes + ALLOWANCE_BYTES_MIN <= memory.draining_bytes();
         if only_removes && !adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(may_drain)
         {
             return Ok(());
@@ -766,6 +767,32 @@ mod tests {
         assert_eq!(node.raft().log().last().index, before);
         finish(&mut node);
         assert_eq!(node.machine().store().key_count(), 1);
+    }
+
+    #[test]
+    fn a_builder_gets_only_what_is_free_at_the_voter_with_the_most_connections() {
+        let mut node = leader_at_level_10();
+        measure(&mut node, 60);
+        let allowances = [0, 20].map(|mib| {
+            node.capacity.memory.as_mut().unwrap().voters_extra_bytes = mib * MIB;
+            node.allowance_for(&super::Checked { builds: true, ..Default::default() })
+        });
+        assert_eq!(allowances, [Some(30 * MIB), Some(20 * MIB)]);
+    }
+
+    #[test]
+    fn a_long_removal_is_taken_if_its_words_and_their_slices_fit() {
+        let members: String = (1_000_000..1_265_000).map(|it| format!(" job:{it}")).collect();
+        let are_taken = [106, 109].map(|mib| {
+            let mut node = leader_at_level_10();
+            send(&mut node, "sadd s job:1264999");
+            finish(&mut node);
+            measure(&mut node, mib);
+            let before = node.raft().log().last().index;
+            send(&mut node, &format!("srem s{members}"));
+            node.raft().log().last().index > before
+        });
+        assert_eq!(are_taken, [true, false]);
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.

@@ -3,7 +3,7 @@
 use super::pinned::machine_at;
 use super::*;
 use crate::kv::machine::steps::Execution;
-use crate::kv::redis::Bounds;
+use crate::kv::redis::{Bounds, Run, Writable};
 use crate::kv::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
 
 const MIB: usize = 1 << 20;
@@ -192,12 +192,57 @@ fn what_a_read_builds_for_its_reply_is_bounded_also_after_a_large_removal() {
 fn a_long_member_of_a_built_sorted_set_counts_once() {
     for builder in ["zunionstore c 1 z", "zrangestore c z 0 -1"] {
         let mut machine = with_jobs();
-        let sizes = [4, 5].map(|mib| {
+        let sizes = [3, 4].map(|mib| {
             apply_within(&mut machine, single(0, builder), mib * MIB);
             size(&machine, "c")
         });
         assert_eq!(sizes, [0, 15_000], "{builder}");
         assert!(machine.store().record(b"c").unwrap().heap_bytes() < 6 * MIB);
+    }
+}
+
+#[test]
+fn a_result_counts_about_as_much_as_it_takes_in_the_heap() {
+    let builders = "sunionstore c s t; zunionstore c 2 s t; zrangestore c z 0 -1; copy s c replace; \
+        copy z c replace; copy l c replace";
+    for length in [4, 16, 50, 64, 95, 96, 124, 130, 250, 300, 345, 385, 520, 1030, 4100] {
+        let mut store = Store::default();
+        store.set_agreed_level(LEVEL_10);
+        let mut counted_and_real = |line: &str| {
+            let keyspace = &mut Writable(&mut store, 1);
+            let mut run = with_words(line, |it| Run::new((0, &it), (1, 0), keyspace, Bounds::NONE));
+            run.resume(keyspace, u64::MAX).unwrap();
+            (run.result_bytes(), store.record(b"c").map_or(0, |it| it.heap_bytes()))
+        };
+        for number in 0..2000 {
+            let member = format!("m{:01$x}", number * 7919 % 4093, length - 1);
+            for head in [["sadd s", "sadd t"][number % 2], &format!("zadd z {number}.1"), "rpush l"]
+            {
+                counted_and_real(&format!("{head} {member}"));
+            }
+        }
+        for builder in builders.split("; ") {
+            let (counted, real) = counted_and_real(builder);
+            let percent = real * 100 / counted;
+            assert!((55..=110).contains(&percent), "{builder}, {length} bytes: {percent} %");
+        }
+    }
+}
+
+#[test]
+fn a_result_and_the_replies_of_its_transaction_share_the_free_memory() {
+    let reads = "lrange l 0 -1; lrange l 0 4999";
+    for (commands, is_done) in [
+        ("sunionstore c s; DEL s".to_owned(), true),
+        ("sunionstore c s; copy s d".to_owned(), false),
+        (format!("{reads}; DEL s"), true),
+        (format!("{reads}; zunionstore c 1 s"), false),
+        (format!("zunionstore c 1 s; {reads}"), false),
+    ] {
+        let mut machine = with_jobs();
+        let before = machine.digest();
+        assert_eq!(is_done_within(&mut machine, &commands, 4 * MIB), is_done, "{commands}");
+        assert_eq!(machine.digest() != before, is_done, "{commands}");
     }
 }
 

@@ -60,7 +60,7 @@ fn detached_context(now_ms: u64) -> Context {
         search_work: Cell::default(),
         edits: Cell::default(),
         built_bytes: Cell::default(),
-        grows: false,
+        is_builder: false,
         result_bytes: Cell::default(),
         longest_built: Cell::default(),
         pause_at: Cell::new(u64::MAX),
