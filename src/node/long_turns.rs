@@ -5,6 +5,8 @@ use crate::raft::{Index, Message, NodeId};
 
 /// Entries with fewer bytes are not remembered.
 const LARGE_ENTRY_BYTES: usize = 1024 * 1024;
+/// An entry of this part of the free memory may take a third of it, with its copies.
+const PROMISED_PART: usize = 16;
 
 /// The large entries that are not applied yet.
 #[derive(Debug, Default)]
@@ -68,6 +70,17 @@ impl Node {
         let finished = self.machine.applied().min(self.raft.log().durable_index());
         let is_pending = last > finished && self.raft.leader().is_some();
         if is_pending { longest_bytes } else { 0 }
+    }
+
+    /// Whether long requests have to wait, because a large entry needs much of the free memory. That
+    /// lasts until a measurement shows what is free after it.
+    #[inline]
+    pub(crate) fn is_memory_promised(&self) -> bool {
+        let LargeEntries { last, longest_bytes } = self.large_entries;
+        last > self.measured_index()
+            && last <= self.raft.log().last().index
+            && longest_bytes > self.free_memory_bytes() / PROMISED_PART
+            && self.raft.leader().is_some()
     }
 
     pub(super) fn note_entries(&mut self, message: &Message) {

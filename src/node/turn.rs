@@ -151,7 +151,9 @@ impl Node {
     /// See [`crate::kv::Machine::take_events`].
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         let events = self.machine.take_events(keeps_listening);
-        self.machine.store().lend_to_events(self.free_memory_bytes() / 8);
+        self.machine
+            .store()
+            .lend_to_events(self.free_memory_bytes() / 8, self.unused_memory_bytes());
         events
     }
 

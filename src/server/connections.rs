@@ -31,6 +31,9 @@ const GRANTED_BYTES_PER_TURN: usize = 256 * 1024;
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
     pub(super) fn read(&mut self, conn: ConnId, now: Instant) {
+        if self.replica.node().is_memory_promised() {
+            self.admission.in_flight.await_entry(true);
+        }
         let mut read_bytes = 0;
         loop {
             self.read_inbox(conn, now);
@@ -328,6 +331,7 @@ impl<D: Disk> Server<D> {
                 self.close_if_done(conn);
             }
         }
+        self.admission.in_flight.await_entry(self.replica.node().is_memory_promised());
         let (net, handlers) = (&self.net, &self.handlers);
         let load_of = |conn| -> Load {
             let unread = net.inbox(conn).map_or(0, <[u8]>::len);

@@ -52,9 +52,13 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// Whether to execute nothing more for a peer's clients until it has taken some of their answers.
+    /// Whether to execute nothing more for a peer's clients until it has taken some of their answers,
+    /// or until a large entry is applied. After that, the clients of this node have a turn first.
     fn has_enough_for(&self, peer: NodeId) -> bool {
         let node = self.replica.node();
+        if node.is_memory_promised() || self.admission.in_flight.awaits_entry() {
+            return true;
+        }
         let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);
         let of_all = node.forwarded_bytes_of_all() + self.peers.forwarding_bytes_of_all();
         bytes >= PEER_ANSWERS_BYTES_MAX || (bytes > 0 && self.admission.is_enough_for_peers(of_all))

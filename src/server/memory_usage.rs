@@ -2,6 +2,7 @@
 //! other members.
 
 use super::Server;
+use super::admission::allocator::purge;
 use super::admission::history::{LONG_HISTORY_TIME, history_limits};
 use super::admission::memory::{Buffers, KERNEL_SOCKET_BYTES};
 use super::admission::resident::available_memory_bytes;
@@ -24,7 +25,13 @@ impl<D: Disk> Server<D> {
             return;
         };
         admission.memory.purging.adapt(own_bytes, limit_bytes);
-        if admission.memory.purging.purge_if_risen(own_bytes, limit_bytes) {
+        let node = replica.node();
+        // The next request needs the memory of the copies of a large entry.
+        let has_ended = node.is_memory_promised() && node.largest_unapplied_bytes() == 0;
+        if has_ended {
+            purge();
+        }
+        if has_ended || admission.memory.purging.purge_if_risen(own_bytes, limit_bytes) {
             own_bytes = admission.memory.meter.bytes().unwrap_or(own_bytes);
         }
         let (held_bytes, kernel_bytes) =
@@ -49,6 +56,9 @@ impl<D: Disk> Server<D> {
         peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure, connections]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
         admission.share_memory(config, kept_bytes, node.free_memory_bytes(), kernel_bytes);
+        if node.is_entry_out_of_memory() {
+            admission.take_back_memory(kept_bytes.max(buffers.connections + buffers.peers));
+        }
         let members = node.raft().membership().members.len();
         admission.limit_requests(config, node.free_memory_bytes(), members);
         net.limit_unserved(admission.memory.unserved_bytes_max);

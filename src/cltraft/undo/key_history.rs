@@ -29,7 +29,7 @@ fn changed_keys(
     };
     let before = flushed(&change, machine);
     machine.take_events(true);
-    machine.store().lend_to_events(usize::MAX);
+    machine.store().lend_to_events(usize::MAX, usize::MAX);
     if !change.apply(entry, machine)? {
         return Ok(BTreeMap::new());
     }

@@ -33,7 +33,7 @@ pub(super) fn copy_bytes(collection: &Collection) -> usize {
     let in_snapshot = collection.snapshot_bytes() / collection.len().max(1);
     // A snapshot also has lengths, hashes and scores.
     match collection.key_type() {
-        Type::SortedSet => collection.cardinality() * scored_bytes(in_snapshot.saturating_sub(18)),
+        Type::SortedSet => collection.cardinality() * scored_bytes(in_snapshot.saturating_sub(19)),
         _ => collection.len() * member_bytes(in_snapshot.saturating_sub(12)),
     }
 }

@@ -11,7 +11,8 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// The events of one turn, or of one entry that takes several turns, may always have so much memory.
+/// The events of one turn, or of one entry that takes several turns, may have so much memory, unless
+/// that is more than half of what is left.
 const EVENTS_BYTES_MIN: usize = 16 * 1024 * 1024;
 
 /// The classes of `notify-keyspace-events`.
@@ -105,13 +106,13 @@ struct Kept {
     settled: usize,
     /// It also counts those that found no room, or were undone.
     bytes: usize,
-    /// What they may borrow from the free memory. It does not change while there are any.
-    spare_bytes: usize,
+    /// What they may have, if the memory is measured. It does not change while there are any.
+    bytes_max: Option<usize>,
 }
 
 impl Kept {
     fn is_complete(&self) -> bool {
-        self.bytes <= EVENTS_BYTES_MIN.max(self.spare_bytes)
+        self.bytes <= self.bytes_max.unwrap_or(EVENTS_BYTES_MIN)
     }
 
     fn add(&mut self, event: KeyEvent) {
@@ -231,11 +232,12 @@ impl Store {
         }
     }
 
-    /// The next events may take so much memory.
+    /// The next events may borrow `spare_bytes`. The node has `unused_bytes` below its limit.
     #[inline]
-    pub(crate) fn lend_to_events(&self, spare_bytes: usize) {
+    pub(crate) fn lend_to_events(&self, spare_bytes: usize, unused_bytes: usize) {
         if let Some(kept) = self.events.kept.as_ref().filter(|it| it.borrow().bytes == 0) {
-            kept.borrow_mut().spare_bytes = spare_bytes;
+            let least = (unused_bytes / 2).clamp(EVENTS_BYTES_MIN / 8, EVENTS_BYTES_MIN);
+            kept.borrow_mut().bytes_max = Some(least.max(spare_bytes));
         }
     }
 

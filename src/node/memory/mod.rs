@@ -29,7 +29,7 @@ use crate::kv::redis::Bounds;
 use crate::kv::{
     Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
 };
-use crate::raft::QUEUED_BYTES_MAX;
+use crate::raft::{Index, QUEUED_BYTES_MAX};
 use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
@@ -76,6 +76,8 @@ pub(super) struct Memory {
     /// With what was promised to large replies since it was measured.
     resident_bytes: Cell<usize>,
     process_bytes: usize,
+    /// The last entry that was applied when it was measured.
+    applied: Index,
     store_bytes: usize,
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
     /// store may grow to that size again.
@@ -97,6 +99,7 @@ impl Memory {
             lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
             process_bytes: 0,
+            applied: 0,
             store_bytes: 0,
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
@@ -229,6 +232,7 @@ impl Node {
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
             resident_bytes: Cell::new(resident_bytes),
             process_bytes: resident_bytes - usage.kernel_bytes,
+            applied: self.machine.applied(),
             store_bytes,
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
@@ -307,6 +311,18 @@ impl Node {
     #[inline]
     pub(crate) fn free_memory_bytes(&self) -> usize {
         self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
+    }
+
+    /// The last entry whose effect on the memory is known.
+    #[inline]
+    pub(super) fn measured_index(&self) -> Index {
+        self.capacity.memory.as_ref().map_or(Index::MAX, |memory| memory.applied)
+    }
+
+    /// Whether an entry that is half applied is about to pass the limit. Unlike clients, it cannot be
+    /// refused any more.
+    pub(crate) fn is_entry_out_of_memory(&self) -> bool {
+        self.machine.is_applying() && self.is_at_last_reserve()
     }
 
     /// What is left up to the limit itself.
@@ -526,9 +542,10 @@ impl Node {
         }
         let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
         let further_bytes = built_bytes + running_bytes + undone.bytes;
+        // That leaves space for its undo, or for a request that another node sends meanwhile.
+        let spare_bytes = bytes.max(ALLOWANCE_BYTES_MIN);
         let needed_bytes = bytes * copies + further_bytes + self.writes.growth_bytes();
-        let may_drain =
-            |memory: &Memory| needed_bytes + ALLOWANCE_BYTES_MIN <= memory.draining_bytes();
+        let may_drain = |memory: &Memory| needed_bytes + spare_bytes <= memory.draining_bytes();
         if only_removes && !adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(may_drain)
         {
             return Ok(());
@@ -783,7 +800,7 @@ mod tests {
     #[test]
     fn a_long_removal_is_taken_if_its_words_and_their_slices_fit() {
         let members: String = (1_000_000..1_265_000).map(|it| format!(" job:{it}")).collect();
-        let are_taken = [106, 109].map(|mib| {
+        let are_taken = [104, 106].map(|mib| {
             let mut node = leader_at_level_10();
             send(&mut node, "sadd s job:1264999");
             finish(&mut node);
@@ -793,6 +810,20 @@ mod tests {
             node.raft().log().last().index > before
         });
         assert_eq!(are_taken, [true, false]);
+    }
+
+    #[test]
+    fn a_large_entry_has_scarce_memory_for_itself_until_the_next_measurement_after_it() {
+        for (mib, is_scarce) in [(100, true), (20, false)] {
+            let mut node = leader_at_level_10();
+            measure(&mut node, mib);
+            send(&mut node, &format!("srem s{}", format!(" {:01000}", 0).repeat(2000)));
+            measure(&mut node, mib);
+            finish(&mut node);
+            assert_eq!(node.is_memory_promised(), is_scarce);
+            measure(&mut node, mib);
+            assert!(!node.is_memory_promised());
+        }
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.

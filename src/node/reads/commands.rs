@@ -155,6 +155,14 @@ impl Node {
                 continue;
             }
             let bytes = reply_bytes + built_bytes;
+            // A committed entry cannot be refused, so a read gives way to it.
+            if bytes > SHORT_REPLY_BYTES
+                && self.machine.is_applying()
+                && self.free_memory_bytes() == 0
+            {
+                self.lack_memory(origin, *command);
+                continue;
+            }
             let next_bytes = SHORT_REPLY_BYTES + built_bytes.saturating_sub(command.built_before);
             if bytes > SHORT_REPLY_BYTES && !self.reserve_memory(next_bytes) {
                 self.wait_for_memory(origin, command);

@@ -3,6 +3,8 @@
 //! Once they reach their limit, clients wait until half of it is free again, and then take turns. Only a
 //! client that sends little may overtake meanwhile. Its request counts apart: so it does not wait for
 //! a long request, and no number of such clients keeps the others waiting.
+//!
+//! Clients wait in the same way while a large entry of any node needs the free memory.
 
 use std::cell::Cell;
 
@@ -28,6 +30,8 @@ pub(crate) struct InFlight {
     /// The limit of [`Lane::InTurn`].
     bytes_max: Cell<usize>,
     is_closed: Cell<bool>,
+    /// See [`crate::node::Node::is_memory_promised`].
+    awaits_entry: Cell<bool>,
     longest_value_bytes: usize,
 }
 
@@ -70,13 +74,24 @@ impl InFlight {
         self.is_closed.get()
     }
 
+    #[inline]
+    pub fn await_entry(&self, awaits_entry: bool) {
+        self.awaits_entry.set(awaits_entry);
+        self.is_closed.set(self.is_closed() || awaits_entry);
+    }
+
+    #[inline]
+    pub fn awaits_entry(&self) -> bool {
+        self.awaits_entry.get()
+    }
+
     pub fn is_half_free(&self) -> bool {
         self.of(Lane::InTurn).get() < self.bytes_max.get().div_ceil(2)
     }
 
     /// Returns whether the waiting clients may go on. They have to be served before all others.
     pub fn reopen(&self) -> bool {
-        self.is_closed.set(self.is_closed() && !self.is_half_free());
+        self.is_closed.set(self.awaits_entry() || (self.is_closed() && !self.is_half_free()));
         !self.is_closed()
     }
 
@@ -100,6 +115,15 @@ mod tests {
         assert_eq!(in_flight.add(16 * MIB), Lane::InTurn);
         assert!(!in_flight.reopen());
         assert!(in_flight.may_overtake(LITTLE_BYTES) && !in_flight.may_overtake(LITTLE_BYTES + 1));
+    }
+
+    #[test]
+    fn only_short_requests_pass_a_large_entry_of_another_node() {
+        let in_flight = InFlight::new(MIB, 16 * MIB);
+        in_flight.await_entry(true);
+        assert!(!in_flight.reopen() && in_flight.may_overtake(LITTLE_BYTES));
+        in_flight.await_entry(false);
+        assert!(in_flight.reopen());
     }
 
     #[test]

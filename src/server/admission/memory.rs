@@ -241,6 +241,11 @@ impl Admission {
         }
     }
 
+    /// Until the next measurement, connections may keep less than [`BUFFERS_BYTES_MIN`].
+    pub(crate) fn take_back_memory(&mut self, kept_bytes: usize) {
+        self.memory.max = self.memory.max.min(kept_bytes.max(BUFFERS_BYTES_MIN / 4));
+    }
+
     /// The requests of all `members` meet at the leader, which has about as many `free_bytes`.
     pub fn limit_requests(&mut self, config: &Config, free_bytes: usize, members: usize) {
         let usual = config.under_way_bytes_max();
