@@ -543,6 +543,23 @@ class Run:
         self.check_peak(f"long {removal}")
         print(f"long {removal}: peak {store.peak()} MiB", flush=True)
 
+    def run_long_removals_at_once(self) -> None:
+        """A client of each node pipelines two long removals. They fit only one after the other."""
+        store, span, title = self.store, range(1_000_000, 1_150_000), "long removals at once"
+        store.start_empty()
+        for first in span[::1000]:
+            store.leader.require(tuple(expand("SADD key [job:{n}]", range(first, first + 1000), 1000)))
+        await_condition("a full store", store.fill)
+        clients = [Connection(node.port) for node in store.nodes]
+        await_condition("the nodes to rest", lambda: are_at_rest(list(clients)))
+        removals = [encoded(tuple(expand("SREM key [job:{n}]", span, len(span))))] * 2
+        with ThreadPoolExecutor(len(clients)) as pool:
+            replies = list(itertools.chain(*pool.map(Connection.pipeline, clients, itertools.repeat(removals))))
+        if errors_in(replies) or sum(map(int, replies)) != len(span):
+            self.fault(f"{title}: get {replies}")
+        self.check_peak(title)
+        print(f"{title}: peak {store.peak()} MiB", flush=True)
+
     def run_transactions(self, members_per_command: int) -> None:
         """150 clients of one follower each remove 2,000 members in MULTI. Not all of that fits at once."""
         store, title = self.store, f"transactions with {members_per_command} members in a command"
@@ -630,6 +647,7 @@ class Run:
         if not only or "long" in only:
             for build, removal in LONG_REMOVALS.items():
                 self.run_long_removal(build, removal)
+            self.run_long_removals_at_once()
         if not only or "transactions" in only:
             self.run_transactions(2000)
             self.run_transactions(1)

@@ -32,6 +32,13 @@ impl Bytes {
         Bytes::part_of(&self.block, start.max(end.saturating_sub(length))..end)
     }
 
+    /// The same bytes as `part`, without a copy, if they lie in this block.
+    pub(crate) fn share(&self, part: &[u8]) -> Option<Self> {
+        let start = part.as_ptr().addr().checked_sub(self.block.as_ptr().addr())?;
+        let end = start + part.len();
+        (end <= self.block.len()).then(|| Bytes::part_of(&self.block, start..end))
+    }
+
     /// Gives the bytes a block of their own, if they are only a part of one.
     pub fn detach(&mut self) {
         if self.len() < self.block.len() {
@@ -102,6 +109,14 @@ impl fmt::Debug for Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_slice_of_the_same_block_is_shared() {
+        let [bytes, other] = [(); 2].map(|()| Bytes::from(&b"0123456789"[..]));
+        let shared = bytes.suffix(8).share(&bytes[4..]).unwrap();
+        assert!(std::ptr::eq(&*shared, &bytes[4..]));
+        assert_eq!((bytes.share(&other[4..]), other.share(&bytes[4..])), (None, None));
+    }
 
     #[test]
     fn a_part_is_its_bytes_and_is_detached_from_all_others() {

@@ -80,11 +80,24 @@ impl Machine {
 
     /// Applies only as much of the next entry as fits into a turn. Unless `is_answered`, nobody
     /// looks at the outcome, so it may lack its answer.
+    #[inline]
     pub(crate) fn apply_some(
         &mut self,
         entry: &Entry,
         is_answered: bool,
     ) -> Result<Progress, Malformed> {
+        match &entry.payload {
+            Payload::Command(bytes) if bytes.len() > super::redis::COPIED_WORDS_BYTES_MAX => {
+                self.store.long_entry = Some(bytes.clone());
+                let progress = self.apply_slice(entry, is_answered);
+                self.store.long_entry = None;
+                progress
+            }
+            _ => self.apply_slice(entry, is_answered),
+        }
+    }
+
+    fn apply_slice(&mut self, entry: &Entry, is_answered: bool) -> Result<Progress, Malformed> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied in order, each once");
         let revision = self.revision_of(entry.index);
         self.store.note_events_of(entry.index);

@@ -258,8 +258,8 @@ impl<'a> Invocation<'a> {
         count * ELEMENT_BYTES + of_key
     }
 
-    /// What it takes while it runs: a copy of its words, a slice of each, and maybe a number for each in
-    /// its reply.
+    /// What it takes while it runs: a slice of each word, maybe a number for each in its reply, and the
+    /// request that the node of its client keeps.
     pub(crate) fn running_bytes(&self) -> usize {
         let further_bytes = match self.row.signature.name {
             // These also keep a set of the ids.

@@ -48,7 +48,9 @@ pub(super) use recording::Recordings;
 pub(crate) use results::share_of_allowance;
 pub(super) use row::Flow;
 pub(crate) use row::Row;
-pub(crate) use run::{Bounds, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
+pub(crate) use run::{
+    Bounds, COPIED_WORDS_BYTES_MAX, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable,
+};
 pub(crate) use streamed::StreamedReply;
 pub(super) use write::PUBLISH;
 pub use write::RedisOp;

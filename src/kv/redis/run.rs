@@ -10,7 +10,7 @@ use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
 use crate::kv::table::UNDO_VALUE_BYTES_MAX;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, LEVEL_9, Store};
-use crate::raft::Index;
+use crate::raft::{Bytes, Index};
 use crate::util::resp::error_reply;
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -20,6 +20,9 @@ use std::task::{self, Poll, Waker};
 
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
+
+/// A command with longer words shares them with its entry.
+pub(crate) const COPIED_WORDS_BYTES_MAX: usize = 64 * 1024;
 
 /// What most writes need, so that their vectors never grow.
 const USUAL_REPLY_BYTES: usize = 24;
@@ -60,6 +63,11 @@ pub(crate) trait Keyspace {
 
     /// Where to note what the command finds and changes.
     fn recording(&mut self) -> Option<&mut Recording> {
+        None
+    }
+
+    /// These bytes, if they are a part of the entry that is being applied.
+    fn share(&self, _: &[u8]) -> Option<Bytes> {
         None
     }
 
@@ -111,6 +119,10 @@ impl Keyspace for Writable<'_> {
 
     fn to_write(&mut self, db: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
         Ok((self.0.database_mut(db), self.1))
+    }
+
+    fn share(&self, part: &[u8]) -> Option<Bytes> {
+        self.0.long_entry.as_ref()?.share(part)
     }
 
     fn exchange_tables(&mut self, dbs: [Db; 2]) -> bool {
@@ -290,7 +302,12 @@ impl Run {
         // The leader checks the level of an entry. A follower may answer a read without it.
         let command: Pin<Box<dyn Future<Output = Done>>> = match keyspace.check_level(level) {
             Err(error) if context.is_read => Box::pin(std::future::ready(Err(error))),
-            _ => Box::pin(commands::execute(Rc::clone(&context), row, words.to_vec())),
+            _ => {
+                let shared =
+                    if words.len() > COPIED_WORDS_BYTES_MAX { keyspace.share(words) } else { None };
+                let words = shared.unwrap_or_else(|| words.into());
+                Box::pin(commands::execute(Rc::clone(&context), row, words))
+            }
         };
         Run {
             context,

@@ -67,6 +67,8 @@ pub struct Store {
     pub(super) leases: Leases,
     agreed_level: FeatureLevel,
     meter: Meter,
+    /// While a slice of a long entry is applied: its bytes, which its commands share.
+    pub(super) long_entry: Option<crate::raft::Bytes>,
 }
 
 /// The work of all entries so far. It is not part of the state, because a node may have got that from a

@@ -41,6 +41,7 @@ use super::args::Args;
 use super::context::{Context, Done};
 use super::{NameIndex, Row};
 use crate::kv::Blobs;
+use crate::raft::Bytes;
 use std::rc::Rc;
 
 /// What rows and commands are written with.
@@ -117,7 +118,7 @@ pub(crate) const fn row_named(name: &str) -> &'static Row {
 }
 
 /// `words` are those of an [`super::Invocation`].
-pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Vec<u8>) -> Done {
+pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Bytes) -> Done {
     let encoded = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?;
     // Most commands have few words, which need no allocation.
     let (mut few, many): ([&[u8]; 8], Vec<_>);
