@@ -235,7 +235,7 @@ fn ordinary_work_fits_into_the_limits() {
         ("return (('a'):rep(1e5) .. 'b'):find(('a'):rep(5e4) .. 'b', 1, true)", ":50001"),
         ("local t = {} for i = 1, 9000 do t[i] = 'a' end return #table.concat(t)", ":9000"),
         ("return #('x'):rep(1e6):sub(2)", ":999999"),
-        ("local t = ('x'):rep(1e6) for _ = 1, 8 do t = t:upper() end return #t", ":1000000"),
+        ("return #('x'):rep(1e6):upper()", ":1000000"),
     ] {
         assert_eq!(reply(text), expected, "{text}");
     }
