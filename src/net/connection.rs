@@ -103,7 +103,7 @@ pub(super) struct Connection {
     pub(super) may_read: bool,
     /// The poll has reported the end, so reading must go on until it finds that.
     pub(super) may_end: bool,
-    /// When the poll has first reported the end, and when bytes were last read.
+    /// The earliest time at which the end may have arrived, and when bytes were last read.
     pub(super) hung_up_at: Option<Instant>,
     pub(super) read_at: Instant,
     pub(super) paused: bool,

@@ -226,7 +226,8 @@ impl Net {
     }
 
     fn on_connection_event(&mut self, conn: ConnId, event: Readiness) {
-        let now = self.now;
+        // The event may have waited since the poll before this one, however long the turn was.
+        let earliest = self.woke;
         let Some(connection) = self.get(conn) else { return };
         if connection.phase == Phase::Connecting {
             return self.finish_connecting(conn);
@@ -235,7 +236,7 @@ impl Net {
             connection.may_read = true;
             connection.may_end |= event.is_read_closed || event.is_error;
             if connection.may_end {
-                connection.hung_up_at.get_or_insert(now);
+                connection.hung_up_at.get_or_insert(earliest);
             }
             if event.is_error && !connection.wants_reading() {
                 // This connection is not being read, so reading cannot find the error.
@@ -430,7 +431,7 @@ impl Net {
         self.received_bytes += result.bytes as u64;
         if result.bytes > 0 {
             connection.active_at = self.now;
-            connection.read_at = self.now;
+            connection.read_at = self.woke;
         }
         if result.bytes >= BULK_BYTES_MIN {
             connection.bulk_read_at = Some(self.now);

@@ -25,6 +25,24 @@ fn a_line_waits_for_a_leader_only_if_its_client_closes_without_waiting() {
 }
 
 #[test]
+fn a_pipe_keeps_its_line_however_long_the_node_has_been_idle_before() {
+    let mut cluster = Cluster::start(3, &["--heartbeat", "500ms", "--election", "2s"]);
+    cluster.await_voters(&[0, 1, 2]);
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    await_condition("no leader", || cluster.info(0).expect("it answers")["raft_role"] != "leader");
+    let mut pipes = [(); 3].map(|()| Resp::connect(&cluster, 0));
+    for (number, pipe) in pipes.iter_mut().enumerate() {
+        sleep(Duration::from_millis(95));
+        pipe.send_line(&format!("INCR n{number}"));
+        sleep(Duration::from_millis(5));
+        pipe.shut_sending();
+        sleep(Duration::from_millis(30));
+    }
+    cluster.start_node(1);
+    assert_eq!(pipes.map(|mut pipe| pipe.hear()), [":1"; 3]);
+}
+
+#[test]
 fn a_node_that_has_stood_still_runs_only_the_writes_of_clients_that_still_wait() {
     let cluster = Cluster::start(3, &[]);
     let leader = cluster.await_voters(&[0, 1, 2]);
