@@ -210,8 +210,9 @@ fn traffic_and_failures_are_counted_for_each_member() {
     await_condition("failures to go on", || failures(&cluster, &lost_id) > before.0 + 3.0);
     assert_eq!(failures(&cluster, &other_id), before.1);
     cluster.kill(other);
-    assert!(cluster.nc(leader, "SET a 1\n").starts_with('-'));
-    assert_eq!(metrics(&cluster, leader)["etcd_server_proposals_failed_total"], 1.0);
+    let reply = cluster.nc(leader, "SET a 1\n");
+    assert!(reply.starts_with('-'));
+    assert_eq!(metrics(&cluster, leader)["etcd_server_proposals_failed_total"], 1.0, "{reply}");
     await_condition("no leader", || metrics(&cluster, leader)["etcd_server_has_leader"] == 0.0);
 }
 

@@ -129,7 +129,7 @@ impl Cluster {
         Stream { world: Rc::clone(&self.0), id }
     }
 
-    fn try_connect(&self, node: usize) -> io::Result<Stream> {
+    fn try_connect_pipe(&self, node: usize) -> io::Result<Stream> {
         Ok(self.connect(node))
     }
 }

@@ -17,7 +17,7 @@ pub use std::net::TcpStream as Stream;
 use raftkv::client::{Client, ClientConfig};
 use raftkv::net::ResolverConfig;
 use rustix::process::{Pid, Signal, kill_process};
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
@@ -253,6 +253,14 @@ impl Cluster {
     fn try_connect(&self, node: usize) -> std::io::Result<TcpStream> {
         let stream = TcpStream::connect(self.address(node))?;
         stream.set_read_timeout(Some(PATIENCE))?;
+        Ok(stream)
+    }
+
+    /// A connection whose last bytes travel with its end. Otherwise they wake the node, which on a busy
+    /// machine sees the end so much later that it takes the client for one that has given up.
+    fn try_connect_pipe(&self, node: usize) -> std::io::Result<TcpStream> {
+        let stream = self.try_connect(node)?;
+        SockRef::from(&stream).set_tcp_cork(true)?;
         Ok(stream)
     }
 

@@ -16,7 +16,7 @@ pub type Info = BTreeMap<String, String>;
 
 impl Cluster {
     fn try_nc(&self, node: usize, lines: &str) -> std::io::Result<String> {
-        let mut stream = self.try_connect(node)?;
+        let mut stream = self.try_connect_pipe(node)?;
         stream.write_all(lines.as_bytes())?;
         stream.shutdown(Shutdown::Write)?;
         let mut answer = String::new();
