@@ -7,12 +7,31 @@
  * sampled here, which bounds the time of one concatenation. So are multiples of 8 KiB: the
  * library builds a long string out of many of those.
  *
+ * Strings of less than 32 bytes keep Lua's own hash, so `pairs` lists usual keys in the order of Redis.
+ *
  * The word `step` occurs three times in lstring.c: the first declares the distance between two hashed
- * bytes, and the others use it. */
+ * bytes, and the others use it in a loop. A distance beyond the length `l` skips that loop. */
 
 #ifdef lstring_c
-#define STEP_0 sampled_step
-#define STEP_1 (l % 8192 == 0 ? sampled_step : (l >> 16) + 1)
+#include <stdint.h>
+#include <string.h>
+
+/* Takes eight bytes at a time. The last word may overlap the one before it. */
+static unsigned int hash_words(const char *text, size_t length) {
+    const uint64_t odd = 0x9e3779b97f4a7c15u;
+    uint64_t hash = length, word;
+    size_t at;
+    for (at = 0; at < length; at += sizeof word) {
+        memcpy(&word, text + (at + sizeof word < length ? at : length - sizeof word), sizeof word);
+        hash = (hash ^ word) * odd;
+        hash ^= hash >> 32;
+    }
+    return (unsigned int)(hash * odd >> 32);
+}
+
+#define HAS_WORDS (l >= 32 && l < 65536 && l % 8192 != 0)
+#define STEP_0 is_hashed = HAS_WORDS && (h = hash_words(str, l), 1), sampled_step
+#define STEP_1 (is_hashed ? l + 1 : l % 8192 == 0 ? sampled_step : (l >> 16) + 1)
 #define STEP_2 STEP_1
 #define PASTE_STEP(occurrence) STEP_##occurrence
 #define STEP(occurrence) PASTE_STEP(occurrence)

@@ -103,12 +103,14 @@ fn a_key_has_one_size_alone_in_a_transaction_and_in_a_script() {
 fn lua_hashes_every_byte_of_a_job() {
     let (_cluster, mut client) = start();
     let script = "local jobs, neighbours, last = {}, 0, 0 \
-        for id = 100, 999 do jobs[id .. ('x'):rep(900)] = id end \
+        for id = 100, 999 do jobs[('x'):rep(ARGV[1]) .. id .. ('x'):rep(ARGV[2])] = id end \
         for _, id in pairs(jobs) do \
         if math.abs(id - last) == 1 then neighbours = neighbours + 1 end last = id end return neighbours";
-    client.send(&["EVAL", script, "0"]);
-    let neighbours: usize = client.hear()[1..].parse().expect("a number");
-    assert!(neighbours < 100, "{neighbours}: is Lua built with src/script/raftkv_lua.h?");
+    for [before, after] in [["0", "900"], ["453", "447"], ["900", "0"], ["901", "0"], ["29", "0"]] {
+        client.send(&["EVAL", script, "0", before, after]);
+        let neighbours: usize = client.hear()[1..].parse().expect("a number");
+        assert!(neighbours < 100, "{neighbours}: is Lua built with src/script/raftkv_lua.h?");
+    }
 }
 
 #[test]
