@@ -6,7 +6,7 @@ half full and in a full store. Then all nodes are killed, and must start again w
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
 and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
 many long transactions at once, and more clients than a node has memory for. A builder makes a result that
-takes most of the free memory.
+takes most of the free memory, and workers drain a store that a builder has taken past its limit.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -401,6 +401,12 @@ class Store:
             return [encoded(("MULTI",)), *requests, encoded(("EXEC",))]
         return requests if form is Form.ALONE else [encoded(("EVAL", SCRIPT, 0, b"".join(requests)))]
 
+    def send_together(self, pipelines: list[list[bytes]]) -> list[Any]:
+        """Each pipeline has a client of its own, at the follower. Returns all replies."""
+        clients = [Connection(self.follower.socket.getpeername()[1]) for _ in pipelines]
+        with ThreadPoolExecutor(len(clients)) as pool:
+            return list(itertools.chain.from_iterable(pool.map(Connection.pipeline, clients, pipelines)))
+
     def peak(self) -> int:
         return max(node.measure() for node in self.nodes)
 
@@ -572,9 +578,7 @@ class Run:
             removals = [encoded(("SREM", "key", *members[at : at + members_per_command])) for at in starts]
             transactions.append([encoded(("MULTI",)), *removals, encoded(("EXEC",))])
         await_condition("a full store", store.fill)
-        clients = [Connection(store.follower.socket.getpeername()[1]) for _ in transactions]
-        with ThreadPoolExecutor(len(clients)) as pool:
-            replies = list(itertools.chain.from_iterable(pool.map(Connection.pipeline, clients, transactions)))
+        replies = store.send_together(transactions)
         if left := int(store.leader.require(("SCARD", "key"))):
             self.fault(f"{title}: {left} members are left: {errors_in(replies)[:1]}")
         self.check_peak(title)
@@ -613,6 +617,30 @@ class Run:
         store.restart()
         self.check_peak("large result")
         print(f"large result: peak {store.peak()} MiB", flush=True)
+
+    def run_overfull(self, builder: Command) -> None:
+        """A builder takes the store as far past its limit as it may. Then workers must still drain it."""
+        store, title = self.store, f"overfull after {builder[0]!s}"
+        store.start_empty()
+        jobs = [b"%0250d" % number for number in range(60_000)]
+        store.leader.send(("ZADD", "jobs", 1, job) for job in jobs)
+        store.leader.send(("SADD", "key", b"%04100d" % number) for number in range(4000))
+        await_condition("the ballast", lambda: store.resize(store.capacity - 4 * MIB))
+        store.restart()
+        while store.follower.ask(*builder).startswith(b"-OOM"):
+            if store.used_bytes() < store.capacity * FULL_SHARE_MIN:
+                raise Failure(f"{title}: is refused although its result fits")
+            store.resize(store.used_bytes() - MIB)
+        stored = store.used_bytes() // MIB
+        transactions = [
+            [encoded(("MULTI",)), *[encoded(("ZREM", "jobs", job)) for job in jobs[at::30]], encoded(("EXEC",))]
+            for at in range(30)
+        ]
+        replies = store.send_together(transactions)
+        if left := int(store.leader.require(("ZCARD", "jobs"))):
+            self.fault(f"{title}: {left} jobs are left: {errors_in(replies)[:1]}")
+        self.check_peak(title)
+        print(f"{title}: stored {stored}, peak {store.peak()} MiB", flush=True)
 
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
@@ -655,6 +683,8 @@ class Run:
             self.run_crowd()
         if not only or "result" in only:
             self.run_large_result()
+            self.run_overfull(("SUNIONSTORE", "union", "key"))
+            self.run_overfull(("EVAL", "return redis.call('sunionstore', 'union', 'key')", 0))
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")

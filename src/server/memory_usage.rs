@@ -25,9 +25,8 @@ impl<D: Disk> Server<D> {
             return;
         };
         admission.memory.purging.adapt(own_bytes, limit_bytes);
-        let node = replica.node();
-        // The next request needs the memory of the copies of a large entry.
-        let has_ended = node.is_memory_promised() && node.largest_unapplied_bytes() == 0;
+        // The next request needs the memory of a replaced value, or of the copies of a large entry.
+        let has_ended = replica.node().has_freed_memory();
         if has_ended {
             purge();
         }
@@ -55,7 +54,9 @@ impl<D: Disk> Server<D> {
         let connections = MemoryReport::Connections(connection_bytes / step_bytes * step_bytes);
         peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure, connections]);
         let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
-        admission.share_memory(config, kept_bytes, node.free_memory_bytes(), kernel_bytes);
+        let (free_bytes, fatal_bytes) =
+            (node.free_memory_bytes(), held_bytes + node.unused_memory_bytes());
+        admission.share_memory(config, kept_bytes, free_bytes, kernel_bytes, fatal_bytes);
         if node.is_entry_out_of_memory() {
             admission.take_back_memory(kept_bytes.max(buffers.connections + buffers.peers));
         }

@@ -3,7 +3,7 @@
 //!
 //! The leader reads these entries only when a builder follows them, so other writes pay nothing.
 
-use crate::kv::entry::op::{Op, Step};
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{Db, Flow};
 use crate::kv::{Command, Envelope, Store};
 use crate::raft::{Entry, Index};
@@ -25,7 +25,53 @@ pub(crate) struct PendingSources {
     unnamed_bytes: usize,
 }
 
+/// The real sizes of the keys that the builders of one entry name.
+#[derive(Debug, Default)]
+pub(crate) struct BuilderKeys {
+    /// The largest value that a result replaces.
+    pub replaced_bytes: usize,
+    /// If the entry is a single `COPY`: the most that its source can have when it is applied.
+    pub copied_bytes: Option<usize>,
+}
+
 impl PendingSources {
+    /// Looks at the keys of a `command` that will follow the entry `last`.
+    #[cold]
+    pub fn keys_of<'a>(
+        &mut self,
+        command: &[u8],
+        (store, applied): (&Store, Index),
+        last: Index,
+        entry_at: impl Fn(Index) -> Option<&'a Entry>,
+    ) -> BuilderKeys {
+        let mut found = BuilderKeys::default();
+        let Ok(Command::Write { op, .. }) = Command::decode(command) else { return found };
+        self.bytes_of((store, applied), last, entry_at);
+        let ops = op.ops();
+        ops.for_each_step(|step| {
+            let Op::Command(builder) = &step.op else { return };
+            if !(builder.grows && builder.builds_from_keys()) {
+                return;
+            }
+            let keys = builder.keys();
+            let record = |key: &[u8]| store.database(step.db)?.record(key);
+            let destination = match builder.flow() {
+                Flow::FromFirst | Flow::FromAny => keys.last(),
+                _ => keys.first(),
+            };
+            let replaced = destination.and_then(|key| record(key)).map_or(0, |it| it.heap_bytes());
+            found.replaced_bytes = found.replaced_bytes.max(replaced);
+            if let (Ops::One(_), "copy", [source, _]) =
+                (&ops, builder.row.signature.name, &keys[..])
+            {
+                let added = self.added_to(source).saturating_add(self.unnamed_bytes);
+                let present = record(source).filter(|it| !it.is_lent());
+                found.copied_bytes = present.map(|it| it.heap_bytes().saturating_add(added));
+            }
+        });
+        found
+    }
+
     /// The size of the sources of the builders in the entry `last`. `None`: it has no bound.
     #[cold]
     pub fn bytes_of<'a>(
@@ -34,7 +80,8 @@ impl PendingSources {
         last: Index,
         entry_at: impl Fn(Index) -> Option<&'a Entry>,
     ) -> Option<usize> {
-        if self.newest <= applied {
+        // Another leader may have cut off the entries that were read.
+        if self.newest <= applied || self.newest > last {
             *self = PendingSources { newest: applied, ..PendingSources::default() };
         }
         let mut bytes = UNKNOWN;

@@ -45,7 +45,7 @@ pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use recording::Recording;
 pub(super) use recording::Recordings;
-pub(crate) use results::share_of_allowance;
+pub(crate) use results::{result_bytes_max, share_of_allowance};
 pub(super) use row::Flow;
 pub(crate) use row::Row;
 pub(crate) use run::{

@@ -12,7 +12,7 @@ pub(crate) fn share_of_allowance(result_bytes: usize) -> usize {
 }
 
 /// The largest result within this allowance.
-pub(super) fn result_bytes_max(allowance_bytes: usize) -> usize {
+pub(crate) fn result_bytes_max(allowance_bytes: usize) -> usize {
     (allowance_bytes / 4).saturating_mul(7)
 }
 

@@ -94,7 +94,11 @@ impl Node {
         if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }
-        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_for(checked) };
+        let allowance_bytes = match self.allowance_for(checked) {
+            Some(usual) if checked.builds => Some(self.allowance_for_builder(usual, &command)),
+            usual => usual,
+        };
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes };
         if let Caller::Peer { node, id, term, .. } = caller
             && !self.may_append_for(node, id, term)
         {

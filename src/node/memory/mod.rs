@@ -11,6 +11,7 @@
 //! A follower cannot refuse entries, so it reports how far it is beyond the first mark, and the leader
 //! then acts as if it were that far itself.
 
+mod builders;
 pub(super) mod cache;
 pub(super) mod defragmentation;
 pub(super) mod eviction;
@@ -84,9 +85,13 @@ pub(super) struct Memory {
     largest_store_bytes: usize,
     /// The resident memory before the present snapshot, or the present freeing of garbage, has begun.
     quiet_resident_bytes: usize,
+    /// The resident memory without a rise that ends by itself ([`Node::has_passing_memory`]).
+    settled_bytes: usize,
     voters_pressure_bytes: usize,
     voters_extra_bytes: usize,
     sends_removed: bool,
+    /// This node or a follower is beyond the growth mark, even if only for a moment.
+    is_short: bool,
     store_bytes_max: Option<usize>,
     defragmentation: Defragmentation,
 }
@@ -103,6 +108,8 @@ impl Memory {
             store_bytes: 0,
             largest_store_bytes: 0,
             quiet_resident_bytes: 0,
+            settled_bytes: 0,
+            is_short: store_bytes_max.is_some(),
             voters_pressure_bytes: 0,
             voters_extra_bytes: 0,
             sends_removed: false,
@@ -147,6 +154,12 @@ impl Memory {
             .saturating_sub(self.resident_bytes.get().max(of_followers))
     }
 
+    /// As in Redis, the last write may take the store beyond its limit, but only to this size. Otherwise
+    /// too little memory would be left for the requests that drain it.
+    fn overfull_bytes(&self) -> usize {
+        store_share(self.lowest_limit_bytes) + self.lowest_limit_bytes / 16
+    }
+
     /// Whether this limit of the store follows from the memory.
     pub fn gives(&self, bytes_max: usize) -> bool {
         self.store_bytes_max() == Some(bytes_max) || bytes_max == store_share(self.limit_bytes)
@@ -173,6 +186,17 @@ fn adds_expiry_time(op: &Op<'_>, store: &Store, now_ms: u64) -> bool {
         Expiry::Never | Expiry::Keep => false,
     };
     is_ahead && store.stay_of(key) == Some(Stay::FOREVER)
+}
+
+fn check_need(needed: usize, free: usize) -> Result<(), Failure> {
+    if needed <= free {
+        return Ok(());
+    }
+    let message = format!(
+        "{STORE_IS_FULL} for a request of this size: it needs {needed} bytes of memory, and {free} \
+         are free (--memory-limit); nothing was done, delete keys or send less at a time"
+    );
+    Err(failure(FailureCode::Overloaded, message))
 }
 
 /// From this much resident memory on, the store does not grow.
@@ -226,7 +250,10 @@ impl Node {
         }
         let busy = before.filter(|_| self.is_reclaiming_memory());
         let of_voters = Some(voters_pressure_bytes).filter(|bytes| *bytes > 0);
-        let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
+        let passing = before.filter(|_| !usage.sends_removed && self.has_passing_memory());
+        let settled_bytes =
+            passing.map_or(resident_bytes, |it| it.settled_bytes.min(resident_bytes));
+        let beyond = settled_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
         self.capacity.memory = Some(Memory {
             limit_bytes,
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
@@ -236,12 +263,36 @@ impl Node {
             store_bytes,
             largest_store_bytes: largest,
             quiet_resident_bytes: busy.map_or(resident_bytes, |it| it.quiet_resident_bytes),
+            settled_bytes,
+            is_short: beyond.is_some() || resident_bytes >= growth_mark(limit_bytes),
             voters_pressure_bytes,
             voters_extra_bytes: usage.voters_extra_bytes,
             sends_removed: usage.sends_removed,
             defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
         });
+    }
+
+    /// Whether a result stands beside the value that it replaces, or such a value is being freed. Later
+    /// entries wait or are throttled meanwhile, so the store keeps its limit.
+    fn has_passing_memory(&self) -> bool {
+        (self.is_applying_aside() || self.machine.store().is_freeing())
+            && !self.machine.is_taking_snapshot()
+    }
+
+    /// Whether an entry is half applied whose overhead is its reply, its result or its undo.
+    fn is_applying_aside(&self) -> bool {
+        self.machine.is_applying() && !self.machine.is_adding_elements()
+    }
+
+    /// Whether much memory has become free since the last measurement, at a node that is short of it.
+    pub(crate) fn has_freed_memory(&self) -> bool {
+        let had_passing = |it: &Memory| {
+            it.is_short && it.resident_bytes.get() > it.settled_bytes + it.limit_bytes / 64
+        };
+        (self.is_memory_promised() && self.largest_unapplied_bytes() == 0)
+            || (self.capacity.memory.as_ref().is_some_and(had_passing)
+                && !self.has_passing_memory())
     }
 
     /// How far this node is beyond the mark at which the store must not grow, without the
@@ -253,19 +304,17 @@ impl Node {
         if !(is_filled || memory.sends_removed) || !self.has_caught_up_once() {
             return 0;
         }
-        memory.resident_bytes.get().saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))
+        memory.settled_bytes.saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))
     }
 
     /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
     pub(crate) fn defragment(&mut self, held_bytes: usize) {
-        let is_awaited = self.awaits_defragmentation();
+        // What such an entry takes are no gaps. A pass would only take memory beside it.
+        let (is_awaited, is_in_vain) = (self.awaits_defragmentation(), self.is_applying_aside());
         let Some(memory) = &mut self.capacity.memory else { return };
         let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
         // Gaps are not worth any time while nearly all memory is free.
         let is_ample = resident_bytes < memory.limit_bytes / 8;
-        // The overhead of any other entry is its reply, its result or its undo, and no gaps. A pass
-        // would only take memory beside those.
-        let is_in_vain = self.machine.is_applying() && !self.machine.is_adding_elements();
         if (is_ample && !memory.defragmentation.is_running()) || is_in_vain {
             return;
         }
@@ -327,7 +376,7 @@ impl Node {
 
     /// What is left up to the limit itself.
     #[inline]
-    pub(super) fn unused_memory_bytes(&self) -> usize {
+    pub(crate) fn unused_memory_bytes(&self) -> usize {
         let unused = |it: &Memory| it.limit_bytes.saturating_sub(it.resident_bytes.get());
         self.capacity.memory.as_ref().map_or(usize::MAX, unused)
     }
@@ -383,7 +432,7 @@ impl Node {
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {
-        self.capacity.memory.as_ref().is_some_and(|memory| memory.store_bytes_max.is_some())
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.is_short)
     }
 
     /// Whether the old values that the running snapshot keeps could exhaust the memory.
@@ -401,7 +450,7 @@ impl Node {
         )
     }
 
-    /// The allowance of an entry, without what its own words and the entries before it will take.
+    /// The allowance of an entry, without what its own words will take. Builders get less (`builders.rs`).
     #[inline]
     pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
         if write.is_of_script {
@@ -409,13 +458,7 @@ impl Node {
         }
         let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
         let usual = usual.saturating_sub(write.running_bytes / 2).max(ALLOWANCE_BYTES_MIN);
-        if write.builds {
-            // A pending result can take twice the size of its sources.
-            let pending_bytes = self.writes.growth_bytes() + 2 * self.writes.doubtful_bytes();
-            let left = usual.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
-            return Some(left.max(ALLOWANCE_BYTES_MIN));
-        }
-        if !(write.may_drain && self.applies_in_place()) {
+        if write.builds || !(write.may_drain && self.applies_in_place()) {
             return Some(usual);
         }
         Some((memory.draining_bytes() / 2).clamp(usual, Stamp::ALLOWANCE_BYTES_MAX))
@@ -579,6 +622,16 @@ impl Node {
         self.check_free_memory(entry_bytes, 1, beside_bytes)
     }
 
+    /// Refuses a script that has run, and whose `growth_bytes` would leave too little memory to drain.
+    pub(crate) fn check_lasting_growth(&self, growth_bytes: usize) -> Result<(), Failure> {
+        let Some(memory) = &self.capacity.memory else { return Ok(()) };
+        if growth_bytes <= ALLOWANCE_BYTES_MIN {
+            return Ok(());
+        }
+        let kept_bytes = self.machine.store().stored_bytes() + self.writes.growth_bytes();
+        check_need(growth_bytes, memory.overfull_bytes().saturating_sub(kept_bytes))
+    }
+
     /// Refuses the call of a script unless there is memory to store its arguments.
     pub(super) fn check_memory_for_call(&self, bytes: usize) -> Result<(), Failure> {
         self.check_free_memory(bytes, self.request_copies(), bytes * SCRIPT_COPIES)
@@ -595,15 +648,7 @@ impl Node {
         }
         let needed = entry_bytes * copies + further_bytes;
         let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
-        let free = free.saturating_sub(self.writes.growth_bytes());
-        if needed <= free {
-            return Ok(());
-        }
-        let message = format!(
-            "{STORE_IS_FULL} for a request of this size: it needs {needed} bytes of memory, and {free} \
-             are free (--memory-limit); nothing was done, delete keys or send less at a time"
-        );
-        Err(failure(FailureCode::Overloaded, message))
+        check_need(needed, free.saturating_sub(self.writes.growth_bytes()))
     }
 
     /// What a write may add to the store until it is applied. `encoded` is the same command.
@@ -737,28 +782,6 @@ mod tests {
         assert_eq!(node.machine().store().key_count(), 31);
     }
 
-    fn leader_at_level_10() -> crate::node::Node {
-        let mut node = leader();
-        let level = crate::kv::MemberRequest::Level { level: crate::kv::LEVEL_10 };
-        node.request(1, crate::kv::Request::Member(level), crate::node::Routing::Redirect);
-        finish(&mut node);
-        node
-    }
-
-    #[test]
-    fn copies_that_share_their_memory_still_fit_after_a_start() {
-        let mut node = leader_at_level_10();
-        send_many(&mut node, 420, |_| format!("rpush l {}", "x".repeat(100_000)));
-        for copy in ["a", "b"] {
-            finish(&mut node);
-            measure(&mut node, 30);
-            send(&mut node, &format!("copy l {copy}"));
-        }
-        finish(&mut node);
-        assert!(node.machine().store().is_collection(b"l"));
-        assert!(node.machine().store().stored_bytes() < 110 * MIB);
-    }
-
     #[test]
     fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
         let mut node = leader_at_level_10();
@@ -784,17 +807,6 @@ mod tests {
         assert_eq!(node.raft().log().last().index, before);
         finish(&mut node);
         assert_eq!(node.machine().store().key_count(), 1);
-    }
-
-    #[test]
-    fn a_builder_gets_only_what_is_free_at_the_voter_with_the_most_connections() {
-        let mut node = leader_at_level_10();
-        measure(&mut node, 60);
-        let allowances = [0, 20].map(|mib| {
-            node.capacity.memory.as_mut().unwrap().voters_extra_bytes = mib * MIB;
-            node.allowance_for(&super::Checked { builds: true, ..Default::default() })
-        });
-        assert_eq!(allowances, [Some(30 * MIB), Some(20 * MIB)]);
     }
 
     #[test]
@@ -824,6 +836,24 @@ mod tests {
             measure(&mut node, mib);
             assert!(!node.is_memory_promised());
         }
+    }
+
+    #[test]
+    fn the_store_keeps_its_limit_while_a_replaced_value_is_freed() {
+        let mut node = leader_at_level_10();
+        add_sorted_sets(&mut node, 100);
+        measure(&mut node, 80);
+        send_many(&mut node, 100, |number| format!("zremrangebyrank z{number} 0 -1"));
+        let limits = [true, false].map(|is_freeing| {
+            while node.machine().store().is_freeing() != is_freeing {
+                turn(&mut node);
+            }
+            assert_eq!(node.has_freed_memory(), !is_freeing);
+            measure(&mut node, 116);
+            assert!(node.is_short_of_memory());
+            node.capacity.store_bytes_max()
+        });
+        assert_eq!(limits, [None, Some(0)]);
     }
 
     /// Otherwise they are overhead from the start, and the gaps that they leave are no rise.

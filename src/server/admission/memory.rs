@@ -40,8 +40,8 @@ const SHORT_TRANSACTION_BYTES: usize = 4 * 1024;
 /// Out of turn, a transaction may also have this part of what is left. So long ones stop growing while
 /// there is still memory for shorter ones.
 const OUT_OF_TURN_PART: usize = 32;
-/// What connections may hold however little memory is free, so that a full node serves and drains.
-/// Up to half of it goes to their sockets in the kernel.
+/// What connections may hold although no memory is free, so that a full node serves and drains. Up to
+/// half of it goes to their sockets in the kernel. A node that is nearer to its limit gives them less.
 const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
 /// Long messages are refused instead of waiting when the calls of etcd's clients take this part.
 const CALLS_PART: usize = 2;
@@ -224,14 +224,17 @@ impl Buffers {
 
 impl Admission {
     /// Connections may keep `held_bytes`, and `free_bytes` more would keep the process within its limit.
+    /// With `fatal_bytes` they would take it to the limit itself.
     pub fn share_memory(
         &mut self,
         config: &Config,
         held_bytes: usize,
         free_bytes: usize,
         kernel_bytes: usize,
+        fatal_bytes: usize,
     ) {
-        let least = BUFFERS_BYTES_MIN - kernel_bytes.min(BUFFERS_BYTES_MIN / 2);
+        let usual = BUFFERS_BYTES_MIN - kernel_bytes.min(BUFFERS_BYTES_MIN / 2);
+        let least = fatal_bytes.clamp(BUFFERS_BYTES_MIN / 4, usual);
         let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(least));
         if config.buffers_borrow_memory() {
             (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);
