@@ -32,10 +32,16 @@ fn each_signal_that_asks_a_node_to_stop_stops_it_gracefully() {
     }
 }
 
+/// A leader has no successor until a follower has answered it.
+fn await_leader_with_successor(cluster: &Cluster) -> usize {
+    assert_eq!(cluster.nc(cluster.await_leader(), "SET k v\n"), "+OK\r\n");
+    cluster.await_leader()
+}
+
 #[test]
 fn a_leader_hands_over_when_the_terminals_quit_key_stops_it() {
     let mut cluster = Cluster::start(3, &QUICK);
-    let leader = cluster.await_leader();
+    let leader = await_leader_with_successor(&cluster);
     cluster.signal(leader, Signal::QUIT);
     assert_eq!(cluster.await_exit(leader).code(), Some(0));
     let log = cluster.log(leader);
@@ -116,7 +122,7 @@ fn sigusr1_writes_the_state_into_the_log() {
 #[test]
 fn sigusr1_does_not_end_a_stopping_node_at_once() {
     let mut cluster = Cluster::start(2, &["--heartbeat", "20ms", "--election", "1s"]);
-    let leader = cluster.await_leader();
+    let leader = await_leader_with_successor(&cluster);
     cluster.pause(1 - leader);
     cluster.ask_to_stop(leader);
     cluster.await_log(leader, "hands over and stops: SIGTERM");
