@@ -450,7 +450,7 @@ impl Node {
         )
     }
 
-    /// The allowance of an entry, without what its own words will take. Builders get less (`builders.rs`).
+    /// The allowance of an entry, without what its own words will take.
     #[inline]
     pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
         if write.is_of_script {
