@@ -25,17 +25,17 @@ pub(crate) struct PendingSources {
     unnamed_bytes: usize,
 }
 
-/// The real sizes of the keys that the builders of one entry name.
-#[derive(Debug, Default)]
+/// The real sizes of the keys that a builder names.
+#[derive(Debug)]
 pub(crate) struct BuilderKeys {
-    /// The largest value that a result replaces.
+    /// The value that its result replaces.
     pub replaced_bytes: usize,
-    /// If the entry is a single `COPY`: the most that its source can have when it is applied.
+    /// For `COPY`: the most that its source can have when it is applied.
     pub copied_bytes: Option<usize>,
 }
 
 impl PendingSources {
-    /// Looks at the keys of a `command` that will follow the entry `last`.
+    /// Looks at a builder that will follow the entry `last`. `None`: the `command` is a transaction.
     #[cold]
     pub fn keys_of<'a>(
         &mut self,
@@ -43,33 +43,27 @@ impl PendingSources {
         (store, applied): (&Store, Index),
         last: Index,
         entry_at: impl Fn(Index) -> Option<&'a Entry>,
-    ) -> BuilderKeys {
-        let mut found = BuilderKeys::default();
-        let Ok(Command::Write { op, .. }) = Command::decode(command) else { return found };
+    ) -> Option<BuilderKeys> {
+        let Ok(Command::Write { op, .. }) = Command::decode(command) else { return None };
+        let Ops::One(Step { db, op: Op::Command(builder), .. }) = op.ops() else { return None };
         self.bytes_of((store, applied), last, entry_at);
-        let ops = op.ops();
-        ops.for_each_step(|step| {
-            let Op::Command(builder) = &step.op else { return };
-            if !(builder.grows && builder.builds_from_keys()) {
-                return;
-            }
-            let keys = builder.keys();
-            let record = |key: &[u8]| store.database(step.db)?.record(key);
-            let destination = match builder.flow() {
-                Flow::FromFirst | Flow::FromAny => keys.last(),
-                _ => keys.first(),
-            };
-            let replaced = destination.and_then(|key| record(key)).map_or(0, |it| it.heap_bytes());
-            found.replaced_bytes = found.replaced_bytes.max(replaced);
-            if let (Ops::One(_), "copy", [source, _]) =
-                (&ops, builder.row.signature.name, &keys[..])
-            {
-                let added = self.added_to(source).saturating_add(self.unnamed_bytes);
-                let present = record(source).filter(|it| !it.is_lent());
-                found.copied_bytes = present.map(|it| it.heap_bytes().saturating_add(added));
-            }
-        });
-        found
+        let heap_bytes = |key: &[u8]| {
+            let record = store.database(db)?.record(key).filter(|it| !it.is_lent())?;
+            Some(record.heap_bytes())
+        };
+        let keys = builder.keys();
+        let (&first, &last) = keys.first().zip(keys.last())?;
+        if builder.row.signature.name != "copy" {
+            let is_last = matches!(builder.flow(), Flow::FromFirst | Flow::FromAny);
+            let replaced_bytes = heap_bytes(if is_last { last } else { first }).unwrap_or(0);
+            return Some(BuilderKeys { replaced_bytes, copied_bytes: None });
+        }
+        let leaves_database = builder.arguments().skip(2).any(|it| it.eq_ignore_ascii_case(b"db"));
+        let added = self.added_to(first).saturating_add(self.unnamed_bytes);
+        Some(BuilderKeys {
+            replaced_bytes: heap_bytes(last).filter(|_| !leaves_database).unwrap_or(0),
+            copied_bytes: heap_bytes(first).map(|bytes| bytes.saturating_add(added)),
+        })
     }
 
     /// The size of the sources of the builders in the entry `last`. `None`: it has no bound.

@@ -1,7 +1,8 @@
 //! The allowance of an entry with builders, which are commands that make a value out of whole keys.
 //!
-//! A result stays in the store. So it may borrow all free memory while it is built, but afterwards the
-//! node must still have enough to drain its store.
+//! A result may borrow all free memory while it is built, but afterwards the node must still have enough
+//! to drain its store. That bounds a builder that is alone in its entry. A transaction usually deletes,
+//! trims or renames its result, so only the free memory bounds it.
 
 use super::ALLOWANCE_BYTES_MIN;
 use crate::kv::redis::{result_bytes_max, share_of_allowance};
@@ -19,17 +20,18 @@ impl Node {
         let Some(memory) = &self.capacity.memory else { return usual_bytes };
         // A pending result can take twice the size of its sources.
         let pending_bytes = self.writes.growth_bytes() + 2 * self.writes.doubtful_bytes();
-        let mut bytes = usual_bytes.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
-        if !self.applies_in_place() {
-            return bytes.max(ALLOWANCE_BYTES_MIN);
-        }
-        let (store, log) = (self.machine.store(), self.raft.log());
+        let bytes = usual_bytes.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
+        let (is_in_place, store, log) =
+            (self.applies_in_place(), self.machine.store(), self.raft.log());
         let state = (store, self.machine.applied());
-        let BuilderKeys { replaced_bytes, copied_bytes } =
-            self.sources.keys_of(command, state, log.last().index, |at| log.get(at));
+        let keys = self.sources.keys_of(command, state, log.last().index, |at| log.get(at));
+        let Some(BuilderKeys { replaced_bytes, copied_bytes }) = keys.filter(|_| is_in_place)
+        else {
+            return bytes.max(ALLOWANCE_BYTES_MIN);
+        };
         let kept_bytes = store.stored_bytes().saturating_sub(replaced_bytes) + pending_bytes;
         let lasting_bytes = memory.overfull_bytes().saturating_sub(kept_bytes);
-        bytes = bytes.min(share_of_allowance(lasting_bytes)).max(ALLOWANCE_BYTES_MIN);
+        let bytes = bytes.min(share_of_allowance(lasting_bytes)).max(ALLOWANCE_BYTES_MIN);
         // Apply would count a copy as text, which for a stream or for integers is far above its size.
         if copied_bytes.is_some_and(|copied| copied <= result_bytes_max(bytes)) {
             return Stamp::ALLOWANCE_BYTES_MAX;
@@ -71,7 +73,8 @@ mod tests {
         add_set(&mut node, "source", 14);
         add_set(&mut node, "old", 13);
         add_set(&mut node, "other", 56);
-        for line in ["sunionstore new source", "sunionstore old source"] {
+        for line in ["sunionstore new source", "copy source source db 1", "sunionstore old source"]
+        {
             measure(&mut node, 92);
             send(&mut node, line);
             finish(&mut node);
@@ -81,6 +84,7 @@ mod tests {
             record.and_then(|it| it.shared_collection()).map(|it| it.len())
         };
         assert_eq!(["new", "old"].map(length), [None, Some(14 * 16)]);
+        assert!(node.machine().store().stored_bytes() < 90 * MIB);
     }
 
     #[test]
