@@ -7,6 +7,7 @@ Last, single entries grow a nearly full store all over, directly after a start f
 and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
 many long transactions at once, and more clients than a node has memory for. A builder makes a result that
 takes most of the free memory, and workers drain a store that a builder has taken past its limit.
+Others reserve jobs that have become due in a full store.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -147,8 +148,14 @@ LONG_REMOVALS = {
     "ZADD key [1 job:{n}]": "ZREM key [job:{n}]",
     "HSET key [job:{n} 1]": "HEXPIRE key 0 FIELDS {listed} [job:{n}]",
 }
+MOVE_DUE_JOBS = """
+local due = redis.call('zrangebyscore', 'delayed', 0, 1)
+redis.call('zremrangebyrank', 'delayed', 0, -1)
+for first = 1, #due, 100 do redis.call('rpush', 'jobs', unpack(due, first, first + 99)) end
+return due"""
+RESERVE_JOB = "redis.call('zadd', 'reserved', 1, redis.call('lpop', 'jobs') .. ('x'):rep(100))"
 CROWD = 3500
-SCENARIOS = ("scattered", "pipelined", "long", "transactions", "crowd", "result")
+SCENARIOS = ("scattered", "pipelined", "long", "transactions", "crowd", "result", "due")
 
 KEYS = "MSET [k{n} {member}]"
 HASH = "HSET key [f{n} {member}]"
@@ -642,6 +649,22 @@ class Run:
         self.check_peak(title)
         print(f"{title}: stored {stored}, peak {store.peak()} MiB", flush=True)
 
+    def run_due_jobs(self) -> None:
+        """As Laravel's workers do, a script moves the due jobs of a full store, and another reserves each."""
+        store, numbers = self.store, itertools.count()
+        store.start_empty()
+        store.resize(60 * MIB)
+        store.leader.send(("ZADD", "delayed", 1, b"%01000d" % next(numbers)) for _ in range(1500))
+        store.leader.send((("RPUSH", "jobs", b"%01000d" % number) for number in numbers), until_full=True)
+        replies = [store.follower.ask("EVAL", MOVE_DUE_JOBS, 0)]
+        for limit_bytes in (store.capacity // 2, store.capacity):
+            store.leader.require(("CONFIG", "SET", "maxmemory", limit_bytes))
+            replies += [store.follower.ask("EVAL", RESERVE_JOB, 0) for _ in range(500)]
+        if errors := [reply for reply in replies if reply.startswith(b"-")]:
+            self.fault(f"due jobs: {len(errors)} scripts are refused: {errors[0]!r}")
+        self.check_peak("due jobs")
+        print(f"due jobs: peak {store.peak()} MiB", flush=True)
+
     def runs_at(self, case: Case, percent: int) -> bool:
         """With --short, a case runs once: in the full store, unless that refuses it or is emptied."""
         suits_half_full = bool(case.names() & {"flushall", *self.denied_when_full})
@@ -685,6 +708,8 @@ class Run:
             self.run_large_result()
             self.run_overfull(("SUNIONSTORE", "union", "key"))
             self.run_overfull(("EVAL", "return redis.call('sunionstore', 'union', 'key')", 0))
+        if not only or "due" in only:
+            self.run_due_jobs()
         print(f"{len(cases)} cases. The peak is {self.store.peak()} of {self.arguments.limit} MiB.")
         if self.faults:
             raise Failure(f"{self.faults} checks have failed")

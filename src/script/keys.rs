@@ -5,6 +5,7 @@
 use super::Unapplied;
 use super::clock::Clock;
 use super::places::Places;
+use crate::kv::ScriptGrowth;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Keyspace, Recording, Sees, WOULD_WRITE};
 use crate::kv::{
@@ -152,9 +153,12 @@ impl<'a> Keys<'a> {
     }
 
     /// What is dropped here was either made by the script, within its time, or has other owners.
-    /// Also returns by how many bytes the store would grow.
-    pub fn finish(self, lists_written: bool, pulse: &dyn Fn()) -> (Vec<Seen>, Vec<Written>, usize) {
-        let (mut written, mut added, mut freed) = (Vec::new(), 0, 0);
+    pub fn finish(
+        self,
+        lists_written: bool,
+        pulse: &dyn Fn(),
+    ) -> (Vec<Seen>, Vec<Written>, ScriptGrowth) {
+        let (mut written, mut growth) = (Vec::new(), ScriptGrowth::default());
         for (place, Seen { db, key, version, latest, stored_bytes, .. }) in
             (1_usize..).zip(&self.seen)
         {
@@ -163,14 +167,14 @@ impl<'a> Keys<'a> {
             }
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
-                (added, freed) = (added + bytes_of(key, &held), freed + stored_bytes);
+                growth.add_key(*stored_bytes, bytes_of(key, &held));
                 if lists_written {
                     written.push((*db, key.clone(), held));
                 }
             }
         }
         self.store.tidy_scratch(self.seen.len());
-        (self.seen, written, added.saturating_sub(freed))
+        (self.seen, written, growth)
     }
 
     /// The store would grow by at least so much.

@@ -69,8 +69,7 @@ pub(crate) struct Effects {
     pub built_bytes: usize,
     /// The most memory that they were found to use.
     pub peak_bytes: usize,
-    /// By how much their entry makes the store larger; 0 if it frees as much as it adds.
-    pub growth_bytes: usize,
+    pub growth: crate::kv::ScriptGrowth,
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
     /// flush, or after a change of a stream's consumer groups.
     pub is_predictable: bool,
@@ -176,12 +175,12 @@ impl<'a> Scratch<'a> {
         let Used { written: step_bytes, built, results, worked, replied } = self.used;
         let lists_written = self.keys.written_count() <= self.setting.written_keys_max;
         let is_predictable = lists_written && !self.keys.has_flushed() && !self.keys.has_amended;
-        let (seen, written, growth_bytes) =
+        let (seen, written, growth) =
             self.keys.finish(lists_written, &|| self.clock.keep_pulse(self.pulse));
         let peak_bytes = self.clock.memory.peak_bytes();
         // A copy or a run of zeros takes no memory yet. A node that loads a string has it twice for a
         // moment.
-        let loaded_bytes = built.min(growth_bytes) + (built - results).min(growth_bytes);
+        let loaded_bytes = built.min(growth.bytes()) + (built - results).min(growth.bytes());
         Effects {
             seen,
             written,
@@ -191,7 +190,7 @@ impl<'a> Scratch<'a> {
             built_bytes: step_bytes + built.min(peak_bytes).max(loaded_bytes),
             is_certain: step_bytes + worked + replied <= CERTAIN_BYTES,
             needs_replay,
-            growth_bytes,
+            growth,
             peak_bytes,
             is_predictable,
             has_searched,

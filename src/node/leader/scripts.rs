@@ -13,7 +13,7 @@
 
 use crate::kv::collections::Collection;
 use crate::kv::redis::Recording;
-use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES};
+use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
 use crate::node::answers::overloaded;
 use crate::node::leader::proposals::Caller;
 use crate::node::memory::growth::{counted_bytes, grows};
@@ -23,7 +23,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Scripts may take the store beyond its limit by this part of it, or by so many bytes if that is more.
-/// Past that, only those go on that leave it no larger.
+/// Past that, only those go on that leave it no larger, or that move data between keys.
 const BEYOND_LIMIT_PART: usize = 16;
 const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
@@ -325,14 +325,14 @@ impl Node {
     }
 
     /// At the leader: proposes the effects of a script, ahead of the deferred writes. The script has met
-    /// no due key, has kept Redis's rules for a full store, and makes the store larger by these bytes.
+    /// no due key, has kept Redis's rules for a full store, and has this `growth`.
     /// The entry carries `reply` to the node that has forwarded the script. A script in a session needs
     /// none, because it can be repeated.
     pub(crate) fn propose_for_script(
         &mut self,
         (ticket, script): (Ticket, &ScriptRequest),
         command: Bytes,
-        growth_bytes: usize,
+        growth: ScriptGrowth,
         reply: Option<Outcome>,
     ) {
         let mut encoded = Vec::new();
@@ -350,9 +350,11 @@ impl Node {
         let origin = self.client_origin(ticket);
         let beyond =
             |it: usize| it.saturating_add((it / BEYOND_LIMIT_PART).max(BEYOND_LIMIT_BYTES_MIN));
-        let has_space = growth_bytes == 0 || !self.store_reaches(beyond);
+        let has_space = growth.bytes() == 0
+            || !self.store_reaches(beyond)
+            || self.has_memory_for_draining(growth, beyond);
         self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
-        match self.check_measured_command(&command, Some(growth_bytes)) {
+        match self.check_measured_command(&command, Some(growth.bytes())) {
             Ok(checked) => self.propose(origin, command, &checked, caller),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }

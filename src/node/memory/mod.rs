@@ -28,7 +28,8 @@ use super::{Feature, Node};
 use crate::kv::entry::op::Op;
 use crate::kv::redis::Bounds;
 use crate::kv::{
-    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp, Stay, Store,
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, ScriptGrowth, Stamp,
+    Stay, Store,
 };
 use crate::raft::{Index, QUEUED_BYTES_MAX};
 use std::cell::Cell;
@@ -632,6 +633,22 @@ impl Node {
         check_need(growth_bytes, memory.overfull_bytes().saturating_sub(kept_bytes))
     }
 
+    /// Whether a script may grow a store that is far beyond its present limit. A worker reserves a job
+    /// before it removes it, so a refusal would stop its queue for good. A script that moves nothing
+    /// stays within what `beyond` makes of the configured limit.
+    pub(super) fn has_memory_for_draining(
+        &self,
+        growth: ScriptGrowth,
+        beyond: impl FnOnce(usize) -> usize,
+    ) -> bool {
+        let pending_bytes = self.writes.growth_bytes();
+        let store_bytes = self.machine.store().stored_bytes() + pending_bytes;
+        let needed_bytes = growth.bytes() + pending_bytes + ALLOWANCE_BYTES_MIN;
+        let is_within = |limit| store_bytes < beyond(limit);
+        (growth.is_move() || self.capacity.configured_bytes_max().is_none_or(is_within))
+            && self.capacity.memory.as_ref().is_some_and(|it| needed_bytes <= it.draining_bytes())
+    }
+
     /// Refuses the call of a script unless there is memory to store its arguments.
     pub(super) fn check_memory_for_call(&self, bytes: usize) -> Result<(), Failure> {
         self.check_free_memory(bytes, self.request_copies(), bytes * SCRIPT_COPIES)
@@ -835,6 +852,24 @@ mod tests {
             assert_eq!(node.is_memory_promised(), is_scarce);
             measure(&mut node, mib);
             assert!(!node.is_memory_promised());
+        }
+    }
+
+    #[test]
+    fn a_script_reserves_a_job_beyond_any_limit_until_no_memory_is_left() {
+        let mut node = leader_at_level_10();
+        send(&mut node, "rpush jobs 1");
+        finish(&mut node);
+        for (mib, limit, freed_bytes, has_memory) in
+            [(118, MIB, 0, true), (118, 1, 0, false), (118, 1, 500, true), (123, MIB, 500, false)]
+        {
+            node.limit_store(Some(limit));
+            measure(&mut node, mib);
+            let mut growth = crate::kv::ScriptGrowth::default();
+            growth.add_key(0, 900);
+            growth.add_key(freed_bytes, 0);
+            let found = node.has_memory_for_draining(growth, |limit| limit);
+            assert_eq!(found, has_memory, "{mib} MiB, limit {limit}, {freed_bytes} freed");
         }
     }
 

@@ -298,10 +298,10 @@ impl Attempt {
 
     /// Frees what a large script has made, for its entry. Refuses a script whose entry does not fit.
     fn check_memory(&mut self, call: &Call<'_>, node: &Node) {
-        let Effects { built_bytes, peak_bytes, growth_bytes, ref steps, .. } = self.effects;
+        let Effects { built_bytes, peak_bytes, growth, ref steps, .. } = self.effects;
         let checked = node
             .check_memory_for_effects(steps.bytes(), self.end.reply.len(), built_bytes)
-            .and_then(|()| node.check_lasting_growth(growth_bytes));
+            .and_then(|()| node.check_lasting_growth(growth.bytes()));
         if let Err(failure) = checked {
             self.fail(call, &format!("OOM {}", failure.message));
         }

@@ -341,7 +341,12 @@ impl ScriptRunner {
             let Some(mut script) = self.remove_in_flight(read) else { continue };
             let (ticket, request) = (self.next_ticket(), &mut script.job.request);
             let reply = logged_reply(request, &mut script.end, node);
-            node.propose_for_script((ticket, request), empty_command(node), 0, reply);
+            node.propose_for_script(
+                (ticket, request),
+                empty_command(node),
+                Default::default(),
+                reply,
+            );
             node.place_script(request);
             self.add_in_flight(ticket, InFlight { awaits: Awaited::Entry(None), ..script });
         }
@@ -484,8 +489,8 @@ impl ScriptRunner {
             } else {
                 None
             };
-            let Effects { growth_bytes, is_predictable, ref mut written, .. } = attempt.effects;
-            node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
+            let Effects { growth, is_predictable, ref mut written, .. } = attempt.effects;
+            node.propose_for_script((ticket, &job.request), command, growth, reply);
             if node.raft().log().last() != last {
                 let entry = Position { index: last.index + 1, term };
                 node.add_recording(entry, attempt.effects.recording);
