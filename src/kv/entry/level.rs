@@ -24,11 +24,22 @@ pub(crate) const LEVEL_8: FeatureLevel = 8;
 pub(crate) const LEVEL_9: FeatureLevel = 9;
 /// The level of release 0.6.0, which also needs the members' agreement.
 pub(crate) const LEVEL_10: FeatureLevel = 10;
+/// The level of release 0.7.0, which also needs the members' agreement.
+pub(crate) const LEVEL_11: FeatureLevel = 11;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_10;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_11;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 8] =
-    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10];
+pub(crate) const LEVELS: [FeatureLevel; 9] = [
+    FIRST_LEVEL,
+    3,
+    USERS_LEVEL,
+    LARGE_LEVEL,
+    COLLECTIONS_LEVEL,
+    LEVEL_8,
+    LEVEL_9,
+    LEVEL_10,
+    LEVEL_11,
+];
 
 /// Whether this program knows the level on which the members have agreed.
 pub fn check_members(membership: &Membership) -> Result<(), Malformed> {

@@ -6,7 +6,7 @@
 //! becomes part of the applied index. A state whose users, leases or functions would be lost is not
 //! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
-//! For a program of feature level 7 to 9 only the level of the members changes.
+//! For a program of feature level 7 to 10 only the level of the members changes.
 //!
 //! From level 9 on, the reader may be `cltraft archive`. A restore applies the log to its snapshot,
 //! which therefore keeps the real level and the state of an import.
@@ -18,7 +18,8 @@ use super::{
 use crate::kv::entry::level::members_count_versions;
 use crate::kv::following::FollowState;
 use crate::kv::{
-    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, Sessions, USERS_LEVEL,
+    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, Sessions,
+    USERS_LEVEL,
 };
 use crate::raft::payload::{hide_level_above, put_membership};
 use crate::raft::{Index, Membership};
@@ -76,7 +77,7 @@ fn without_unneeded(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < LEVEL_10
+        protocol < LEVEL_11
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
@@ -119,10 +120,12 @@ impl Downgrade {
             match read_head(&mut reader).and_then(|head| self.skip_deliveries(head, &mut reader)) {
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
-                    if self.protocol < LEVEL_9 && head.figures.loads.import.is_some()
-                        || head.figures.loads.setback.is_some()
-                        || head.figures.loads.exchanged_at.is_some()
-                        || head.figures.loads.is_exclusive
+                    let loads = &head.figures.loads;
+                    let has_level_10 = loads.setback.is_some()
+                        || loads.exchanged_at.is_some()
+                        || loads.is_exclusive;
+                    if self.protocol < LEVEL_9 && loads.import.is_some()
+                        || self.protocol < LEVEL_10 && has_level_10
                     {
                         let (head, shorter) = without_unneeded(head, bytes);
                         self.source_bytes =
@@ -236,7 +239,7 @@ impl Downgrade {
         out.extend_from_slice(&bytes[..BEFORE_MEMBERS_BYTES]);
         put_sized(out, |out| put_membership(out, &membership));
         out.extend_from_slice(after_members.rest());
-        if head.membership.level >= LEVEL_10 {
+        if self.protocol < LEVEL_10 && head.membership.level >= LEVEL_10 {
             out.truncate(out.len() - head.settings.encoded_bytes());
         }
         self.missing = self.source_bytes.saturating_sub(bytes.len() as u64);

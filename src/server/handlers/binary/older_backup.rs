@@ -3,10 +3,11 @@
 //! The client asks as usual: *find* until the snapshot is there, and then for one *piece* after the
 //! other. Each of these requests reads the next piece of the file instead, which [`Downgrade`] converts.
 //! The length of the result follows from the head, so *find* is answered with "not yet" until that was
-//! read. An archiver asks for pieces of the log in between, and gets those unchanged.
+//! read. An archiver asks for pieces of the log in between, and an undo for a node's past. Both get
+//! those unchanged.
 
 use crate::kv::{Answer, BackupPart, BackupRequest, Downgrade, Failure, FailureCode};
-use crate::node::{Feature, LOG_TERM, OLDER_ARCHIVER};
+use crate::node::{Feature, LOG_TERM, OLDER_ARCHIVER, PAST_TERM_FLAG};
 use crate::raft::{Index, NodeId, Term};
 use crate::server::admission::memory::{Charge, Total};
 
@@ -57,8 +58,14 @@ impl OlderBackup {
                 BackupRequest::Piece { index, term: LOG_TERM, offset },
                 None | Some(Transfer { is_reading: false, .. }),
             ) => {
-                Ok(BackupRequest::Piece { index, term: LOG_TERM, offset: offset | OLDER_ARCHIVER })
+                let mark =
+                    if Feature::LoggedSettings.is_in(self.protocol) { 0 } else { OLDER_ARCHIVER };
+                Ok(BackupRequest::Piece { index, term: LOG_TERM, offset: offset | mark })
             }
+            (
+                BackupRequest::Piece { term: PAST_TERM_FLAG.., .. },
+                None | Some(Transfer { is_reading: false, .. }),
+            ) => Ok(request),
             (BackupRequest::Begin, _) | (BackupRequest::Find { .. }, None) => {
                 self.transfer = None;
                 self.held.set(0);
