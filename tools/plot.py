@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws docs/images/performance.svg from the ratios in the tables of docs/reference/performance.md."""
+"""Draws docs/images/performance.svg from the ratios in the tables of bench/results.md."""
 
 import math
 import sys
@@ -76,7 +76,7 @@ def lines_of(ratios: dict[str, float]) -> Iterator[str]:
 
 
 def main() -> None:
-    lines = list(lines_of(read_ratios((DOCS / "reference/performance.md").read_text())))
+    lines = list(lines_of(read_ratios((DOCS.parent / "bench/results.md").read_text())))
     height = (len(lines) + 1) * LINE_HEIGHT
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" role="img"',
