@@ -14,8 +14,12 @@ use crate::raft::{Member, NodeId};
 use crate::server::handlers::context::{Context, Question};
 use crate::util::protobuf::put_bytes;
 
-/// The version of etcd whose API this is. Clients decide by it what they may ask;
-/// `docs/reference/etcd.md` lists what each of them infers.
+/// The version of etcd whose API this is. Clients decide by it what they may ask:
+///
+/// - kubeadm's preflight check needs 3.5.24.
+/// - From 3.5.13 on, kube-apiserver requests watch progress and serves consistent lists from its cache.
+/// - clientv3 with `RejectOldCluster` needs its own minor version or the one before.
+/// - Patroni and APISIX use the `/v3` gateway from cluster version 3.4 on.
 pub const ETCD_VERSION: &str = "3.6.14";
 /// etcd gives the versions of its cluster and of its storage without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
