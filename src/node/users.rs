@@ -60,11 +60,12 @@ impl Node {
         !self.has_caught_up_once() && (!self.knows_users() || self.raft.is_damaged())
     }
 
-    /// Whether this node has a state that it may show.
+    /// Whether this node has a state that it may show. A new leader keeps the one that it has shown as a
+    /// follower, although it takes no request until it knows the users.
     pub fn has_state(&self) -> bool {
         self.machine.applied() > 0
             && self.divergence.is_none()
-            && self.knows_users()
+            && (self.has_caught_up_once() || self.knows_users())
             && !self.may_outrun_users()
     }
 

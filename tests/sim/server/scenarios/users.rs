@@ -126,3 +126,24 @@ fn a_deposed_leader_does_not_call_a_new_password_wrong() {
     cluster.resume(old);
     assert_eq!(client.hear(), "+OK");
 }
+
+#[test]
+fn a_new_leader_that_has_yet_to_apply_a_change_fails_no_read() {
+    let cluster = Cluster::start(5, &["--election", "2s"]);
+    let old = cluster.await_voters(&[0, 1, 2, 3, 4]);
+    let new = (old + 1) % 5;
+    let [mut operator, mut client, mut admin] =
+        [old, new, new].map(|it| Resp::connect(&cluster, it));
+    client.expect(&[("SET price 1", "+OK")]);
+    admin.expect(&[("GET price", "1")]);
+    for other in (0..5).filter(|it| *it != new) {
+        cluster.delay_link(old, other, Duration::from_secs(1));
+    }
+    client.send_at_once(&["GET price", "INCR visits"]);
+    sleep(Duration::from_millis(50));
+    admin.send_line("ACL SETUSER monitor on >secret");
+    sleep(Duration::from_millis(50));
+    operator.send_line(&format!("RAFT TRANSFER raft-{new}"));
+    assert_eq!([client.hear(), client.hear(), admin.hear()], ["1", ":1", "+OK"]);
+    assert_eq!(cluster.await_leader(), new);
+}
