@@ -65,6 +65,11 @@ impl Plan {
         }
     }
 
+    /// Whether there may be elections without a fault.
+    pub fn moves_leader(&self) -> bool {
+        self.changes_members || self.leader_priority != "1"
+    }
+
     pub fn is_small(&self, node: usize) -> bool {
         self.memory == Memory::Unequal && node == 1
     }
