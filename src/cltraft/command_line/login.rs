@@ -31,17 +31,18 @@ pub(super) fn user(
         .map(str::to_owned)
         .or_else(|| urls.iter().find_map(|it| it.user.clone()));
     let of_url = urls.iter().find_map(|url| url.password.clone());
-    let password =
-        match (given.text("password-file"), of_url.or_else(|| variable("RAFTKV_PASSWORD"))) {
-            (Some(file), _) => PasswordFrom::File(file.into()),
-            (None, Some(password)) => PasswordFrom::Variable(password),
-            (None, None) if name.is_some() => {
-                return Err("--user needs a password: --password-file FILE, or the variable \
+    // A Secret of Kubernetes often ends in a newline, which the nodes drop from their file too.
+    let of_variable = || Some(variable("RAFTKV_PASSWORD")?.lines().next()?.to_owned());
+    let password = match (given.text("password-file"), of_url.or_else(of_variable)) {
+        (Some(file), _) => PasswordFrom::File(file.into()),
+        (None, Some(password)) => PasswordFrom::Variable(password),
+        (None, None) if name.is_some() => {
+            return Err("--user needs a password: --password-file FILE, or the variable \
                         RAFTKV_PASSWORD"
-                    .to_owned());
-            }
-            (None, None) => return Ok(None),
-        };
+                .to_owned());
+        }
+        (None, None) => return Ok(None),
+    };
     let name = name.or_else(|| variable("RAFTKV_USER"));
     Ok(Some(CliUser { name: name.unwrap_or_else(|| DEFAULT_USER.to_owned()), password }))
 }

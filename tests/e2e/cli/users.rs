@@ -50,7 +50,8 @@ fn the_first_user_turns_authentication_on_without_locking_the_operator_out() {
     }
 
     let admin = |words: &[&str]| {
-        let login = [("RAFTKV_USER", "admin"), ("RAFTKV_PASSWORD", password.trim_end())];
+        // As in a Secret that was made from this output, the password ends in a newline.
+        let login = [("RAFTKV_USER", "admin"), ("RAFTKV_PASSWORD", &password[..])];
         answer(command(&cluster, words).envs(login), "")
     };
     let expected = "\
