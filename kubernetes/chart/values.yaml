@@ -52,6 +52,12 @@ storage:
 # docs/guides/queues.md.
 protectQueues: []
 
+# Reads without a round trip: "on" at the leader, "all" at every voter, or by node, as in "all,raft-2=on". They rely on
+# the rates of the clocks. See docs/guides/latency.md.
+leaseReads: ""
+# The node with the highest priority leads. It is 0 to 255, and 1 for a node that is not named.
+leaderPriority: {} # such as {raft-0: 2, raft-2: 0}
+
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.
 env: []
 

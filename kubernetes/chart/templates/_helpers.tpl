@@ -248,6 +248,22 @@ each may belong to a voter, so a new StatefulSet gets a pod for each.
 {{- if or (not $there) (eq (index . 0).Release.Name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $there)) }}yes{{ end }}
 {{- end }}
 
+{{/*
+Renders the template of a claim that outlives the release, unless the claim is as wanted already. `--force-replace`
+cannot replace a claim, because Kubernetes has filled in fields that must not change. Earlier versions of Helm cannot
+roll back to an object that the present revision lacks, so they always get the claim. (list . TEMPLATE)
+*/}}
+{{- define "raftkv.claim" -}}
+{{- $root := index . 0 }}
+{{- $text := include (index . 1) $root }}
+{{- $wanted := fromYaml $text }}
+{{- $there := lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace $wanted.metadata.name }}
+{{- $isAsWanted := deepEqual $there (mergeOverwrite (deepCopy $there) $wanted) }}
+{{- if not (and $isAsWanted (semverCompare ">=4.2.0-0" $root.Capabilities.HelmVersion.Version)) }}
+{{- $text }}
+{{- end }}
+{{- end }}
+
 {{/* global.imageRegistry moves the chart's own images, which Chart.yaml lists, and none that the user has named. (list . KEY) */}}
 {{- define "raftkv.image" -}}
 {{- $root := index . 0 }}
@@ -371,7 +387,7 @@ livenessProbe:
     command:
       - sh
       - -c
-      - IFS= read -r present < /auth/password; [ "$present" = "$RAFTKV_PASSWORD" ] || { echo the password has changed; exit 1; }
+      - test "$(cat /auth/password)" = "$(printf %s "$RAFTKV_PASSWORD")" || { echo the password has changed; exit 1; }
   periodSeconds: 5
   timeoutSeconds: 10
 {{- end }}

@@ -151,18 +151,23 @@ spec:
         {{- end }}
 {{- if and (not $s3.url) (include "raftkv.isOurs" (list . "PersistentVolumeClaim" (print $name "-archive"))) }}
 ---
+{{ include "raftkv.claim" (list . "raftkv.archiveClaim") }}
+{{- end }}
+{{- end }}
+
+{{- define "raftkv.archiveClaim" -}}
+{{- $claim := print (include "raftkv.name" .) "-archive" -}}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- $annotations := set (include "raftkv.keep" . | fromYaml) "raftkv/directory" (base $target) }}
-  {{- include "raftkv.metadata" (list . (print $name "-archive") (print $name "-archive") $annotations) | nindent 2 }}
+  {{- $annotations := set (include "raftkv.keep" . | fromYaml) "raftkv/directory" (include "raftkv.archiveTarget" . | base) }}
+  {{- include "raftkv.metadata" (list . $claim $claim $annotations) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with $archive.className }}
+  {{- with .Values.archive.className }}
   storageClassName: {{ . }}
   {{- end }}
   resources:
     requests:
-      storage: {{ $archive.size | default "20Gi" }}
-{{- end }}
+      storage: {{ .Values.archive.size | default "20Gi" }}
 {{- end }}

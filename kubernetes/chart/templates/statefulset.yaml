@@ -200,6 +200,17 @@ spec:
             - name: RAFTKV_PROTECT_QUEUES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.leaseReads }}
+            - name: RAFTKV_LEASE_READS
+              {{- /* YAML reads a bare `on` as true. */}}
+              value: {{ ternary "on" . (kindIs "bool" .) | quote }}
+            {{- end }}
+            {{- with .Values.leaderPriority }}
+            {{- $priorities := list }}
+            {{- range $node, $priority := . }}{{ $priorities = append $priorities (print $node "=" $priority) }}{{ end }}
+            - name: RAFTKV_LEADER_PRIORITY
+              value: {{ join "," $priorities | quote }}
+            {{- end }}
             {{- with include "raftkv.nodeVariables" . | fromYamlArray }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

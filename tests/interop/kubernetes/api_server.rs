@@ -240,6 +240,12 @@ fn take_production_values(server: &ApiServer) {
     assert!(!password.is_empty());
 
     server.run(&upgrade);
+    // A bound claim cannot be replaced, but it still follows the values, also in a rollback.
+    server.run(r#"kubectl -n store patch pvc jobs-archive -p {"spec":{"volumeName":"bound"}}"#);
+    server.run(&format!("{upgrade} --force-replace --server-side=false"));
+    server.run(&format!("{upgrade},archive.directory=second"));
+    assert!(server.field("pvc/jobs-archive", ".metadata.annotations").contains("second"));
+    server.run("helm -n store rollback jobs 2");
     server.run("helm -n store uninstall jobs");
     assert_eq!(server.field("secret/jobs-auth", ".data.redis-password"), password);
     assert_eq!(server.field("pvc/jobs-archive", ".metadata.deletionTimestamp"), "");

@@ -77,6 +77,7 @@ OTHERS = {
 WRONG = [{"replica": 3}, {"replicas": 0}, {"replicas": "3"}, {"storage": {"size": 1}}, {"tls": True}]
 WRONG += [{"podLabels": {"app": "shop"}}, {"archive": {"s3": {"url": "bucket"}}}, {"archive": {"directory": ".."}}]
 WRONG += [{"image": {"tag": 1.5}}, {"image": {"tag": "a:b"}}, {"service": {"type": "ExternalName"}}]
+WRONG += [{"leaseReads": "yes"}, {"leaderPriority": {"raft-0": 256}}]
 
 
 def documents(text):

@@ -102,12 +102,14 @@ class Production(unittest.TestCase):
                 self.assertNotIn("secretKeyRef", json.dumps(container))
                 continue
             *shell, script = container["livenessProbe"]["exec"]["command"]
-            with tempfile.NamedTemporaryFile("w") as file:
-                print("a $b\\*", end="", file=file, flush=True)
-                for password, status in [("a $b\\*", 0), ("earlier", 1)]:
-                    command = [*shell, script.replace("/auth/password", file.name)]
-                    done = subprocess.run(command, env={"RAFTKV_PASSWORD": password}, capture_output=True, check=False)
-                    self.assertEqual(done.returncode, status)
+            for present in ("a $b\\*", "with a newline\n"):
+                with tempfile.NamedTemporaryFile("w") as file:
+                    print(present, end="", file=file, flush=True)
+                    for password, status in [(present, 0), ("earlier", 1)]:
+                        command = [*shell, script.replace("/auth/password", file.name)]
+                        env = {"RAFTKV_PASSWORD": password}
+                        done = subprocess.run(command, env=env, capture_output=True, check=False)
+                        self.assertEqual(done.returncode, status)
 
     def test_a_rendering_without_a_cluster_changes_no_secret(self):
         objects = render(PRODUCTION)
@@ -251,6 +253,13 @@ class SharedValues(unittest.TestCase):
             self.assertEqual(pods(objects)["StatefulSet/raft"]["spec"]["serviceAccountName"], name)
             self.assertEqual(objects["RoleBinding/raft"]["subjects"][0]["name"], name)
         self.assertEqual(render(EXPOSED)["ServiceAccount/store"]["metadata"]["annotations"], {"role": "reader"})
+
+    def test_lease_reads_and_the_leaders_priority(self):
+        for given, flag in [(True, "on"), (False, None), ("all,raft-2=on", "all,raft-2=on")]:
+            objects = render({"leaseReads": given, "leaderPriority": {"raft-0": 2, "raft-2": 0}})
+            nodes = variables(main_container(objects, "StatefulSet/raft"))
+            self.assertEqual(nodes.get("RAFTKV_LEASE_READS"), flag)
+            self.assertEqual(nodes["RAFTKV_LEADER_PRIORITY"], "raft-0=2,raft-2=0")
 
     def test_extra_volumes(self):
         nodes = pods(render(EXPOSED))["StatefulSet/raft"]["spec"]
