@@ -19,6 +19,7 @@ cargo test --test e2e --no-run
 
 step "Kubernetes manifests, chart, alerts and dashboard"
 "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py
+"$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/swap.py target/debug
 
 # A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"

@@ -90,7 +90,7 @@ jobs:
           helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
-      - name: Give each image one tag for both architectures, and push a chart that names those tags
+      - name: Give each image one tag for both architectures, and push charts that name those tags
         run: |
           repository=$REGISTRY/${GITHUB_REPOSITORY,,} version=${GITHUB_REF_NAME#v}
           for target in server client redis; do
@@ -100,8 +100,12 @@ jobs:
             sed --in-place "s|^  $target: .*|  $target: $image|" kubernetes/chart/{values,Chart}.yaml
             grep --fixed-strings "$image" kubernetes/chart/values.yaml
           done
-          helm package kubernetes/chart
+          sed --in-place --expression "s|^  registry: .*|  registry: $REGISTRY|" \
+            --expression "s|^  repository: .*|  repository: ${GITHUB_REPOSITORY,,}/redis|" \
+            kubernetes/redis-chart/values.yaml
+          helm package kubernetes/chart kubernetes/redis-chart
           helm push "raftkv-$version.tgz" "oci://$repository/charts"
+          helm push "raftkv-redis-$version.tgz" "oci://$repository/charts"
 
   publish:
     needs: [package, chart]

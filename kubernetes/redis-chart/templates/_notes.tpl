@@ -1,0 +1,28 @@
+{{- define "raftkvRedis.notes" -}}
+{{- $raftkv := dict }}
+{{- include "raftkvRedis.context" (list . $raftkv) }}
+{{- $name := include "raftkvRedis.name" . -}}
+The Services {{ $name }}-master and {{ $name }}-primary lead to the StatefulSet {{ include "raftkv.name" $raftkv }}.
+Each of its nodes takes writes, holds all data, and has a memory limit of {{ $raftkv.Values.resources.limits.memory }}.
+Unlike in Bitnami's chart, FLUSHDB and FLUSHALL are not disabled.
+{{- with include "raftkvRedis.withoutEffect" . }}
+
+These values have no effect on the nodes: {{ . }}.
+{{- end }}
+{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "") }}
+
+WARNING: Helm did not see the cluster, and so could not look for Redis's volume. A new cluster starts empty.
+{{- if and .Values.auth.enabled (not (include (print .Template.BasePath "/access.yaml") . | contains "kind: Secret")) (not .Values.auth.existingSecret) }}
+
+WARNING: there is no password, and a random one would change at each rendering. Set auth.existingSecret or auth.password.
+{{- end }}
+{{- end }}
+{{- if and (not .Values.auth.enabled) (or .Values.auth.password .Values.auth.existingSecret) }}
+
+WARNING: auth.enabled is false, so the password has no effect.
+{{- end }}
+{{- range regexFindAll `WARNING:.*(\n.+)*` (include "raftkvRedis.render" (list $raftkv "raftkv/templates/NOTES.txt")) -1 }}
+
+{{ . }}
+{{- end }}
+{{- end }}
