@@ -42,7 +42,8 @@ const EMFILE: i32 = 24;
 
 #[derive(Debug)]
 pub(super) struct Acceptor {
-    pub(super) listener: TcpListener,
+    /// `None` once it is closed.
+    listener: Option<TcpListener>,
     pub(super) port: Port,
     pub(super) entrance: Entrance,
     connections_max: usize,
@@ -106,7 +107,7 @@ fn bind(address: SocketAddr, is_only_v6: bool) -> io::Result<TcpListener> {
 impl Acceptor {
     pub(super) fn new(listener: TcpListener, connections_max: usize) -> Acceptor {
         Acceptor {
-            listener,
+            listener: Some(listener),
             port: Port::Main,
             entrance: Entrance::Tcp,
             connections_max,
@@ -117,6 +118,11 @@ impl Acceptor {
             told_full: false,
             told_starved: false,
         }
+    }
+
+    /// The kernel refuses connections from now on.
+    pub(super) fn close(&mut self) {
+        self.listener = None;
     }
 
     /// Ends the pause after a failure when it is over.
@@ -145,9 +151,10 @@ impl Acceptor {
     /// Accepts the next connection. `open` is the number of open ones. Returns `None` if there are no
     /// more for now.
     pub(super) fn accept(&mut self, open: usize, now: Instant) -> Option<(TcpStream, SocketAddr)> {
+        self.ready &= self.listener.is_some();
         while self.has_work() {
             self.allowance -= ACCEPT_COST;
-            match self.listener.accept() {
+            match self.listener.as_ref()?.accept() {
                 Ok((stream, remote)) => {
                     self.told_starved = false;
                     if open < self.connections_max {
@@ -193,7 +200,7 @@ impl Acceptor {
             self.reserve = open_reserve();
             return self.reserve.is_some();
         }
-        let accepted = self.listener.accept();
+        let Some(accepted) = self.listener.as_ref().map(TcpListener::accept) else { return false };
         let done = match &accepted {
             Ok(_) => true,
             Err(error) => error.kind() == ErrorKind::WouldBlock,

@@ -92,7 +92,10 @@ impl Net {
         Ok(acceptor)
     }
 
-    pub(crate) fn remove_socket_file(&mut self) {
+    /// Refuses new connections everywhere but at the listener for HTTP. Open connections stay.
+    pub(crate) fn stop_listening(&mut self) {
+        self.acceptor.close();
+        self.client_acceptors.iter_mut().for_each(Acceptor::close);
         if let Some(path) = self.socket_file.take() {
             // The next start removes a file that stays.
             let _ = std::fs::remove_file(path);

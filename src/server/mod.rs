@@ -291,7 +291,7 @@ impl<D: Disk> Server<D> {
             timeout = next;
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
-        self.net.remove_socket_file();
+        self.net.stop_listening();
         Ok(())
     }
 

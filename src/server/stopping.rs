@@ -1,4 +1,5 @@
-//! How a node stops: it hands over, closes its connections between commands, and answers what waits.
+//! How a node stops: it hands over, refuses new connections, closes the others between commands, and
+//! answers what waits.
 
 use super::Server;
 use super::handlers::{Handler, Handlers};
@@ -114,6 +115,8 @@ impl<D: Disk> Server<D> {
 
     fn begin_to_close(&mut self, stopping: Stopping) {
         self.stopping = Some(stopping);
+        // A balancer takes a refused connection elsewhere, but passes on the end of an accepted one.
+        self.net.stop_listening();
         self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
     }

@@ -332,3 +332,37 @@ fn ordinary_lines_start_a_node_that_shows_the_defaults_of_redis() {
     ]);
     cluster.await_log(0, "databases 32: there are only 16");
 }
+
+#[test]
+fn a_stopping_node_refuses_connections_at_every_listener_but_that_for_http() {
+    let (mut cluster, certificates) = (Cluster::stopped(1, &[]), Certificates::new());
+    let socket = std::env::temp_dir().join(format!("raftkv-stop-{}.sock", std::process::id()));
+    let ports = free_ports(4);
+    let file = |name| certificates.file(name).display().to_string();
+    let flags = [
+        format!("--http 127.0.0.1:{}", ports[0]),
+        format!("--standalone-port {}", ports[1]),
+        format!("--sentinel-port {}", ports[2]),
+        format!("--tls-port {} --tls-auth-clients no", ports[3]),
+        format!("--tls-cert-file {}", file("raft-1.pem")),
+        format!("--tls-key-file {}", file("raft-1-key.pem")),
+        format!("--unixsocket {}", socket.display()),
+    ];
+    start(&mut cluster, &Vec::from_iter(flags.iter().flat_map(|it| it.split(' '))));
+    // The beginning of a command keeps the node from ending.
+    let mut slow = connect_to(&cluster.address(0));
+    slow.write_all(b"SET a 1\r\nPI").unwrap();
+    assert_eq!(BufReader::new(&slow).lines().next().unwrap().unwrap(), "+OK");
+    let listeners = || {
+        let mut addresses = Vec::from_iter(ports.iter().map(|it| format!("127.0.0.1:{it}")));
+        addresses.push(cluster.address(0));
+        let accepts = addresses.iter().map(|it| TcpStream::connect(it).is_ok());
+        Vec::from_iter(accepts.chain([UnixStream::connect(&socket).is_ok()]))
+    };
+    assert_eq!(listeners(), [true; 6]);
+    cluster.ask_to_stop(0);
+    await_condition("the refusals", || listeners() == [true, false, false, false, false, false]);
+    slow.write_all(b"NG\r\n").unwrap();
+    assert_eq!(Resp::over(slow).hear_all_text(), "+PONG\r\n");
+    assert!(cluster.await_exit(0).success());
+}

@@ -659,7 +659,7 @@ fn a_second_signal_ends_a_leader_that_cannot_hand_over_at_once() {
     others.iter().for_each(|node| cluster.pause(*node));
     cluster.ask_to_stop(leader);
     cluster.await_log(leader, "hands over and stops: SIGTERM");
-    assert!(cluster.info(leader).is_some(), "it waits for its successor");
+    assert!(!cluster.log(leader).contains("ends: "), "it waits for its successor");
     let asked = Instant::now();
     assert_eq!(cluster.terminate(leader).code(), Some(0));
     // Without the second signal it would continue for at least the longest election timeout.

@@ -1,6 +1,7 @@
 //! Lock and Campaign calls that end without the lock, and elections with clients of two protocols.
 
 use super::{Grpc, JSON, RST_STREAM, begin_post, call, field, number, post, with_alice};
+use crate::support::processes::http::etcd_request;
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, wait_for_exit};
 use crate::support::resp::Resp;
 use raftkv::util::base64;
@@ -211,15 +212,19 @@ fn a_node_that_stops_takes_its_waiters_out_of_the_queue() {
 fn a_node_that_stops_gives_a_free_lock_but_lets_nobody_wait() {
     let (mut cluster, leader) = with_leases(3, &["--election", "2s"]);
     let node = others(leader)[0];
+    let [first, second, mut late] = [(); 3].map(|()| cluster.connect(node));
+    let lock = |mut stream: TcpStream, lease| {
+        stream.write_all(etcd_request("lock/lock", &json(lease)).as_bytes()).unwrap();
+        answer(BufReader::new(stream))
+    };
     // The beginning of a command keeps the node from ending at once.
     let mut slow = cluster.connect(node);
     slow.write_all(b"PING\r\nPI").unwrap();
     slow.read_exact(&mut [0; 7]).unwrap();
     cluster.ask_to_stop(node);
     cluster.await_log(node, "stops: SIGTERM");
-    assert!(answer(begin_lock(&cluster, node, 1)).starts_with("HTTP/1.1 200"));
-    assert!(answer(begin_lock(&cluster, node, 2)).starts_with("HTTP/1.1 503"));
-    let mut late = cluster.connect(node);
+    assert!(lock(first, 1).starts_with("HTTP/1.1 200"));
+    assert!(lock(second, 2).starts_with("HTTP/1.1 503"));
     late.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
     assert_eq!(late.read(&mut [0]).unwrap(), 0, "no gRPC client gets in after GOAWAY");
     drop(slow);

@@ -110,16 +110,12 @@ fn a_leader_that_is_cut_off_is_not_ready_and_alive() {
 
 #[test]
 fn a_node_that_stops_is_not_ready_before_it_ends() {
-    let mut cluster = Cluster::start(3, &["--heartbeat", "50ms", "--election", "10s"]);
-    let leader = cluster.await_leader();
-    await_condition("the leader to be ready", || is_ready(&cluster, leader));
-    let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-    others.iter().for_each(|node| cluster.pause(*node));
-    // No other node can lead, so it has to wait.
-    cluster.ask_to_stop(leader);
-    await_reason(&cluster, leader, "it is stopping");
-    assert_eq!(cluster.terminate(leader).code(), Some(0));
-    others.iter().for_each(|node| cluster.resume(*node));
+    let mut cluster = Cluster::start(1, &["--stop-delay", "60s"]);
+    cluster.await_leader();
+    await_condition("the node to be ready", || is_ready(&cluster, 0));
+    cluster.ask_to_stop(0);
+    await_reason(&cluster, 0, "it is stopping");
+    assert_eq!(cluster.terminate(0).code(), Some(0));
 }
 
 #[test]

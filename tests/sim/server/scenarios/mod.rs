@@ -1,6 +1,7 @@
 //! Tests of whole servers that wait for time to pass, or that measure it.
 
 mod abandoned;
+mod balancers;
 mod blocking;
 mod clocks;
 mod deliveries;
