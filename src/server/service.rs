@@ -7,6 +7,7 @@ use crate::node::{PresumedUntil, Service};
 use crate::raft::INDEX_MAX;
 use crate::wal::Disk;
 use log::{info, warn};
+use std::net::IpAddr;
 
 /// No entry has the index of this change, so every login is checked again when the applied users take
 /// over.
@@ -53,6 +54,9 @@ impl<D: Disk> Server<D> {
     /// Once a turn.
     #[inline]
     pub(super) fn follow_service(&mut self) {
+        if let Some(balancer) = self.handlers.closing_balancer.take() {
+            self.close_clients(Some(balancer));
+        }
         let (service, name) = (self.replica.node().service(), &self.config.name);
         let before = std::mem::replace(&mut self.service, service);
         match (before, service) {
@@ -60,7 +64,7 @@ impl<D: Disk> Server<D> {
             _ if before == service => {}
             (_, Service::Stalled) => {
                 warn!("{name} has applied nothing for --request-timeout, and closes its clients");
-                self.close_clients();
+                self.close_clients(None);
             }
             (Service::Stalled, _) => info!("{name} serves clients again"),
             (Service::Starting | Service::Restoring, _) => {
@@ -91,9 +95,13 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// A balancer moves no open connection. Binary clients go to the leader by themselves.
-    fn close_clients(&mut self) {
+    /// A balancer moves no open connection. Binary clients go to the leader by themselves. With `from`,
+    /// the clients at other addresses stay.
+    fn close_clients(&mut self, from: Option<IpAddr>) {
         for conn in self.handlers.all.keys() {
+            if from.is_some() && self.net.remote_addr(conn).map(|it| it.ip()) != from {
+                continue;
+            }
             let is_tracking = self.handlers.redis.tracking().redirect_id(conn) >= 0;
             let closes = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client.leave_stalled_node(is_tracking),

@@ -53,7 +53,7 @@ use redis::clients::ClientInfo;
 use redis::{RedisHandler, RedisState};
 use requests::Requests;
 use sentinel::{SentinelClient, SentinelState};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 use table::HandlerTable;
 use users::Access;
@@ -102,6 +102,8 @@ pub struct Handlers {
     local_address: SocketAddr,
     /// The node listens on every address, and nobody has said which one is its own.
     pub is_address_guessed: bool,
+    /// A balancer has found this node cut off, and wants the connections from its address closed.
+    pub closing_balancer: Option<IpAddr>,
     client_ids: ClientIds,
     /// An empty buffer for the next replies.
     pub scratch: Vec<u8>,
@@ -287,6 +289,7 @@ impl Handlers {
             counts: ClientCounts::default(),
             local_address,
             is_address_guessed: false,
+            closing_balancer: None,
             client_ids: ClientIds::new(config.number),
             scratch: Vec::new(),
         }

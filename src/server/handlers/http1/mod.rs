@@ -31,6 +31,9 @@ impl Context<'_> {
             answer.encode(request.is_head, request.connection, &mut response);
             return response;
         }
+        if request.path == "/readyz" && request.query == "close-clients" && self.node.is_cut_off() {
+            self.shared.closing_balancer = Some(self.remote.ip());
+        }
         if !request.is_probe()
             && connection_user(self).is_none()
             && let Err(status) = request_user(self, request)
