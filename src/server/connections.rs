@@ -10,6 +10,7 @@ use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
 use super::handlers::protected_mode::DENIED;
 use super::handlers::redis::blocking::Waking;
+use super::handlers::redis::subscriptions::is_urgent_subscription;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::Evidence;
@@ -135,6 +136,14 @@ impl<D: Disk> Server<D> {
         self.net.inbox(conn).map_or(0, <[u8]>::len)
     }
 
+    fn may_exceed_share(&self, conn: ConnId, handler: &Handler, arrived: usize) -> bool {
+        let unread = self.net.inbox(conn).unwrap_or_default();
+        let may_subscribe = matches!(handler, Handler::Undecided | Handler::Redis(_));
+        unread.is_empty()
+            || (self.net.has_grant(conn) && arrived < unread.len() + GRANTED_BYTES_PER_TURN)
+            || (may_subscribe && is_urgent_subscription(unread, &self.config))
+    }
+
     /// The next messages of a client, if it has a share of the turn left. `arrived`: what its inbox had
     /// before the first.
     fn hear_client(
@@ -144,13 +153,12 @@ impl<D: Disk> Server<D> {
         arrived: usize,
         now: Instant,
     ) -> Step {
+        if !self.admission.has_share() && !self.may_exceed_share(conn, handler, arrived) {
+            return Err(Pause::TurnIsOver);
+        }
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
         let has_grant = net.has_grant(conn);
-        let is_granted = has_grant && arrived < unread.len() + GRANTED_BYTES_PER_TURN;
-        if !unread.is_empty() && !admission.has_share() && !is_granted {
-            return Err(Pause::TurnIsOver);
-        }
         let is_stopping = self.stopping.is_some();
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {

@@ -216,3 +216,40 @@ fn a_subscription_passes_the_commands_before_it_and_does_not_hear_them() {
         assert_eq!(replies[..3], [":0", "[subscribe own :1]", "[pong ]"]);
     }
 }
+
+#[test]
+fn a_subscription_holds_from_its_arrival_although_other_clients_have_used_up_the_turn() {
+    let cluster = Cluster::start(3, &["--election", "2s", "--notify-keyspace-events", "K$"]);
+    let [leader, follower, _] = roles(&cluster);
+    let mut publisher = Resp::connect(&cluster, leader);
+    // A node that has only just started would hold the commands.
+    Resp::connect(&cluster, follower).expect(&[("EXISTS k", ":0")]);
+    for (commands, publish) in [
+        (&["SUBSCRIBE news"][..], "PUBLISH news"),
+        (&["PSUBSCRIBE n*"], "PUBLISH news"),
+        (&["SSUBSCRIBE news"], "SPUBLISH news"),
+        (&["CLIENT SETNAME a", "SELECT 1", "SUBSCRIBE news"], "PUBLISH news"),
+        (&["PSUBSCRIBE __keyspace@0__:*"], "SET"),
+    ] {
+        cluster.pause(follower);
+        let mut greedy = [(); 4].map(|()| Resp::connect(&cluster, follower));
+        greedy.iter_mut().for_each(|it| it.send_at_once(&["PING"; 3000]));
+        sleep(Duration::from_millis(10));
+        let mut listener = Resp::connect(&cluster, follower);
+        listener.send_at_once(commands);
+        sleep(Duration::from_millis(10));
+        let value = if publish == "SET" { " v" } else { "" };
+        publisher.ask(&format!("{publish} first{value}"));
+        sleep(Duration::from_millis(600));
+        cluster.resume(follower);
+        for command in commands {
+            let reply = listener.hear();
+            assert!(!reply.starts_with('-'), "{command}: {reply}");
+        }
+        publisher.ask(&format!("{publish} second{value}"));
+        for message in ["first", "second"] {
+            let heard = listener.hear();
+            assert!(heard.contains(message), "{commands:?}: {heard}");
+        }
+    }
+}

@@ -26,6 +26,7 @@ pub(crate) use direct::Outbound;
 pub(super) use losses::Loss;
 pub(super) use order::MessageBarrier;
 use order::Since;
+pub(crate) use order::is_urgent_subscription;
 use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;

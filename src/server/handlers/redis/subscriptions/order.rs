@@ -8,6 +8,7 @@
 //! which a follower needs a barrier. That wait ends early when a `SUBSCRIBE` arrives behind them.
 
 use super::losses::is_own_channel;
+use crate::config::Config;
 use crate::kv::Request;
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::Local;
@@ -21,6 +22,8 @@ use crate::server::handlers::redis::slots::SlotId;
 
 /// So many of a waiting subscriber's bytes are read, and searched for a `SUBSCRIBE`.
 const LOOK_AHEAD_BYTES: usize = 64 * 1024;
+/// Enough for a library's greeting and some channels, and too little to take other clients' shares.
+const URGENT_BYTES_MAX: usize = 1024;
 
 /// The state of a connection's newest barrier.
 #[derive(Debug, Default, Clone, Copy)]
@@ -88,7 +91,7 @@ impl RedisHandler {
         let is_waiting = barrier.is_awaited && !self.sequence.is_empty();
         let may_lag = !context.node.has_applied_all_answered() && !context.node.is_cut_off();
         if may_lag && (is_waiting || bytes.max(1) > covered_bytes) {
-            let Some(before) = bytes_before_subscription(context) else {
+            let Some(before) = bytes_before_subscription(context.unread, context.config) else {
                 if !is_waiting {
                     covered_bytes = context.unread.len();
                     let no_reply = Pending::Shared(Vec::new());
@@ -106,10 +109,17 @@ impl RedisHandler {
     }
 }
 
+/// Whether a client's input must not wait for a later turn. By then, a follower would have applied the
+/// messages that have arrived together with its `SUBSCRIBE`.
+#[cold]
+pub(crate) fn is_urgent_subscription(unread: &[u8], config: &Config) -> bool {
+    unread.len() <= URGENT_BYTES_MAX && bytes_before_subscription(unread, config).is_some()
+}
+
 /// Where the first unread command begins that subscribes to something.
-fn bytes_before_subscription(context: &Context<'_>) -> Option<usize> {
-    let unread = &context.unread[..context.unread.len().min(LOOK_AHEAD_BYTES)];
-    let (limits, mut start) = (TextLimits::new(&context.config.limits), 0);
+fn bytes_before_subscription(unread: &[u8], config: &Config) -> Option<usize> {
+    let unread = &unread[..unread.len().min(LOOK_AHEAD_BYTES)];
+    let (limits, mut start) = (TextLimits::new(&config.limits), 0);
     let subscribes = |name: &[u8]| {
         ["subscribe", "psubscribe", "ssubscribe"]
             .iter()
