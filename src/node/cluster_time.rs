@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 /// Clocks that differ by no more agree.
 const CLOCK_TOLERANCE_MS: i64 = 250;
 const ASK_EVERY_MS: i64 = 500;
+/// A peer that has answered no question of this age counts as out of reach.
+const ANSWER_AGE_MS_MAX: i64 = 3 * ASK_EVERY_MS;
 /// Later times count as this one, so that no sum overflows. A stamp has no more bits.
 const TIME_MS_MAX: u64 = (1 << 48) - 1;
 
@@ -88,6 +90,10 @@ impl Clocks {
     #[inline]
     pub fn time_at(&self, offset: i64) -> u64 {
         (self.steady_ms + offset).max(0) as u64
+    }
+
+    pub fn has_answered_lately(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|it| self.steady_ms - it.asked_at_ms <= ANSWER_AGE_MS_MAX)
     }
 
     /// A node that has run for longer knows best. Otherwise the clock nearest to the log's time is the

@@ -3,7 +3,8 @@
 
 use super::Node;
 use crate::kv::{
-    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, VERSIONS_LEVEL,
+    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11,
+    VERSIONS_LEVEL,
 };
 use crate::raft::NodeId;
 
@@ -47,6 +48,8 @@ pub(crate) enum Feature {
     RegisteredPops,
     /// The answer to a script may say which keys it has used.
     ScriptNotes,
+    /// A node answers the question for its clock.
+    Clocks,
     /// The state holds the elements of a waiting pop until its client has been sent them.
     Deliveries,
     /// A forwarded request names its user.
@@ -65,6 +68,8 @@ pub(crate) enum Feature {
     ReliableAnswers,
     /// An entry sets the log's time back.
     TimeShifts,
+    /// A follower tells its leader which voters it does not reach.
+    UnreachedVoters,
 }
 
 impl Feature {
@@ -79,8 +84,9 @@ impl Feature {
             Envelopes | Eviction | Functions | LargeRequests | NamedRemovals | ScanPages => LEVEL_8,
             BlamelessReturns | DatedEntries | DurableIndexes | LoggedMessages | NewerBackups
             | PagesByLogTime | PipelinedScripts | RegisteredPops | ScriptNotes => LEVEL_9,
-            Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings | NamedClients
-            | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
+            Clocks | Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings
+            | NamedClients | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
+            UnreachedVoters => LEVEL_11,
         }
     }
 
@@ -100,7 +106,7 @@ impl Node {
 
     /// Whether this peer is connected, and knows the feature.
     #[inline]
-    pub(super) fn peer_has(&self, peer: NodeId, feature: Feature) -> bool {
+    pub(crate) fn peer_has(&self, peer: NodeId, feature: Feature) -> bool {
         self.peers.get(peer).is_some_and(|peer| feature.is_in(peer.version))
     }
 }

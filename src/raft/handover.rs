@@ -106,14 +106,33 @@ impl Raft {
         }
     }
 
-    /// Among the voters heard from lately: the one with the highest priority, whose log lacks least.
+    pub(crate) fn note_unreached(&mut self, follower: NodeId, reported: &[NodeId]) {
+        let voters = self.other_voters().filter(|id| reported.contains(id)).collect();
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.progress.entry(follower).and_modify(|peer| peer.unreached = voters);
+        }
+    }
+
+    /// Whether this follower reaches every voter that the leader reaches. Either end of a link may report
+    /// that it is broken, because older releases report nothing.
+    pub(crate) fn reaches_same_voters(&self, follower: NodeId) -> bool {
+        let RoleState::Leader(leadership) = &self.role else { return false };
+        let misses =
+            |from, to| leadership.progress.get(&from).is_some_and(|it| it.unreached.contains(&to));
+        let mut reached = self.other_voters().filter(|id| self.was_heard_lately(*id));
+        reached.all(|id| !misses(follower, id) && !misses(id, follower))
+    }
+
+    /// Among the voters heard from lately: one that reaches the others, then the one with the highest
+    /// priority, then the one whose log lacks least.
     fn best_successor(&self, passed_over: &[NodeId]) -> Option<NodeId> {
         let RoleState::Leader(leadership) = &self.role else { return None };
         self.other_voters()
             .filter(|id| self.was_heard_lately(*id) && !passed_over.contains(id))
             .max_by_key(|id| {
                 let peer = leadership.progress.get(id)?;
-                Some((self.has_caught_up(*id).then_some(peer.priority), peer.match_index))
+                let merit = (self.reaches_same_voters(*id), peer.priority);
+                Some((self.has_caught_up(*id).then_some(merit), peer.match_index))
             })
     }
 

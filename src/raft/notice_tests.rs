@@ -315,6 +315,17 @@ fn leases_return_after_a_failed_transfer() {
 }
 
 #[test]
+fn a_leader_avoids_a_successor_that_either_end_of_a_link_reports_as_cut_off() {
+    for (reporter, unreached) in [(1, 2), (2, 1)] {
+        let mut it = Cluster::new(4);
+        it.nodes[0].note_priority(1, 2);
+        it.nodes[0].note_priority(3, 0);
+        it.nodes[0].note_unreached(reporter, &[unreached]);
+        assert_eq!(it.nodes[0].hand_over(None), Ok(3));
+    }
+}
+
+#[test]
 fn a_leader_chooses_its_successor_by_priority() {
     for (shunned, successor) in [(1, 2), (2, 1)] {
         let mut it = Cluster::new(3);

@@ -154,6 +154,8 @@ pub struct Progress {
     pub owes_message: bool,
     /// Of the followers that have caught up, the one with the highest is the best successor.
     pub priority: u8,
+    /// The voters that do not answer this follower, as it has reported on its present connection.
+    pub unreached: Vec<super::NodeId>,
 }
 
 impl Progress {
@@ -169,6 +171,7 @@ impl Progress {
             told_commit: 0,
             owes_message: true,
             priority: super::DEFAULT_PRIORITY,
+            unreached: Vec::new(),
         }
     }
 

@@ -377,6 +377,7 @@ impl Raft {
             && let Some(progress) = leadership.progress.get_mut(&peer)
         {
             progress.lost_contact();
+            progress.unreached.clear();
             self.ask_all();
             self.notice_lost_successor(peer);
         }

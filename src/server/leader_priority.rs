@@ -1,7 +1,8 @@
 //! A leader transfers leadership to the voter with the highest `--leader-priority` above its own.
 //!
 //! Elections ignore priorities, so none is prevented or delayed. A follower that serves clients reports
-//! its priority together with the time of its syncs (`slow_leader.rs`).
+//! its priority together with the time of its syncs, and the voters that it does not reach
+//! (`slow_leader.rs`).
 
 use super::Server;
 use crate::raft::{NodeId, Term};

@@ -68,6 +68,7 @@ impl<D: Disk> Server<D> {
                 self.handlers.redis.pubsub_mut().note_elsewhere(from, counts)
             }
             Message::SyncTime(time) => self.receive_sync_time(from, time, now),
+            Message::UnreachedVoters(voters) => self.replica.inputs().note_unreached(from, &voters),
         }
         // A rejected message does not count, so a peer that repeats it does not fill the log.
         self.peers.heard(from, bytes, now);

@@ -5,7 +5,7 @@
 //! compares it with its own.
 
 use super::Server;
-use crate::node::Service;
+use crate::node::{Feature, Service};
 use crate::protocol::binary::message::Message;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -88,9 +88,16 @@ impl<D: Disk> Server<D> {
         speeds.reported_at = Some(now);
         speeds.faster.clear();
         let (Some(leader), None) = (raft.leader(), &self.stopping) else { return };
-        let priority = (self.service == Service::Serving).then_some(self.priorities.own);
-        let reports =
-            [speeds.report().map(Message::SyncTime), priority.map(Message::LeaderPriority)];
+        let node = self.replica.node();
+        let unreached = node.unreached_voters();
+        // An older leader would transfer without asking whom this node reaches.
+        let is_fit = self.service == Service::Serving
+            && (unreached.is_empty() || node.peer_has(leader, Feature::UnreachedVoters));
+        let reports = [
+            Some(Message::UnreachedVoters(unreached)),
+            speeds.report().map(Message::SyncTime),
+            is_fit.then_some(Message::LeaderPriority(self.priorities.own)),
+        ];
         for report in reports.iter().flatten() {
             self.peers.send_ahead(&mut self.net, leader, report, now);
         }

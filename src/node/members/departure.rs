@@ -70,8 +70,8 @@ impl Departure {
         let raft = &*cluster.raft;
         let (id, term) = (raft.id(), raft.term());
         // Lower numbers have lower ids.
-        let successor =
-            raft.membership().voters().find(|voter| *voter < id && raft.was_heard_lately(*voter));
+        let lower = raft.membership().voters().filter(|it| *it < id && raft.was_heard_lately(*it));
+        let successor = lower.min_by_key(|voter| !raft.reaches_same_voters(*voter));
         if successor.is_some() && self.transferred_in != term {
             self.transferred_in = term;
             if cluster.transfer_leadership(successor).is_ok() {

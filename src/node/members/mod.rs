@@ -16,7 +16,7 @@ use super::answers::failure;
 use super::peers::Peers;
 use super::pipeline::LeaderWait;
 use super::submission::RequestIds;
-use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
+use super::{DiskSpace, Feature, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
 use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
 use crate::raft::{
     ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
@@ -140,6 +140,7 @@ impl Node {
                 .into_iter()
                 .any(|(id, index)| id == voter && index >= self.raft.commit_index())
             && transfer::may_lead(voter, &self.raft, &self.peers)
+            && self.raft.reaches_same_voters(voter)
             && self.members_and_cluster().1.transfer_leadership(Some(voter)).is_ok()
     }
 
@@ -148,10 +149,28 @@ impl Node {
         self.raft.note_priority(follower, priority);
     }
 
-    /// Whether this voter would take over within an election timeout. A distant one always lags.
+    /// At the leader: a follower has reported its [`Node::unreached_voters`].
+    pub(crate) fn note_unreached(&mut self, follower: NodeId, voters: &[NodeId]) {
+        self.raft.note_unreached(follower, voters);
+    }
+
+    /// The other voters that do not answer this node. A connection that is open may carry nothing, or
+    /// only in one direction, so it takes a round trip to tell.
+    pub(crate) fn unreached_voters(&self) -> Vec<NodeId> {
+        let is_reached = |id: NodeId| {
+            self.peers.contains(id)
+                && (!self.peer_has(id, Feature::Clocks) || self.clocks.has_answered_lately(id))
+        };
+        let others = self.raft.membership().voters().filter(|id| *id != self.raft.id());
+        others.filter(|id| !is_reached(*id)).collect()
+    }
+
+    /// Whether this voter would take over within an election timeout, and cut nobody off. A distant one
+    /// always lags.
     pub(crate) fn could_transfer_to(&self, voter: NodeId) -> bool {
         !self.raft.is_handing_over()
             && self.raft.has_caught_up(voter)
+            && self.raft.reaches_same_voters(voter)
             && transfer::may_lead(voter, &self.raft, &self.peers)
     }
 

@@ -117,8 +117,8 @@ pub(super) fn may_lead(id: NodeId, raft: &Raft, peers: &Peers) -> bool {
         && peers.status(id).is_some_and(|status| status.disk == DiskSpace::Ok)
 }
 
-/// The voter with free disk space whose log lacks least.
+/// Among the voters with free disk space: one that reaches the others, and whose log lacks least.
 pub(super) fn voter_with_disk_space(raft: &Raft, peers: &Peers) -> Option<NodeId> {
     let candidates = raft.match_indexes().into_iter().filter(|(id, _)| may_lead(*id, raft, peers));
-    candidates.max_by_key(|(_, index)| *index).map(|(id, _)| id)
+    candidates.max_by_key(|(id, index)| (raft.reaches_same_voters(*id), *index)).map(|(id, _)| id)
 }

@@ -59,7 +59,7 @@ mod waiters;
 use crate::faults::{Strike, Swarm};
 use crate::seeds::{self, say};
 use crate::trace::Trace;
-use crate::world::{MS, Micros};
+use crate::world::{MS, Micros, SECOND};
 use client::Client;
 use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
@@ -81,6 +81,7 @@ const EXPECTED: &[&str] = &[
     "a job outlasts its departed worker",
     "a key expires on time",
     "a lease ends on time",
+    "a link between followers stays cut",
     "a lost disk is replaced",
     "a member joins",
     "a member leaves",
@@ -142,6 +143,10 @@ impl Run {
                 let lasting = plan::any(&[Strike::ClockJumps, Strike::DiskFull, Strike::Wipe]);
                 swarm.strikes = vec![(Strike::Transfer, 300 * MS), (lasting, 200 * MS)];
             }
+            4 if members >= 3 && fastrand::bool() => {
+                swarm.strikes.clear();
+                swarm.duration = 10 * SECOND;
+            }
             _ => {}
         }
         let plan = Plan::draw(&swarm);
@@ -200,6 +205,7 @@ impl Run {
     async fn disturb(&self) {
         join(vec![
             Box::pin(nemesis::strike_and_heal(self)),
+            Box::pin(nemesis::cut_link_of_followers(self)),
             Box::pin(operator::raise_level(self)),
             Box::pin(operator::change_members(self)),
             Box::pin(logins::change_users(self)),

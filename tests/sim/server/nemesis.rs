@@ -50,6 +50,29 @@ pub async fn strike_and_heal(run: &Run) {
     run.rest(Micros::MAX).await;
 }
 
+/// In a run without other faults, two followers lose their link. Once they have noticed, that excuses
+/// nothing, so no priority may make one of them the leader.
+pub async fn cut_link_of_followers(run: &Run) {
+    let (cluster, members) = (&run.cluster, run.members.get());
+    if !run.swarm.strikes.is_empty() || run.plan.changes_members || members < 3 {
+        return;
+    }
+    let Some(leader) = cluster.leader() else { return };
+    let mut followers: Vec<_> = (0..members).filter(|it| *it != leader).collect();
+    fastrand::shuffle(&mut followers);
+    let link = (followers[0], followers[1]);
+    cluster.tell(|| format!("the link {link:?} is cut"));
+    let faults = [link.0, link.1].map(|it| cluster.begin_event(Event::Fault(it)));
+    cluster.tcp.borrow_mut().cuts.insert(link);
+    run.rest(2 * SECOND).await;
+    drop(faults);
+    if cluster.leader() == Some(leader) {
+        run.rest(Micros::MAX).await;
+        run.count("a link between followers stays cut");
+    }
+    cluster.tcp.borrow_mut().cuts.remove(&link);
+}
+
 /// Ends when the fault has healed.
 async fn strike_at(run: &Run, strike: Strike, node: usize) {
     let (cluster, length) = (&run.cluster, fastrand::u64(MS..=2 * run.swarm.down_max));

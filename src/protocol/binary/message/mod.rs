@@ -19,10 +19,11 @@ pub(crate) use surveys::{Finding, ListenerEvent, Query, SlowEntry};
 use super::{forward, notice, peer};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 use crate::node::{CacheReport, NodeMessage};
-use crate::raft::Membership;
 use crate::raft::payload::{put_membership, read_membership};
+use crate::raft::{Membership, NodeId};
 use crate::util::codec::{
-    Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u16, put_u32, put_u64,
+    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u32, put_u64,
+    read_list,
 };
 use std::rc::Rc;
 use std::time::Duration;
@@ -74,6 +75,8 @@ pub(crate) enum Message {
     Subscribers(SubscriberCounts),
     /// From a follower to its leader: how long its disk takes for a sync.
     SyncTime(Duration),
+    /// From a follower to its leader: the voters that do not answer it.
+    UnreachedVoters(Vec<NodeId>),
 }
 
 macro_rules! newer_kinds {
@@ -109,6 +112,7 @@ newer_kinds! {
     Notice = 0x60, since 10;
     LeaderPriority = 0x61, since 10;
     ConnectionMemory = 0x62, since 10;
+    UnreachedVoters = 0x63, since 11;
     AskClock = 0x66, since 10;
     Clock = 0x67, since 10;
     HasListeners = 0x68, since 10;
@@ -164,6 +168,7 @@ impl Message {
             Message::Setting(_) => NewerKind::Setting,
             Message::Subscribers(_) => NewerKind::Subscribers,
             Message::SyncTime(_) => NewerKind::SyncTime,
+            Message::UnreachedVoters(_) => NewerKind::UnreachedVoters,
         })
     }
 
@@ -224,6 +229,7 @@ impl Message {
             Message::SyncTime(time) => {
                 put_u32(out, time.as_micros().try_into().unwrap_or(u32::MAX))
             }
+            Message::UnreachedVoters(voters) => put_list(out, voters, |out, id| put_u64(out, *id)),
         }
     }
 
@@ -291,6 +297,9 @@ impl Message {
                 text: reader.option("script", |reader| reader.blob("script"))?.map(Box::from),
             },
             NewerKind::Subscribers => Message::Subscribers(SubscriberCounts::read(reader)?),
+            NewerKind::UnreachedVoters => {
+                Message::UnreachedVoters(read_list(reader, |it| it.u64("voter"))?)
+            }
         })
     }
 }

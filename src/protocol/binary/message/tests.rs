@@ -38,6 +38,7 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
             b"\x67\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\0",
         ),
         (Message::LeaderPriority(3), b"\x61\x03"),
+        (Message::UnreachedVoters(vec![7]), b"\x63\0\0\0\x01\0\0\0\0\0\0\0\x07"),
         (Message::HasListeners(true), b"\x68\x01"),
         (Message::Durability(Durability::Ask(7)), b"\x6d\0\0\0\0\0\0\0\x07"),
         (Message::Durability(Durability::Has(7)), b"\x6e\0\0\0\0\0\0\0\x07"),

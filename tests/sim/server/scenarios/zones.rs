@@ -191,3 +191,30 @@ fn leadership_follows_the_priorities_while_a_client_writes_and_then_stays() {
     cluster.start_node(2);
     await_leader(&cluster, 2);
 }
+
+#[test]
+fn a_priority_attracts_no_leadership_while_its_node_misses_a_voter_that_the_leader_reaches() {
+    // Each pair is a direction that carries nothing. 0 is the preferred node.
+    let minority = [(0, 1), (2, 0), (0, 3)];
+    for (size, broken) in [(3, &[(0, 1)][..]), (3, &[(1, 0)]), (5, &[(1, 0)]), (5, &minority)] {
+        let mut cluster = Cluster::start(size, &["--election", "1500ms"]);
+        let leader = cluster.await_voters(&Vec::from_iter(0..size));
+        let node = |place| (leader + 1 + place) % size;
+        cluster.terminate(node(0));
+        cluster.set_flags(node(0), &["--election", "1500ms", "--leader-priority", "2"]);
+        cluster.start_node(node(0));
+        Resp::connect(&cluster, node(0)).expect(&[("SET k 0", "+OK")]);
+        for (from, to) in broken {
+            cluster.delay_link(node(*from), node(*to), 20 * SECOND);
+        }
+        let term = |cluster: &Cluster| cluster.info(leader).expect("it runs")["raft_term"].clone();
+        let before = term(&cluster);
+        sleep(15 * SECOND);
+        assert_eq!(term(&cluster), before, "{size} nodes, {broken:?}");
+        for (from, to) in broken {
+            cluster.delay_link(node(*from), node(*to), Duration::ZERO);
+        }
+        sleep(15 * SECOND);
+        await_condition("the preferred leader", || cluster.await_leader() == node(0));
+    }
+}
