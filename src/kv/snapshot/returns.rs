@@ -4,8 +4,7 @@
 use super::keys::SavedKey;
 use crate::kv::redis::Db;
 use crate::kv::{
-    Data, EntryMoment, FeatureLevel, Holder, Key, PARKED_PREFIX, Queues, QueuesChange, Stay, Store,
-    Stored,
+    Data, EntryMoment, FeatureLevel, Holder, Key, PARKED_PREFIX, Queues, Stay, Store, Stored,
 };
 use std::collections::BTreeSet;
 
@@ -51,8 +50,8 @@ impl Returns {
 
     /// The withheld collections with their jobs, and the queues that had become empty.
     pub fn finish(mut self) -> Vec<SavedKey> {
-        let returned = self.queues.deliveries().open().map(|(index, _)| index).collect();
-        let change = QueuesChange::SettleDeliveries { sent: Vec::new(), returned };
+        let deliveries = self.queues.deliveries();
+        let change = deliveries.settlement_in_doubt(deliveries.open().map(|(index, _)| index));
         self.queues.apply(change, &mut self.store, self.at);
         let holders: Vec<Holder> = self.queues.holds().map(|hold| hold.holder).collect();
         self.queues.give_back(&holders, &mut self.store, self.at);

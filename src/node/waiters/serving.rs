@@ -403,7 +403,7 @@ impl Node {
     }
 
     /// The newest goes back first, so the key has its old order. Returns whether all are proposed.
-    fn return_pops_of(&mut self, node: NodeId) -> bool {
+    pub(crate) fn return_pops_of(&mut self, node: NodeId) -> bool {
         let all = (node, 0)..=(node, Index::MAX);
         while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
         {

@@ -1,9 +1,13 @@
-//! A worker leaves just as its job comes. What no client was sent comes back, in order.
+//! A worker leaves just as its job comes. What no client was sent comes back, in order. Or the worker's
+//! node fails just after the reply, and a job that was moved or read by a group stays with its worker.
 
 use super::Run;
+use super::excuses::{Event, is_refusal};
+use super::nemesis::strike_at;
 use super::operator::insist;
 use super::plan::{NEWEST_LEVEL, any};
 use super::tcp::EndId;
+use crate::faults::Strike;
 use crate::world::{MS, Micros, SECOND};
 
 /// By then, the jobs of a node that has failed are back too.
@@ -81,7 +85,18 @@ pub async fn leave_jobs_behind(run: &Run) {
     run.await_calm().await;
     departures.retain(|(worker, _)| !cluster.tcp.borrow().was_sent_more(*worker));
     let deadline = cluster.now() + RETURN_TIME_MAX;
+    let may_be_in_doubt = cluster.events(&(0..cluster.now())).iter().any(|(event, _)| {
+        !matches!(event, Event::WrongClock(_) | Event::FullStore | Event::Oversized(_))
+    });
     for (worker, queue) in departures {
+        // An entry stays pending if nobody knows that its reply was not sent.
+        if may_be_in_doubt && queue.wait == GROUP.wait {
+            let read = insist(run, &fill_in(GROUP.checks[1][0], worker)).await;
+            let pending = insist(run, &fill_in("XPENDING # g - + 9", worker)).await;
+            let has_both = ["1-1", "1-2"].iter().all(|id| pending.contains(id));
+            assert!(has_both, "an entry is lost: {read} is read, and {pending} is pending");
+            continue;
+        }
         for (place, [read, expected]) in queue.checks.iter().enumerate() {
             let read = fill_in(read, worker);
             while let found = insist(run, &read).await
@@ -93,5 +108,53 @@ pub async fn leave_jobs_behind(run: &Run) {
             }
         }
         run.count("a job outlasts its departed worker");
+    }
+}
+
+/// A command that waits, one that ends the wait, and a read with its reply while the worker has the job.
+const RECORDED: [[&str; 4]; 4] = [
+    ["BLMOVE #l #own LEFT RIGHT 0", "RPUSH #l job", "LLEN #own", ":1"],
+    ["BRPOPLPUSH #l #own 0", "RPUSH #l job", "LLEN #own", ":1"],
+    [GROUP.wait, "XADD # 1-1 f job", "XREADGROUP GROUP g new STREAMS # >", "(nil)"],
+    [
+        "XREADGROUP GROUP g old NOACK BLOCK 0 STREAMS # >",
+        "XADD # 1-1 f job",
+        "XREADGROUP GROUP g new STREAMS # >",
+        "(nil)",
+    ],
+];
+
+/// Returns the worker's connection and its node if it has got the job.
+async fn receive_job(run: &Run, wait: &str, push: &str) -> Option<(EndId, usize)> {
+    let (mut worker, mut producer) = (run.connect().await, run.connect().await);
+    let id = worker.id;
+    worker.attempt(&fill_in(GROUP.prepare, id)).await?;
+    worker.send(&[fill_in(wait, id)]);
+    run.cluster.sleep(fastrand::u64(..100 * MS + 8 * run.swarm.latency.1)).await;
+    producer.send(&[fill_in(push, id)]);
+    // The push may fail, so the job may never come.
+    worker.needs_excuses = false;
+    worker.timeout = SECOND;
+    worker.receive().await.ok().filter(|reply| !is_refusal(reply))?;
+    Some((id, worker.node))
+}
+
+pub async fn keep_received_jobs(run: &Run) {
+    let mut checks = Vec::new();
+    let may_cut_power = run.swarm.strikes.iter().any(|it| it.0 == Strike::PowerCut);
+    while !run.is_healed() {
+        let [wait, push, read, expected] = any(&RECORDED);
+        if let Some((worker, node)) = receive_job(run, wait, push).await {
+            checks.push((fill_in(read, worker), expected));
+            if may_cut_power && !run.is_healed() {
+                strike_at(run, Strike::PowerCut, node).await;
+            }
+        }
+        run.rest(fastrand::u64(..SECOND)).await;
+    }
+    run.await_calm().await;
+    for (read, expected) in checks {
+        assert_eq!(insist(run, &read).await, expected, "a received job returns: {read}");
+        run.count("a received job stays with its worker");
     }
 }

@@ -87,6 +87,7 @@ const EXPECTED: &[&str] = &[
     "a member leaves",
     "a password is rotated",
     "a pop times out on an empty key",
+    "a received job stays with its worker",
     "a subscriber has all messages",
     "a subscriber has all notifications",
     "a subscription holds from its arrival",
@@ -322,6 +323,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
         Box::pin(waiters::wait_for_elements(run)),
         Box::pin(listeners::subscribe_without_waiting(run)),
         Box::pin(departures::leave_jobs_behind(run)),
+        Box::pin(departures::keep_received_jobs(run)),
         Box::pin(expiry::expire_keys(run)),
     ];
     // etcd's clients cannot log in before there is a password.

@@ -74,7 +74,7 @@ pub async fn cut_link_of_followers(run: &Run) {
 }
 
 /// Ends when the fault has healed.
-async fn strike_at(run: &Run, strike: Strike, node: usize) {
+pub async fn strike_at(run: &Run, strike: Strike, node: usize) {
     let (cluster, length) = (&run.cluster, fastrand::u64(MS..=2 * run.swarm.down_max));
     let (machine, size) = (&cluster.nodes[node].machine, cluster.nodes.len());
     let disturbs = !matches!(strike, Strike::SlowDisk | Strike::ClockJumps);

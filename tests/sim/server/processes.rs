@@ -109,6 +109,11 @@ impl Cluster {
         self.0.kill(node);
     }
 
+    /// Unlike after a kill, what the node has sent and what has not arrived is lost.
+    pub fn cut_power(&mut self, node: usize) {
+        self.0.cut_power(node);
+    }
+
     pub fn ask_to_stop(&self, node: usize) {
         self.0.ask_to_stop(node);
     }

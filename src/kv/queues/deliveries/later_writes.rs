@@ -6,12 +6,12 @@
 //! jobs. What it was never sent still returns.
 
 use super::super::hold::WORD_BYTES;
-use super::{Deliveries, Delivery, Taken, key_hash};
+use super::{Deliveries, Delivery, Taken, WAS_MOVED, key_hash};
 use crate::kv::collections::Type;
 use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::lifetime::timed::ResolvedExpiry;
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::{Stay, Store, parse_integer};
+use crate::kv::{LEVEL_11, Stay, Store, parse_integer};
 use std::collections::BTreeSet;
 
 /// A moved element is looked for among so many at each end of its list. Part of the log's format.
@@ -36,6 +36,9 @@ impl Deliveries {
                 deleted.contains(&key_hash(hold.db, list))
                     && store.database(*db).is_some_and(|it| has_near_end(it, list, element))
             });
+            if list.is_some() && store.agreed_level() >= LEVEL_11 {
+                hold.returns = WAS_MOVED;
+            }
             self.bytes -= list.map_or(0, |list| WORD_BYTES + list.len());
         }
     }

@@ -2,6 +2,9 @@
 //! not protected. That client or its node may have gone, so the state keeps the elements until an entry
 //! says whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs level 10.
 //!
+//! If nobody knows whether the reply was sent, a plain pop returns, because a repeat is better than a
+//! loss. `BLMOVE` and `XREADGROUP` keep their own record of what they hand out, so they stay done.
+//!
 //! Held elements share the lifetime of their key, which the pop may have removed (`later_writes.rs`).
 //! They return in the order of their pops, whichever entry returns them (`elements.rs`, `entries.rs`).
 
@@ -10,7 +13,7 @@ mod entries;
 mod later_writes;
 mod saved;
 
-use super::{HeldPop, Holder};
+use super::{HeldPop, Holder, QueuesChange};
 use crate::kv::redis::{Db, Invocation};
 use crate::kv::{EntryMoment, Store};
 use crate::raft::{Index, NodeId};
@@ -21,6 +24,10 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// The elements of a longer reply are not held, because a delivery is one field of a snapshot. Part of
 /// the log's format.
 const HELD_REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// A delivery counts no returns. From level 11 on, this value in that field says that its element was
+/// moved to a list which has been deleted since. Part of the log's format.
+const WAS_MOVED: u8 = 1;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct DeliveryId {
@@ -122,6 +129,20 @@ impl Deliveries {
 
     pub fn is_open(&self, index: Index) -> bool {
         self.parts_of(index).next().is_some()
+    }
+
+    /// Whether this pop is open, and returns even if its reply may have been sent.
+    pub fn returns_in_doubt(&self, index: Index) -> bool {
+        self.parts_of(index).any(|id| match &self.all[&id].taken {
+            Taken::Elements(hold) => hold.moved_to.is_none() && hold.returns != WAS_MOVED,
+            Taken::Entries(_) => false,
+        })
+    }
+
+    /// The entry that ends these pops, of which nobody knows whether their replies were sent.
+    pub fn settlement_in_doubt(&self, pops: impl Iterator<Item = Index>) -> QueuesChange {
+        let (returned, sent) = pops.partition(|index| self.returns_in_doubt(*index));
+        QueuesChange::SettleDeliveries { sent, returned }
     }
 
     fn parts_of(&self, index: Index) -> impl Iterator<Item = DeliveryId> {

@@ -157,32 +157,70 @@ fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiti
 fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
-        let mut waiters =
-            ["BLPOP l 0", READ_GROUP].map(|it| registered(&cluster, nodes[victim], it));
-        writer.send_at_once(&["RPUSH l a", "XADD s 1 f v"]);
+        let mut waiter = registered(&cluster, nodes[victim], "BLPOP l 0");
+        writer.send_line("RPUSH l a");
         // The followers have the entries by then, and the leader does not know that yet.
         sleep(ROUND_TRIP * 7 / 5);
         cluster.kill(nodes[victim]);
-        assert!(waiters.iter_mut().all(|waiter| waiter.is_over()));
+        assert!(waiter.is_over());
         if restarts {
             cluster.start_node(nodes[victim]);
         }
         let mut next = Resp::connect(&cluster, nodes[2]);
         await_reply(&mut next, "LPOP l", "a");
-        next.expect(&[(READ_GROUP, "[[s [[1-0 [f v]]]]]")]);
+    }
+}
+
+#[test]
+fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
+    for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
+        let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        writer.expect(&[("XGROUP CREATE s h $", "+OK")]);
+        let waiting = [
+            "BLPOP plain 0",
+            "BLMOVE l own LEFT LEFT 0",
+            "BRPOPLPUSH l deleted 0",
+            READ_GROUP,
+            "XREADGROUP GROUP h old NOACK BLOCK 0 STREAMS s >",
+        ];
+        let mut waiters = waiting.map(|it| registered(&cluster, nodes[victim], it));
+        writer.send_at_once(&["RPUSH plain p", "RPUSH l a b", "XADD s 1 f v"]);
+        // What is needed for the replies has left the victim by then, and the report has not.
+        sleep(ROUND_TRIP * if victim == 0 { 5 } else { 7 } / 4);
+        for other in nodes {
+            cluster.delay_link(nodes[victim], other, 10 * ROUND_TRIP);
+        }
+        assert!(waiters.iter_mut().all(|waiter| !waiter.hear().starts_with('-')));
+        cluster.cut_power(nodes[victim]);
+        let mut next = Resp::connect(&cluster, nodes[2]);
+        next.expect(&[("DEL deleted", ":1")]);
+        if restarts {
+            cluster.start_node(nodes[victim]);
+        }
+        await_reply(&mut next, "LPOP plain", "p");
+        sleep(LONG_SILENCE);
+        next.expect(&[
+            ("LRANGE l 0 -1", "[]"),
+            ("LRANGE own 0 -1", "[a]"),
+            ("XREADGROUP GROUP g new STREAMS s >", "(nil2)"),
+            ("XREADGROUP GROUP h new STREAMS s >", "(nil2)"),
+            ("XPENDING s g", "[:1 1-0 1-0 [[old 1]]]"),
+        ]);
     }
 }
 
 #[test]
 fn a_pop_returns_if_the_disk_of_its_node_is_full() {
     let (cluster, [_, follower, _], mut writer) = distant_nodes(&QUICK);
-    let _waiter = registered(&cluster, follower, "BLPOP l 0");
+    let _waiters = ["BLPOP l 0", "BLMOVE l own LEFT LEFT 0", READ_GROUP]
+        .map(|it| registered(&cluster, follower, it));
     cluster.machine(follower).disk.borrow().set_full(true);
     for _ in 0..8 {
         writer.expect(&[(&format!("SET filler {}", "x".repeat(50_000)), "+OK")]);
     }
-    writer.expect(&[("RPUSH l a", ":1")]);
-    await_reply(&mut writer, "LPOP l", "a");
+    writer.expect(&[("RPUSH l a b", ":2"), ("XADD s 1 f v", "1-0")]);
+    await_reply(&mut writer, "LRANGE l 0 -1", "[a b]");
+    await_reply(&mut writer, "XREADGROUP GROUP g new STREAMS s >", "[[s [[1-0 [f v]]]]]");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tells the log whether this node has sent the replies to its held pops (`kv/queues/deliveries/`).
 //!
-//! That follows each reply at once, because an element comes twice if the node fails in between. A
-//! delivery that this process knows nothing of returns, which covers a restart and a lost answer. The
-//! leader returns those of silent nodes (`../held_pops/settling.rs`).
+//! That follows each reply at once, because an element may come twice if the node fails in between. A
+//! delivery whose answer was lost returns. Those from before a restart are in doubt, as are those of a
+//! silent node, which the leader settles (`../held_pops/settling.rs`).
 
 use crate::kv::{Grant, QueuesChange, Request};
 use crate::net::ConnId;
@@ -37,6 +37,8 @@ pub(super) struct Settlements {
     /// The waiters that have sent a held pop themselves, each with the applied index of that moment.
     /// This node may apply such a pop before it gets the answer.
     in_flight: BTreeMap<WaiterId, Index>,
+    /// An earlier process may have sent the replies to the pops up to this index.
+    caught_up_at: Option<Index>,
     is_due: bool,
     has_ticked: bool,
     /// A report has failed, so all are repeated after the next tick.
@@ -64,6 +66,9 @@ impl Settlements {
 
     pub fn tick(&mut self, node: &Node) {
         self.has_ticked = true;
+        if node.has_caught_up_once() {
+            self.caught_up_at.get_or_insert(node.machine().applied());
+        }
         self.is_due = !self.answered.is_empty() || !node.machine().queues().deliveries().is_empty();
     }
 
@@ -94,10 +99,11 @@ impl Settlements {
             .filter(|(index, holder)| *holder == node.raft().id() && *index <= decided);
         let mut unknown: Vec<Index> =
             own.map(|(index, _)| index).filter(|it| !self.answered.contains_key(it)).collect();
-        if !unknown.is_empty() && node.has_caught_up_once() {
+        if let Some(caught_up_at) = self.caught_up_at.filter(|_| !unknown.is_empty()) {
             node.retain_unanswerable(&mut unknown);
             for index in unknown {
-                self.note(index, Dispatch::Unsent, false);
+                let returns = index > caught_up_at || deliveries.returns_in_doubt(index);
+                self.note(index, if returns { Dispatch::Unsent } else { Dispatch::Sent }, false);
             }
         }
     }

@@ -94,13 +94,18 @@ impl HeldPops {
             && (self.receipts.is_empty() || node.machine().applied() >= self.answered)
     }
 
-    fn settlement(&mut self, node: &Node, now: Instant) -> Option<QueuesChange> {
-        let (queues, silent) = (node.machine().queues(), self.silent_nodes(node, now));
-        let undelivered = queues.deliveries().open().filter(|(_, id)| silent.contains(id));
-        let returned: Vec<_> =
-            undelivered.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).collect();
-        if !returned.is_empty() {
-            return Some(QueuesChange::SettleDeliveries { sent: Vec::new(), returned });
+    fn settlement(&mut self, node: &mut Node, now: Instant) -> Option<QueuesChange> {
+        let silent = self.silent_nodes(node, now);
+        // What this leader has not answered yet has certainly reached no client.
+        if !silent.iter().all(|id| node.return_pops_of(*id)) {
+            return None;
+        }
+        let queues = node.machine().queues();
+        let unsettled = queues.deliveries().open().filter(|(_, id)| silent.contains(id));
+        let mut pops =
+            unsettled.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).peekable();
+        if pops.peek().is_some() {
+            return Some(queues.deliveries().settlement_in_doubt(pops));
         }
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
