@@ -11,13 +11,15 @@
 //!
 //! A starting node has no agreed offset. Its question precedes its request for a vote on each
 //! connection, so it knows a majority of the clocks when it is elected. If those disagree, it guesses.
+//! A guess is never ahead of the true time, and only moves forward. `log_time.rs` lets keys keep their
+//! remaining time when it does.
 
 use super::Node;
 use crate::raft::{NodeId, quorum};
 use std::collections::BTreeMap;
 
 /// Clocks that differ by no more agree.
-const CLOCK_TOLERANCE_MS: i64 = 250;
+pub(super) const CLOCK_TOLERANCE_MS: i64 = 250;
 const ASK_EVERY_MS: i64 = 500;
 /// A peer that has answered no question of this age counts as out of reach.
 const ANSWER_AGE_MS_MAX: i64 = 3 * ASK_EVERY_MS;
@@ -30,7 +32,7 @@ pub(crate) struct ClockReading {
     /// On the steady clock of the node that has asked.
     pub asked_at_ms: u64,
     pub wall_ms: u64,
-    /// The cluster's time, if a majority of the clocks has ever confirmed it to the sender.
+    /// The cluster's time or the sender's guess, if it has either.
     pub cluster_ms: Option<u64>,
 }
 
@@ -70,8 +72,10 @@ pub(super) struct Clocks {
     pub steady_ms: i64,
     own_offset: i64,
     agreed_offset: i64,
+    /// The agreed offset rests on more than this node's own clock.
+    has_time: bool,
     /// Until a majority has confirmed it once, the agreed offset is a guess.
-    pub is_confirmed: bool,
+    is_confirmed: bool,
     /// A majority of the clocks has no higher offset. `None`: too few have answered.
     pub majority_offset_max: Option<i64>,
     peers: BTreeMap<NodeId, PeerClock>,
@@ -96,14 +100,20 @@ impl Clocks {
         self.peers.get(&peer).is_some_and(|it| self.steady_ms - it.asked_at_ms <= ANSWER_AGE_MS_MAX)
     }
 
-    /// A node that has run for longer knows best. Otherwise the clock nearest to the log's time is the
-    /// safest. That is mostly the earliest, and a late expiry loses nothing.
-    fn guess(&mut self, walls: &[OffsetSpan], confirmed: Option<OffsetSpan>, log_ms: u64) {
-        let wall = walls.iter().min_by_key(|it| self.time_at(it.latest).abs_diff(log_ms)).copied();
-        let span = confirmed.or(wall).unwrap_or(OffsetSpan::exactly(self.own_offset));
-        let kept =
-            [self.agreed_offset, self.own_offset].into_iter().find(|it| span.agrees_with(*it));
-        self.agreed_offset = kept.map_or(span.earliest, |it| it + span.lead_over(it));
+    /// By how much the true time may be ahead of this node's guess. `None`: the time is no guess.
+    #[inline]
+    pub fn doubt_ms(&self) -> Option<u64> {
+        let lag = || self.majority_offset_max.map_or(0, |it| it - self.offset()).max(0) as u64;
+        (!self.is_confirmed).then(lag)
+    }
+
+    /// The true time is not before any of these spans. The guess is the latest such bound so far.
+    fn guess(&mut self, bounds: impl Iterator<Item = OffsetSpan>) {
+        let own = self.own_offset;
+        let offsets = bounds.map(|it| if it.agrees_with(own) { own } else { it.earliest });
+        let highest = offsets.chain(self.has_time.then_some(self.agreed_offset)).max();
+        self.has_time = highest.is_some();
+        self.agreed_offset = highest.unwrap_or(own);
     }
 
     fn follow_majority(&mut self, walls: &[OffsetSpan], majority: usize) {
@@ -176,7 +186,7 @@ impl Node {
 
     pub(crate) fn clock_reading(&self, asked_at_ms: u64) -> ClockReading {
         let clocks = &self.clocks;
-        let cluster_ms = clocks.is_confirmed.then_some(self.wall_ms);
+        let cluster_ms = clocks.has_time.then_some(self.wall_ms);
         ClockReading { asked_at_ms, wall_ms: clocks.time_at(clocks.own_offset), cluster_ms }
     }
 
@@ -203,7 +213,7 @@ impl Node {
     /// the other could make a majority.
     fn compare_clocks(&mut self, since_ms: i64) {
         let (clocks, mut voters) = (&mut self.clocks, 0);
-        let (mut walls, mut confirmed) = (Vec::new(), None);
+        let (mut walls, mut bounds) = (Vec::new(), Vec::new());
         // An older release never answers. It counts all the same, or one clock would be a majority.
         for id in self.raft.membership().voters() {
             voters += 1;
@@ -213,13 +223,20 @@ impl Node {
                 && (peer.asked_at_ms >= since_ms || !clocks.is_confirmed)
             {
                 walls.push(peer.wall);
-                confirmed = confirmed.or(peer.cluster);
+                bounds.extend(peer.cluster);
             }
         }
+        let majority = quorum::majority(voters);
         if !clocks.is_confirmed {
-            clocks.guess(&walls, confirmed, self.machine.clock_ms());
+            // A majority has a right clock, so the one nearest to the log's time is not ahead.
+            let log = signed(self.machine.clock_ms()) - clocks.steady_ms;
+            let nearest = walls.iter().min_by_key(|it| it.latest.abs_diff(log));
+            if let Some(nearest) = nearest.filter(|_| walls.len() >= majority) {
+                bounds.extend([*nearest, OffsetSpan::exactly(log)]);
+            }
+            clocks.guess(bounds.into_iter());
         }
-        clocks.follow_majority(&walls, quorum::majority(voters));
+        clocks.follow_majority(&walls, majority);
     }
 
     /// What has to be added to this machine's wall clock to get the cluster's time.

@@ -68,6 +68,8 @@ pub(crate) enum Feature {
     ReliableAnswers,
     /// An entry sets the log's time back.
     TimeShifts,
+    /// The state knows that the log's time is a guess, and all keys move when that is corrected.
+    GuessedTime,
     /// A follower tells its leader which voters it does not reach.
     UnreachedVoters,
 }
@@ -86,7 +88,7 @@ impl Feature {
             | PagesByLogTime | PipelinedScripts | RegisteredPops | ScriptNotes => LEVEL_9,
             Clocks | Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings
             | NamedClients | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
-            UnreachedVoters => LEVEL_11,
+            GuessedTime | UnreachedVoters => LEVEL_11,
         }
     }
 

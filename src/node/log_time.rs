@@ -6,7 +6,11 @@
 //! No node can tell whether the clocks were wrong before such a step back, or are wrong now. So the
 //! state remembers the step, and a jump forward that takes it back shifts the keys again. Any other jump
 //! forward expires keys, as in Redis.
+//!
+//! While the time is a guess, the state says by how much it may be behind. Up to that length, all keys
+//! move with a step forward. A new leader cannot tell such a step from an idle log, and moves them too.
 
+use super::cluster_time::CLOCK_TOLERANCE_MS;
 use super::{Feature, Node};
 use crate::kv::TimeShift;
 use crate::raft::Index;
@@ -19,8 +23,8 @@ const SHIFT_MS_MIN: u64 = 1000;
 pub(super) struct LeaderTime {
     offset: i64,
     steady_ms: i64,
-    /// The revision since which that time is a guess, if it is one.
-    guessed_since: Option<Index>,
+    /// By how much that time may be behind, because it is a guess.
+    doubt_ms: u64,
     last_jump: Option<ForwardJump>,
 }
 
@@ -32,6 +36,14 @@ struct ForwardJump {
 }
 
 impl Node {
+    /// Whether this new leader may have to move the keys of a guessed time before it takes a request.
+    #[inline]
+    pub(super) fn may_inherit_guess(&self) -> bool {
+        self.expirations.leader_time.is_none()
+            && self.clocks.are_compared
+            && self.machine.doubt_ms() > 0
+    }
+
     pub(super) fn correct_log_time(&mut self) {
         let before = self.expirations.leader_time;
         // Entries that are not applied yet may set the time back.
@@ -56,16 +68,18 @@ impl Node {
             let passed_ms = before.map_or(0, |it| self.clocks.steady_ms / 2 - it.steady_ms / 2);
             self.expirations.stamp_ms = log_ms.saturating_add_signed(passed_ms);
         }
+        if !shift.is_some_and(TimeShift::goes_back) {
+            shift = self.shift_of_guess(from_ms, before).or(shift);
+        }
         if let Some(shift) = shift.filter(|_| self.has(Feature::TimeShifts))
             && self.propose_shift(shift).is_err()
         {
             return;
         }
-        let guessed_since = before.and_then(|it| it.guessed_since).unwrap_or(revision);
         self.expirations.leader_time = Some(LeaderTime {
             offset: self.clocks.offset(),
             steady_ms: self.clocks.steady_ms,
-            guessed_since: (!self.clocks.is_confirmed).then_some(guessed_since),
+            doubt_ms: self.clocks.doubt_ms().unwrap_or(0),
             last_jump,
         });
     }
@@ -82,6 +96,7 @@ impl Node {
             to_ms: self.wall_ms,
             after,
             until_ms: u64::MAX,
+            doubt_ms: None,
         })
     }
 
@@ -95,11 +110,31 @@ impl Node {
             setback => setback.map_or((0, 0), |it| (it.by_ms, it.reached_ms)),
         };
         // A new leader has seen no jump: the log may merely have been idle.
-        if setback_ms > 0 && (before.is_some() || jump_ms + SHIFT_MS_MIN >= setback_ms) {
-            let to_ms = from_ms + jump_ms.min(setback_ms);
-            return Some(TimeShift { from_ms, to_ms, after: 0, until_ms });
-        }
-        let after = before?.guessed_since?;
-        Some(TimeShift { from_ms, to_ms: self.wall_ms, after, until_ms: u64::MAX })
+        let is_reversal =
+            setback_ms > 0 && (before.is_some() || jump_ms + SHIFT_MS_MIN >= setback_ms);
+        let to_ms = from_ms + jump_ms.min(setback_ms);
+        is_reversal.then_some(TimeShift { from_ms, to_ms, after: 0, until_ms, doubt_ms: None })
+    }
+
+    /// The entry that is due if a guess has moved forward, has become more doubtful, or is confirmed.
+    #[inline]
+    fn shift_of_guess(&self, from_ms: u64, before: Option<LeaderTime>) -> Option<TimeShift> {
+        let (logged_ms, doubt_ms) = (self.machine.doubt_ms(), self.clocks.doubt_ms());
+        let step_ms_max = before.map_or(0, |it| it.doubt_ms).max(logged_ms);
+        let step_ms = self.wall_ms.saturating_sub(from_ms).min(step_ms_max);
+        let (tolerance_ms, is_logged) = (CLOCK_TOLERANCE_MS as u64, self.has(Feature::GuessedTime));
+        let is_outdated =
+            doubt_ms.map_or(logged_ms > 0, |it| it.saturating_sub(logged_ms) > tolerance_ms);
+        // During an import, the state takes no note of a shift.
+        let may_log =
+            || is_logged && !self.is_shifting_time() && !self.machine.is_expiry_suspended();
+        let is_due = step_ms > tolerance_ms || (is_outdated && may_log());
+        is_due.then(|| TimeShift {
+            from_ms,
+            to_ms: from_ms + step_ms,
+            after: 0,
+            until_ms: u64::MAX,
+            doubt_ms: is_logged.then(|| doubt_ms.unwrap_or(0)),
+        })
     }
 }

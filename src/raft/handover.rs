@@ -113,8 +113,8 @@ impl Raft {
         }
     }
 
-    /// Whether this follower reaches every voter that the leader reaches. Either end of a link may report
-    /// that it is broken, because older releases report nothing.
+    /// Whether this follower reaches every voter that the leader reaches. Either end of a link may
+    /// report that it is broken, because older releases report nothing.
     pub(crate) fn reaches_same_voters(&self, follower: NodeId) -> bool {
         let RoleState::Leader(leadership) = &self.role else { return false };
         let misses =

@@ -186,6 +186,15 @@ impl Collection {
         times_ms.contains(&at_ms).then(|| (key.skip(9).to_vec(), at_ms))
     }
 
+    /// The last field that expires at one of these times, and its time.
+    pub fn last_field_due_in(&self, times_ms: RangeInclusive<u64>) -> Option<(Vec<u8>, u64)> {
+        let (_, first) = self.first_due()?;
+        let later = self.rank(&due_key(times_ms.end() + 1, &[]));
+        let (key, _) = self.at(later.checked_sub(1).filter(|rank| *rank >= first)?)?;
+        let at_ms = number_at(&key, 1);
+        times_ms.contains(&at_ms).then(|| (key.skip(9).to_vec(), at_ms))
+    }
+
     /// How many fields have reached their expiry time.
     pub fn due_fields(&self, now_ms: u64) -> usize {
         let Some((_, first)) = self.first_due() else { return 0 };

@@ -255,6 +255,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::LeveledScript
             | Opcode::RemoveDue
             | Opcode::ShiftTime
+            | Opcode::ShiftGuess
             | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::Configure

@@ -5,7 +5,7 @@
 
 use crate::kv::{
     COLLECTIONS_LEVEL, EntryKind, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9,
-    LEVEL_10, USERS_LEVEL,
+    LEVEL_10, LEVEL_11, USERS_LEVEL,
 };
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
@@ -70,6 +70,8 @@ opcodes! {
         LeveledScript = 28,
         /// Corrects the log's time.
         ShiftTime = 55,
+        /// Moves a guessed time forward, and says how doubtful it still is.
+        ShiftGuess = 59,
         /// Changes which queues are protected.
         ProtectQueues = 38,
         /// Confirms or returns the elements that pops from those have taken.
@@ -230,6 +232,7 @@ impl Opcode {
             Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RemoveDue => (Family::Other(RemoveDue), LEVEL_8, Other, ByLength),
             Opcode::ShiftTime => (Family::Other(TimeShift), LEVEL_10, Other, ByLength),
+            Opcode::ShiftGuess => (Family::Other(TimeShift), LEVEL_11, Other, ByLength),
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::ProtectQueues => (Family::Other(Queues), LEVEL_8, Other, ByLength),

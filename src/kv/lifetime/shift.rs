@@ -4,6 +4,8 @@
 //! whatever would expire within that length keeps its remaining time, and all else keeps its date. A
 //! lock thus ends on time, and no key lives more than twice as long as it was meant to. Idle times in
 //! streams are treated alike. Ids of stream entries stay, and later ones are still higher.
+//!
+//! The shift of a *guess* goes only forward, and moves all times. So no key lives too short.
 
 use super::Stay;
 use crate::kv::collections::Type;
@@ -17,6 +19,9 @@ use std::ops::RangeInclusive;
 
 /// The keys or elements that one step looks at.
 const ITEMS_PER_STEP: usize = 256;
+/// The shift of a guess moves no time beyond this one, the latest that a field may have. Part of the
+/// log's format.
+const MOVED_MS_MAX: u64 = (1 << 46) - 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeShift {
@@ -26,6 +31,8 @@ pub(crate) struct TimeShift {
     pub after: Index,
     /// No later expiry time moves.
     pub until_ms: u64,
+    /// For the shift of a guess: by how much the new time may still be behind.
+    pub doubt_ms: Option<u64>,
 }
 
 impl TimeShift {
@@ -36,8 +43,10 @@ impl TimeShift {
 
     pub fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::new();
-        put_u8(&mut out, Opcode::ShiftTime as u8);
-        for number in [self.from_ms, self.to_ms, self.after, self.until_ms] {
+        let opcode = if self.is_of_guess() { Opcode::ShiftGuess } else { Opcode::ShiftTime };
+        put_u8(&mut out, opcode as u8);
+        let numbers = [self.from_ms, self.to_ms, self.after, self.until_ms];
+        for number in numbers.into_iter().chain(self.doubt_ms) {
             put_u64(&mut out, number);
         }
         out
@@ -45,16 +54,17 @@ impl TimeShift {
 
     pub fn decode(command: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(command);
-        reader.u8("command kind")?;
+        let is_of_guess = reader.u8("command kind")? == Opcode::ShiftGuess as u8;
         let (from_ms, to_ms) = (reader.u64("old time")?, reader.u64("new time")?);
-        if from_ms.max(to_ms) > u64::MAX / 8 {
+        if from_ms.max(to_ms) > u64::MAX / 8 || (is_of_guess && to_ms < from_ms) {
             return Err(Malformed("time of a shift"));
         }
         let (after, until_ms) = (reader.u64("revision")?, reader.u64("last expiry time")?);
         if until_ms <= from_ms {
             return Err(Malformed("last expiry time of a shift"));
         }
-        let shift = TimeShift { from_ms, to_ms, after, until_ms };
+        let doubt_ms = is_of_guess.then(|| reader.u64("doubt")).transpose()?;
+        let shift = TimeShift { from_ms, to_ms, after, until_ms, doubt_ms };
         reader.finish("command: bytes after its end").map(|()| shift)
     }
 
@@ -62,18 +72,28 @@ impl TimeShift {
         self.to_ms < self.from_ms
     }
 
+    fn is_of_guess(self) -> bool {
+        self.doubt_ms.is_some()
+    }
+
     fn length_ms(self) -> u64 {
         self.from_ms.abs_diff(self.to_ms)
     }
 
-    /// The expiry times that move. They leave this range, so none moves twice.
+    /// The expiry times that move. Except for a guess, they leave this range, so none moves twice.
     fn expiry_times(self) -> RangeInclusive<u64> {
-        self.from_ms + 1..=self.until_ms.min(self.from_ms + self.length_ms())
+        let last_ms = if self.is_of_guess() {
+            MOVED_MS_MAX.saturating_sub(self.length_ms())
+        } else {
+            self.from_ms + self.length_ms()
+        };
+        self.from_ms + 1..=self.until_ms.min(last_ms)
     }
 
     /// The times of past events that move. 0 means "never", and stays.
     fn past_times(self) -> RangeInclusive<u64> {
-        self.from_ms.saturating_sub(self.length_ms()) + 1..=self.from_ms
+        let age_ms_max = if self.is_of_guess() { self.from_ms } else { self.length_ms() };
+        self.from_ms.saturating_sub(age_ms_max) + 1..=self.from_ms
     }
 
     fn moved(self, time_ms: u64) -> u64 {
@@ -81,7 +101,8 @@ impl TimeShift {
     }
 }
 
-/// By how much the log's time was set back, and which time it had reached before.
+/// By how much the log's time was set back, and which time it had reached before. A guess counts as set
+/// back by its doubt, from the end of time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Setback {
     pub by_ms: u64,
@@ -92,6 +113,9 @@ impl Setback {
     pub const ENCODED_BYTES: usize = 16;
 
     pub fn after(before: Option<Self>, shift: TimeShift) -> Option<Self> {
+        if let Some(by_ms) = shift.doubt_ms {
+            return (by_ms > 0).then_some(Setback { by_ms, reached_ms: u64::MAX });
+        }
         let Setback { by_ms, reached_ms } = before
             .filter(|it| shift.from_ms < it.reached_ms)
             .unwrap_or(Setback { by_ms: 0, reached_ms: shift.from_ms });
@@ -114,6 +138,12 @@ impl Machine {
     pub(crate) fn setback(&self, now_ms: u64) -> Option<Setback> {
         self.loads.setback.filter(|it| now_ms < it.reached_ms)
     }
+
+    /// By how much the log's time may be behind, because it is a guess.
+    #[inline]
+    pub(crate) fn doubt_ms(&self) -> u64 {
+        self.loads.setback.filter(|it| it.reached_ms == u64::MAX).map_or(0, |it| it.by_ms)
+    }
 }
 
 /// How far a shift has come. It adds and removes no key, so ranks stay valid.
@@ -123,6 +153,8 @@ pub(in crate::kv) struct ShiftCursor {
     table: usize,
     key: usize,
     element: usize,
+    /// The old time of the field that a guess has moved last in this key. The latest moves first.
+    field_ms: Option<u64>,
 }
 
 impl ShiftCursor {
@@ -134,7 +166,8 @@ impl ShiftCursor {
         at: Index,
         work_max: u64,
     ) -> bool {
-        while self.table < 2 * store.databases().count() {
+        let moves_nothing = shift.is_of_guess() && shift.length_ms() == 0;
+        while !moves_nothing && self.table < 2 * store.databases().count() {
             self.step(store.database_mut((self.table / 2) as u8), shift, at);
             if store.work() >= work_max {
                 return false;
@@ -161,7 +194,8 @@ impl ShiftCursor {
         let expires_at = record.stay().expires_at();
         self.key += skipped;
         store.add_work(OP_WORK + skipped as u64 * OP_WORK / 16);
-        if shift.expiry_times().contains(&expires_at) {
+        let has_moved = shift.is_of_guess() && self.element > 0;
+        if shift.expiry_times().contains(&expires_at) && !has_moved {
             store.set_stay(&key, Stay::until(shift.moved(expires_at)), at);
         }
         if matches!(key_type, Type::Hash | Type::Stream)
@@ -169,14 +203,13 @@ impl ShiftCursor {
         {
             self.element += ITEMS_PER_STEP;
         } else {
-            self.key += 1;
-            self.element = 0;
+            *self = ShiftCursor { table: self.table, key: self.key + 1, ..ShiftCursor::default() };
         }
     }
 
     /// Returns whether the collection may have more elements to shift.
     fn shift_elements(
-        &self,
+        &mut self,
         store: &mut Store,
         key: &[u8],
         key_type: Type,
@@ -191,9 +224,15 @@ impl ShiftCursor {
         let mut count = 0;
         while count < ITEMS_PER_STEP {
             if key_type == Type::Hash {
-                let Some((field, ms)) = collection.field_due_in(shift.expiry_times()) else {
-                    break;
+                let times = shift.expiry_times();
+                let next = if shift.is_of_guess() {
+                    let last_ms = self.field_ms.unwrap_or(*times.end());
+                    collection.last_field_due_in(*times.start()..=last_ms)
+                } else {
+                    collection.field_due_in(times)
                 };
+                let Some((field, ms)) = next else { break };
+                self.field_ms = Some(ms);
                 collection.expire_field(&field, shift.moved(ms));
             } else {
                 let moved =

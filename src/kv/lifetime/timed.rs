@@ -184,6 +184,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::ChangeAuth
             | Opcode::RemoveDue
             | Opcode::ShiftTime
+            | Opcode::ShiftGuess
             | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::Configure

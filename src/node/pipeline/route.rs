@@ -102,6 +102,7 @@ impl Node {
         self.raft.is_handing_over()
             || (is_unsettled && self.present_leader().is_none())
             || (self.raft.is_leader() && (!self.knows_users() || self.may_inherit_space()))
+            || (self.raft.is_leader() && self.may_inherit_guess())
             // The scripts of a lost term return to their queues first, ahead of later requests.
             || self.has_lost_lanes()
     }

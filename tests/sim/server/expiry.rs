@@ -1,7 +1,9 @@
-//! Keys expire on time at every node, unless half of the clocks are wrong or out of reach.
+//! Keys expire on time at every node, unless half of the clocks are wrong or out of reach. With
+//! one wrong clock, they may then expire late, but not early.
 
 use super::Run;
 use super::excuses::Event;
+use super::operator::insist;
 use super::plan::{NEWEST_LEVEL, any};
 use crate::world::{MS, Micros, SECOND};
 use std::collections::BTreeSet;
@@ -74,8 +76,16 @@ async fn look(run: &Run, key: &Key) -> bool {
     true
 }
 
+/// A slow answer hides a clock's error, so a guess is less exact than a correction.
+async fn check_not_early(run: &Run, key: &Key) {
+    let reply = insist(run, &format!("PTTL {}", key.name)).await;
+    let left = MS * reply[1..].parse::<Micros>().unwrap_or(0);
+    let is_early = run.cluster.now() + left + SECOND < key.sent_at + key.lifetime;
+    assert!(!is_early, "a guessed time has shortened {key:?} to {reply}");
+}
+
 pub async fn expire_keys(run: &Run) {
-    let mut session = None;
+    let mut sessions = Vec::new();
     loop {
         let is_last = run.is_healed();
         if is_last {
@@ -86,12 +96,18 @@ pub async fn expire_keys(run: &Run) {
                 run.cluster.sleep(fastrand::u64(..lock.lifetime)).await;
             }
         }
-        match &session {
+        match sessions.last() {
             Some(key) if look(run, key).await => {}
-            _ => session = create(run, SESSION).await,
+            _ => sessions.extend(create(run, SESSION).await),
         }
         if is_last {
-            return;
+            break;
+        }
+    }
+    if run.plan.bad_clock.is_some() && run.cluster.initial_members >= 3 && !run.plan.changes_members
+    {
+        for key in sessions.iter().filter(|it| it.has_newest_level) {
+            check_not_early(run, key).await;
         }
     }
 }

@@ -148,6 +148,10 @@ impl Run {
                 swarm.strikes.clear();
                 swarm.duration = 10 * SECOND;
             }
+            5 if fastrand::bool() => {
+                swarm.strikes =
+                    vec![(Strike::ClockJumps, 50 * MS), (Strike::PowerCutOfSeveral, 300 * MS)];
+            }
             _ => {}
         }
         let plan = Plan::draw(&swarm);

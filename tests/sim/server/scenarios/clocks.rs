@@ -138,6 +138,87 @@ fn keys_outlive_a_wrong_guess_between_two_clocks() {
     assert_right_time(&cluster);
 }
 
+/// After an outage, a bare majority has returned. The clock of raft-0 was always behind by so much.
+fn after_outage(size: usize, outage_ms: i64, lag_ms: i64) -> Cluster {
+    let (mut cluster, all) = (Cluster::start(size, &[]), Vec::from_iter(0..size));
+    set_clocks(&cluster, &all, -outage_ms);
+    set_clocks(&cluster, &[0], -outage_ms - lag_ms);
+    Resp::connect(&cluster, cluster.await_voters(&all)).expect(&[("SET old 1 EX 3600", "+OK")]);
+    all.iter().for_each(|node| cluster.kill(*node));
+    set_clocks(&cluster, &all, 0);
+    set_clocks(&cluster, &[0], -lag_ms);
+    (0..=size / 2).for_each(|node| cluster.start_node(node));
+    cluster.await_leader();
+    cluster
+}
+
+#[test]
+fn nothing_ends_early_when_a_guessed_time_is_corrected() {
+    let fill = "for i=1,600 do redis.call('hsetex','h','EX',60+i%3*100,'FIELDS',1,i,1) end \
+        redis.call('expire','h',500) redis.call('xadd','s','*','a',1) return 1";
+    for (size, lag_ms) in [(3, 100_000), (3, -100_000), (5, 100_000), (3, 2000)] {
+        for event in ["nothing", "a transfer", "the leader crashes", "all crash"] {
+            let mut cluster = after_outage(size, 900_000, lag_ms);
+            let mut client = Resp::connect(&cluster, 1);
+            client.expect(&[("SET lock 1 EX 120", "+OK")]);
+            let taken_ms = true_ms();
+            client.send(&["EVAL", fill, "0"]);
+            assert_eq!(client.hear(), ":1");
+            client.pipeline(&["XGROUP CREATE s g 0", "XREADGROUP GROUP g busy STREAMS s >"]);
+            let leader = cluster.await_leader();
+            match event {
+                "a transfer" => transfer(&cluster, usize::from(leader == 0)),
+                "the leader crashes" => cluster.kill(leader),
+                "all crash" => cluster.running().into_iter().for_each(|node| cluster.kill(node)),
+                _ => {}
+            }
+            let running = cluster.running();
+            (0..size).filter(|it| !running.contains(it)).for_each(|node| cluster.start_node(node));
+            sleep(5 * SECOND);
+            let client = &mut Resp::connect(&cluster, cluster.await_leader());
+            assert_near(client, "TIME", true_ms() / 1000, 1);
+            let passed_ms = true_ms() - taken_ms;
+            for (command, lifetime_ms) in [
+                ("PTTL lock", 120_000),
+                ("PTTL h", 500_000),
+                ("HPTTL h FIELDS 1 3", 60_000),
+                ("HPTTL h FIELDS 1 4", 160_000),
+                ("HPTTL h FIELDS 1 599", 260_000),
+            ] {
+                let late_ms = number(client, command) + passed_ms - lifetime_ms;
+                assert!(
+                    (-300..3000).contains(&late_ms),
+                    "{size} {lag_ms} {event} {command} {late_ms}"
+                );
+            }
+            client.expect(&[("XPENDING s g IDLE 10000 - + 9", "[]")]);
+            assert!(number(client, "TTL old") > 2680, "{size} {lag_ms} {event}");
+        }
+    }
+}
+
+#[test]
+fn a_guessed_time_runs_evenly_and_is_the_same_at_all_nodes() {
+    for outage_ms in [0, 7000, 60_000] {
+        let mut cluster = after_outage(3, outage_ms, 12_000);
+        let mut client = Resp::connect(&cluster, 1);
+        client.expect(&[("SET lock 1 PX 9000", "+OK")]);
+        let error = number(&mut client, "TIME") - true_ms() / 1000;
+        sleep(8 * SECOND + SECOND / 2);
+        client.expect(&[("EXISTS lock", ":1")]);
+        sleep(SECOND);
+        client.expect(&[("EXISTS lock", ":0")]);
+        for node in [0, 1] {
+            sleep(30 * SECOND);
+            cluster.kill(node);
+            cluster.start_node(node);
+            let client = &mut Resp::connect(&cluster, node);
+            client.expect(&[("EXISTS old", ":1")]);
+            assert_near(client, "TIME", true_ms() / 1000 + error, 1);
+        }
+    }
+}
+
 #[test]
 fn a_cluster_whose_clocks_were_all_ahead_recovers_with_what_was_set_meanwhile() {
     for (nodes, restarts) in
