@@ -18,6 +18,7 @@ pub struct Batch {
     before: Option<Position>,
     /// The batch makes the log before it void.
     pub has_base: bool,
+    pub replaces_own_entries: bool,
 }
 
 impl Batch {
@@ -28,6 +29,7 @@ impl Batch {
             last_index: 0,
             before: None,
             has_base: false,
+            replaces_own_entries: false,
         }
     }
 
@@ -37,6 +39,7 @@ impl Batch {
         if self.first_index == 0 || index < self.first_index {
             self.first_index = index;
         }
+        self.replaces_own_entries |= index <= self.last_index;
         self.last_index = self.last_index.max(index);
         self.before = Some(Position { index, term });
     }
@@ -60,5 +63,6 @@ impl Batch {
         self.last_index = 0;
         self.before = None;
         self.has_base = false;
+        self.replaces_own_entries = false;
     }
 }

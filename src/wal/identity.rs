@@ -241,6 +241,7 @@ fn empty<D: Disk>(disk: &mut D) -> Result<(), WalError> {
             marker::UNFINISHED_MARKER,
             UNFINISHED_SEGMENT,
             UNFINISHED_RESERVE,
+            super::tail::FILE,
             SET_ASIDE,
             LEAVE_FILE,
             LEAVING_FILE,

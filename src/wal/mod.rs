@@ -113,7 +113,8 @@
 //!
 //! Snapshots are in files of their own, `snapshot-<index>-<term>` (16 hexadecimal digits each); their
 //! format is described in `snapshot.rs`, that of `damaged` in `marker.rs`. Files `undo-*` are
-//! former segments and snapshots (`undo.rs`).
+//! former segments and snapshots (`undo.rs`). `wal-tail` has entries that wait for their sync
+//! (`tail.rs`).
 
 mod active;
 mod batch;
@@ -135,6 +136,7 @@ mod sector;
 mod segment;
 mod shape;
 mod snapshots;
+mod tail;
 mod undo;
 
 pub use disk::{Disk, FileDisk};
@@ -239,6 +241,7 @@ pub struct Wal<D: Disk> {
     /// The state of the log once the batch is on disk.
     shape: LogShape,
     batch: Batch,
+    tail: tail::Tail<D::File>,
     /// The batch as sectors, while it is being written.
     image: Aligned,
     snapshots: Snapshots<D::File>,
@@ -346,11 +349,11 @@ impl<D: Disk> Wal<D> {
         }
         match self.make_room() {
             Ok(()) => {}
-            Err(NoSegment::Full(error)) => return Err(error),
+            Err(NoSegment::Full(error)) => return self.sync_tail_instead().and(Err(error)),
             Err(NoSegment::Failed(error)) => return self.or_stop(Err(error)),
         }
         match self.write_batch() {
-            Err(error) if error.is_full() => return Err(error),
+            Err(error) if error.is_full() => return self.sync_tail_instead().and(Err(error)),
             written => self.or_stop(written)?,
         }
         if self.batch.has_base {
@@ -365,6 +368,7 @@ impl<D: Disk> Wal<D> {
             self.places.add(entries, self.active.header.number, offset);
         }
         self.batch.clear();
+        self.tail.note_synced();
         self.image.clear(KEPT_BUFFER_BYTES);
         Ok(())
     }

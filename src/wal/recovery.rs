@@ -278,6 +278,7 @@ fn resume<D: Disk>(
         standing,
         shape,
         batch: Batch::new(),
+        tail: super::tail::Tail::among(names),
         image: Default::default(),
         snapshots: Snapshots::new(found.finished[first_kept..].to_vec()),
         places,
@@ -293,6 +294,11 @@ fn resume<D: Disk>(
     }
     if is_void {
         wal.reset(base);
+    } else if wal.damaged.is_none() {
+        // The tail belongs to the next batch, so no other one may come first.
+        let held = wal.read_tail()?;
+        wal.append_entries(&held);
+        entries.extend(held);
     }
     wal.sync()?;
     wal.fill_reserve()?;

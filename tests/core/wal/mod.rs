@@ -18,3 +18,4 @@ mod real_disk;
 mod snapshot_files;
 mod snapshots;
 mod spares;
+mod tail;
