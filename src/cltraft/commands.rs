@@ -6,6 +6,7 @@ use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, 
 use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
 use crate::cltraft::command_line::plans::Scan;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
+use crate::node::Feature;
 use crate::protocol::binary::frame::SKIP_BYTES_MAX;
 use crate::util::json::Object;
 use std::io::{self, ErrorKind, Read, Write};
@@ -237,10 +238,17 @@ fn change_members(
             (name.unwrap_or(format!("the node with number {leader}")), "leads")
         }
     };
+    // A single node obeys `appendfsync` from this level on.
+    let note = match request {
+        MemberRequest::Level { level } if Feature::MemoryCommits.is_in(*level) => {
+            client.leader_status().ok().and_then(|fields| members::weaker_promise(&fields))
+        }
+        _ => None,
+    };
     to.say(
         || match is {
             "leads" => format!("{name} leads\n"),
-            _ => format!("{name} {is}, since index {index}\n"),
+            _ => format!("{name} {is}, since index {index}\n{}", note.unwrap_or_default()),
         },
         || {
             let object = Object::default().with("node", &name).with("result", is);

@@ -1,6 +1,6 @@
 //! The members of the cluster in a server's status, and the table of `cltraft member list`.
 
-use super::table::{MISSING, aligned, cell};
+use super::table::{MISSING, aligned, cell, line};
 use crate::util::json::Object;
 
 const MEMBER: &str = "member_";
@@ -60,6 +60,13 @@ impl<'a> Listed<'a> {
 pub fn own_name(fields: &[(String, String)]) -> Option<String> {
     let (_, name) = fields.iter().find(|(key, _)| key == "raft_name")?;
     Some(cell(name))
+}
+
+/// A line with the node's promise, if the node does not sync every write.
+pub(super) fn weaker_promise(fields: &[(String, String)]) -> Option<String> {
+    let get = |name| fields.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+    let promise = get("durability").filter(|_| get("appendfsync_in_force") == Some("everysec"))?;
+    Some(format!("note: {}\n", line(promise)))
 }
 
 /// The table, from the leader's fields.

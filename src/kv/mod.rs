@@ -60,7 +60,7 @@ mod users;
 
 pub(crate) use bulk_load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
-    LoadedLease, OnExisting, Record,
+    LoadedLease, OnExisting, Record, SKIPPED_REVISIONS,
 };
 pub(crate) use bulk_load::{following, intents, undo};
 pub(crate) use costs::limits::Counts;
@@ -74,6 +74,7 @@ pub(crate) use costs::work::NeedsSum;
 pub use costs::work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
 pub use entry::blobs::Blobs;
 pub use entry::command::{Command, Condition, RequestId, WriteOp};
+pub(crate) use entry::durability::needs_disk;
 pub(crate) use entry::envelope::Envelope;
 pub(crate) use entry::kind::EntryKind;
 pub(crate) use entry::level::{COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVELS};

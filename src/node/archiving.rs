@@ -191,7 +191,8 @@ impl Node {
             return true;
         }
         let wanted = if first == 0 { 0..0 } else { first..self.machine.applied() + 1 };
-        if !wanted.is_empty() && self.raft.log().get(first).is_none() {
+        // What a power cut could take from the log must not reach the archive.
+        if !wanted.is_empty() && (self.raft.log().get(first).is_none() || self.has_unsynced()) {
             return false;
         }
         let answer = self.log_piece(wanted.map_while(|index| self.raft.log().get(index)));

@@ -155,6 +155,10 @@ impl Node {
 
     /// The pieces to read from the disk in this turn.
     pub fn take_backup_reads(&mut self) -> Vec<(BackupTicket, BackupRead)> {
+        // This turn syncs, and the next one reads.
+        if self.has_unsynced() && self.has_log_reads() {
+            return Vec::new();
+        }
         let count = self.backups.reads.len().min(READS_PER_TURN);
         let reads = self.backups.reads.drain(..count);
         reads.map(|(origin, read)| (BackupTicket(origin), read)).collect()
@@ -162,6 +166,11 @@ impl Node {
 
     pub(super) fn has_backup_reads(&self) -> bool {
         !self.backups.reads.is_empty()
+    }
+
+    pub(super) fn has_log_reads(&self) -> bool {
+        let mut reads = self.backups.reads.iter();
+        reads.any(|(_, read)| matches!(read.position.term, LOG_TERM | PAST_LOG_TERM))
     }
 
     pub fn backup_read(&mut self, ticket: BackupTicket, read: BackupRead, bytes: BackupBytes) {

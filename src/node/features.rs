@@ -72,6 +72,8 @@ pub(crate) enum Feature {
     GuessedTime,
     /// A follower tells its leader which voters it does not reach.
     UnreachedVoters,
+    /// A single node obeys `appendfsync everysec`.
+    MemoryCommits,
 }
 
 impl Feature {
@@ -88,7 +90,7 @@ impl Feature {
             | PagesByLogTime | PipelinedScripts | RegisteredPops | ScriptNotes => LEVEL_9,
             Clocks | Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings
             | NamedClients | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
-            GuessedTime | UnreachedVoters => LEVEL_11,
+            GuessedTime | MemoryCommits | UnreachedVoters => LEVEL_11,
         }
     }
 

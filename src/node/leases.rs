@@ -181,6 +181,7 @@ impl Node {
             LoadStep::Keys(_)
             | LoadStep::Undo(_)
             | LoadStep::Raise { .. }
+            | LoadStep::SkipRevisions
             | LoadStep::Open
             | LoadStep::Records { .. }
             | LoadStep::Follow(_)

@@ -52,6 +52,7 @@ mod reads;
 mod service;
 mod snapshot;
 mod submission;
+mod syncing;
 #[cfg(test)]
 pub(crate) mod testing;
 mod turn;
@@ -83,6 +84,7 @@ pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 pub use submission::request_bytes;
 pub(crate) use submission::{SCRIPT_STATE_BYTES, ScriptCall, Submission};
+pub(crate) use syncing::{AppendFsync, SyncPolicy};
 pub(crate) use waiters::{ParkedCommand, WaitQueues, WaiterId};
 
 use crate::kv::{Answer, Limits, Machine, Request};
@@ -204,6 +206,7 @@ pub struct Node {
     snapshot_is_due: bool,
     backups: Backups,
     archiving: archiving::Archiving,
+    syncing: syncing::Syncing,
     capacity: Capacity,
     limits: AnnouncedLimits,
     /// Why this node must discard its log and state.
@@ -292,6 +295,7 @@ impl Node {
             snapshot_is_due: false,
             backups: Backups::default(),
             archiving: archiving::Archiving::default(),
+            syncing: syncing::Syncing::default(),
             capacity: Capacity::default(),
             divergence: None,
             log_growth,

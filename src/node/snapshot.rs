@@ -116,7 +116,7 @@ impl Node {
         let applied = self.machine.applied();
         let is_behind = self.raft.log().evicted().index > applied;
         let upto = if is_behind || self.is_short_of_memory() { Index::MAX } else { applied };
-        self.raft.evict(upto, kept, EVICTED_PER_TURN);
+        self.raft.evict(upto.min(self.synced_index()), kept, EVICTED_PER_TURN);
     }
 
     /// The committed entries that this node must apply next, if they are only on disk.

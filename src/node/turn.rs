@@ -55,6 +55,7 @@ impl Node {
             || !self.messages.is_empty()
             || !self.answers.is_empty()
             || self.has_backup_reads()
+            || self.is_sync_awaited()
             || self.reads.has_searches()
             || self.has_pipelines_to_advance()
             || self.has_waiters_to_wake()
@@ -75,6 +76,7 @@ impl Node {
             self.serve_listed_pops();
         }
         let mut ready = self.raft.take_ready(waits);
+        self.defer_early_messages(&mut ready);
         let mut early = std::mem::take(&mut self.messages);
         let appends = std::mem::take(&mut ready.early);
         early.extend(appends.into_iter().map(|(to, message)| (to, NodeMessage::Raft(message))));

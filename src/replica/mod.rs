@@ -7,10 +7,12 @@
 //! pieces that a leader has sent. Each is synced before much is unsynced, so that no single sync is
 //! large.
 //!
-//! The turn is here. `taking.rs` writes this node's own snapshots and watches the free disk space.
+//! The turn is here. `holding.rs` lets a single node answer before the sync, if its operator wants that.
+//! `taking.rs` writes this node's own snapshots and watches the free disk space.
 //! `receiving.rs` accepts a leader's snapshot. `reading.rs` reads from the disk for followers and
 //! clients. `new_cluster.rs` writes the state of a cluster that begins from a backup or a recovery.
 
+mod holding;
 mod leaving;
 mod logged_users;
 mod new_cluster;
@@ -196,6 +198,7 @@ impl<D: Disk> Replica<D> {
         if let Some(file) = snapshot {
             node.snapshot_is_there(file.position, file.payload_bytes);
         }
+        node.note_start(wal.has_tail());
         let replica = Replica {
             node,
             wal,
@@ -293,7 +296,7 @@ impl<D: Disk> Replica<D> {
     /// Ends the turn:
     /// 1. A leader defers what it may of `wanted`. Messages that need not wait for the disk go to
     ///    `speak`.
-    /// 2. Everything that the turn brought is written and synced once.
+    /// 2. Everything that the turn brought is written and synced once, or else held.
     /// 3. This node's own disk counts now, and messages that had to wait for that go to `speak`.
     /// 4. The node applies committed entries. The caller may send what this returns.
     pub(crate) fn flush_turn(
@@ -306,7 +309,7 @@ impl<D: Disk> Replica<D> {
             Some(ready) => ready,
             None => self.begin_turn(wanted, &mut speak)?,
         };
-        match self.wal.sync() {
+        match self.persist(&ready) {
             Ok(()) => {}
             Err(error) if error.is_full() => {
                 self.held = Some(ready);
@@ -318,7 +321,6 @@ impl<D: Disk> Replica<D> {
             }
             Err(error) => return Err(error.into()),
         }
-        self.written_entries = ready.entries.len();
         let durable = self.node.note_persisted(ready);
         // This node is about to discard its log, so it does not acknowledge it. The leader will ask
         // again.
@@ -335,6 +337,7 @@ impl<D: Disk> Replica<D> {
             self.wal.mark_whole()?;
             log::info!("this node has fetched what its disk had lost, and votes again");
         }
+        self.drop_unused_tail()?;
         self.look_for_space()?;
         let ticks = self.ticks_passed();
         self.take_snapshot(ticks)?;

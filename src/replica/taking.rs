@@ -74,6 +74,12 @@ impl<D: Disk> Replica<D> {
                 && !self.waits_for_space()
                 && !self.node.machine().is_applying();
             if is_possible && (self.node.wants_snapshot() || self.needs_snapshot_for_space()) {
+                // A start ignores the tail of a log that ends before the snapshot. That does no harm
+                // while a turn waits for disk space, because nothing more is acknowledged.
+                if self.node.has_unsynced() && self.held.is_none() {
+                    self.node.want_sync();
+                    return Ok(());
+                }
                 let position = self.node.begin_snapshot();
                 (self.taking, self.piece) = (Some(position), Piece::default());
                 let begun = self.wal.begin_snapshot(SnapshotKind::Own, position);

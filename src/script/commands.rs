@@ -59,6 +59,10 @@ pub(crate) trait CallHost {
     fn ask_node(&mut self, _words: &[&[u8]], _: Local, _: Version) -> Option<Vec<u8>> {
         None
     }
+    /// Whether what is committed is on disk.
+    fn syncs_commits(&self) -> bool {
+        true
+    }
     /// The reply to `WAIT`.
     fn sure_replicas(&self) -> u32 {
         0
@@ -280,7 +284,7 @@ impl Commands<'_, '_> {
                 put_bulk(&mut reply, (now_ms % 1000 * 1000).to_string().as_bytes());
             }
             Local::Admin(Admin::WaitForDisk { .. }) => {
-                put_synced(&mut reply, self.host.sure_replicas())
+                put_synced(&mut reply, self.host.syncs_commits(), self.host.sure_replicas())
             }
             Local::Subcommands(name) => redis::put_subcommands(&mut reply, name),
             Local::Acl(AclQuery::Help) => put_lines(&mut reply, ACL_HELP),

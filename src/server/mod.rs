@@ -44,6 +44,7 @@ mod slow_leader;
 mod sockets;
 mod stopping;
 mod surveys;
+mod syncing;
 
 use crate::config::by_node::LeaseReads;
 use crate::config::{Config, Tuning};
@@ -97,6 +98,7 @@ pub struct Server<D: Disk> {
     handlers: Handlers,
     admission: Admission,
     pacing: Pacing,
+    sync_timer: syncing::SyncTimer,
     disk_speeds: DiskSpeeds,
     priorities: Priorities,
     records: Records,
@@ -180,7 +182,6 @@ impl<D: Disk> Server<D> {
             replica.node().raft().term()
         );
         let is_leaving = replica.wal().is_leaving().map_err(ServerError::Wal)?;
-        let departure = LeaveStage::at_start(is_leaving, now);
         replica.inputs().set_time(unix_ms());
         replica.inputs().limit_store(config.store_bytes_max);
         replica.inputs().limit_memory(config.applied_log_bytes(), config.view_bytes_max());
@@ -211,6 +212,7 @@ impl<D: Disk> Server<D> {
             net,
             peers,
             pacing: Pacing::default(),
+            sync_timer: syncing::SyncTimer::default(),
             disk_speeds: DiskSpeeds::default(),
             records: Records::new(syncs, now),
             service: Service::Starting,
@@ -221,7 +223,7 @@ impl<D: Disk> Server<D> {
             terminal: Terminal::of_this_process(),
             stopping: None,
             stop_delay: Tuning::default().stop_delay,
-            departure,
+            departure: LeaveStage::at_start(is_leaving, now),
         })
     }
 
@@ -238,6 +240,7 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
         self.handlers.redis.saves.watch_dump(expected_dump(&self.config, tuning));
         self.handlers.configure_at_start(tuning);
+        self.begin_syncing();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         let is_alone = self.replica.node().raft().membership().members.len() == 1;
         self.declared_users = DeclaredUsers::open(tuning, &self.config.data_dir, is_alone);
@@ -327,8 +330,7 @@ impl<D: Disk> Server<D> {
         for event in events.drain(..) {
             match event {
                 NetEvent::Signal(number) if self.signalled(number, now) => {
-                    self.stop();
-                    return Ok(None);
+                    return self.exit();
                 }
                 event => self.handle(event, now),
             }
@@ -346,7 +348,9 @@ impl<D: Disk> Server<D> {
         self.share_subscribers();
         self.run_scripts();
         self.send_published();
+        let had_unsynced = self.plan_sync(read_at);
         let flushed = self.flush()?;
+        self.follow_sync(had_unsynced, read_at, flushed);
         self.replica.inputs().keep_time();
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
@@ -354,8 +358,7 @@ impl<D: Disk> Server<D> {
         self.follow_service();
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {
-            self.stop();
-            return Ok(None);
+            return self.exit();
         }
         self.serve_waiting(flushed);
         self.serve_surveys(now);
@@ -367,6 +370,12 @@ impl<D: Disk> Server<D> {
         self.rest.look(had_input, &self.replica, ended);
         self.wakes_at = self.deadline(ended);
         Ok(Some(self.net.prepare_wait(self.wakes_at, ended)))
+    }
+
+    fn exit(&mut self) -> Result<Option<Duration>, ServerError> {
+        self.replica.sync_for_exit().map_err(ServerError::Wal)?;
+        self.stop();
+        Ok(None)
     }
 
     /// How long the next wait may last.
@@ -385,7 +394,7 @@ impl<D: Disk> Server<D> {
             0 => self.next_tick,
             ticks => self.next_tick + self.config.tick() * ticks,
         };
-        let timer = due.map_or(tick, |due| due.min(tick));
+        let timer = due.into_iter().chain(self.sync_timer.due).fold(tick, Instant::min);
         if has_work { now } else { timer.max(now) }
     }
 

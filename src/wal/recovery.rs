@@ -289,18 +289,7 @@ fn resume<D: Disk>(
         damaged: verdict.damaged.clone(),
         failed: None,
     };
-    if hard_state != standing.hard_state {
-        wal.append_hard_state(hard_state);
-    }
-    if is_void {
-        wal.reset(base);
-    } else if wal.damaged.is_none() {
-        // The tail belongs to the next batch, so no other one may come first.
-        let held = wal.read_tail()?;
-        wal.append_entries(&held);
-        entries.extend(held);
-    }
-    wal.sync()?;
+    entries.extend(write_first_batch(&mut wal, hard_state, is_void.then_some(base))?);
     wal.fill_reserve()?;
     let recovered = Recovered {
         hard_state,
@@ -314,6 +303,27 @@ fn resume<D: Disk>(
         notes: verdict.notes,
     };
     Ok((wal, recovered))
+}
+
+/// Brings the log in line with the verdict, and moves the tail into it. The tail belongs to this very
+/// batch, so no other one may come first. Returns the entries of the tail.
+fn write_first_batch<D: Disk>(
+    wal: &mut Wal<D>,
+    hard_state: HardState,
+    new_base: Option<Position>,
+) -> Result<Vec<Entry>, WalError> {
+    if hard_state != wal.standing.hard_state {
+        wal.append_hard_state(hard_state);
+    }
+    let mut held = Vec::new();
+    if let Some(base) = new_base {
+        wal.reset(base);
+    } else if wal.damaged.is_none() {
+        held = wal.read_tail()?;
+        wal.append_entries(&held);
+    }
+    wal.sync()?;
+    Ok(held)
 }
 
 /// The part of a log after `base`, which the log contains or directly follows: what stays only on disk,

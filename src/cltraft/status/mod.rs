@@ -315,6 +315,9 @@ pub fn notes(reports: &[ServerReport]) -> Vec<String> {
     }
     notes.extend(level_held_back(&answered));
     for fields in &answered {
+        if fields.get("appendfsync_in_force") == "everysec" {
+            notes.push(line(&format!("{}: {}", fields.name(), fields.get("durability"))));
+        }
         let refused = fields.0.iter().filter(|(key, _)| key.starts_with(REFUSED));
         notes.extend(refused.map(|(_, what)| line(&format!("{}: {what}", fields.name()))));
     }

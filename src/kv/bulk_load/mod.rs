@@ -43,6 +43,8 @@ use following::{FollowState, FollowStep};
 const LOAD: u8 = Opcode::Load as u8;
 /// The highest revision that a load can have. Clients have signed numbers, and the log goes on after it.
 const LOADED_REVISION_MAX: Index = 1 << 62;
+/// More than the entries that a power cut can lose. Part of the log's format.
+pub(crate) const SKIPPED_REVISIONS: Index = 1_000_000;
 /// The most keys or leases of one entry.
 pub(crate) const LOADED_ITEMS_MAX: usize = 1024;
 
@@ -62,6 +64,7 @@ const FOLLOW: u8 = 8;
 const MISSING_RECORDS: u8 = 9;
 const BEGIN_EXCLUSIVE: u8 = 10;
 const ABORT: u8 = 11;
+const SKIP_REVISIONS: u8 = 12;
 const UNDO: u8 = 16;
 
 /// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
@@ -103,6 +106,9 @@ pub(crate) enum LoadStep<'a> {
     Raise {
         above: Index,
     },
+    /// Raises the revision by [`SKIPPED_REVISIONS`] and ends the history, because clients may have seen
+    /// entries that are lost. It belongs to no load, and needs feature level 11.
+    SkipRevisions,
     /// Begins a sequence of records: within this load, or on its own while no load is incomplete.
     Open,
     Records {
@@ -234,6 +240,7 @@ impl<'a> Load<'a> {
     /// The oldest version of the protocol whose nodes can apply this step.
     pub(super) fn level(command: &[u8]) -> FeatureLevel {
         match command.get(1 + size_of::<u64>()) {
+            Some(&SKIP_REVISIONS) => super::LEVEL_11,
             Some(BEGIN_EXCLUSIVE..) => LEVEL_10,
             Some(FOLLOW..) => LEVEL_9,
             Some(OPEN..) => COLLECTIONS_LEVEL,
@@ -267,6 +274,7 @@ impl<'a> Load<'a> {
                 put_u8(&mut out, RAISE);
                 put_u64(&mut out, *above);
             }
+            LoadStep::SkipRevisions => put_u8(&mut out, SKIP_REVISIONS),
             LoadStep::Abort => put_u8(&mut out, ABORT),
             LoadStep::Open => put_u8(&mut out, OPEN),
             LoadStep::Records { sequence, on_existing, records } => {
@@ -303,6 +311,7 @@ impl<'a> Load<'a> {
                 existing: ExistingKeys::read(&mut reader)?,
                 is_exclusive: kind == BEGIN_EXCLUSIVE,
             },
+            SKIP_REVISIONS => LoadStep::SkipRevisions,
             ABORT => LoadStep::Abort,
             LEASES => {
                 LoadStep::Leases(read_items(&mut reader, LOADED_ITEMS_MAX, LoadedLease::read)?)
@@ -482,6 +491,7 @@ impl Loads {
                 self.raise(index, *above);
                 return Outcome::Swapped(true);
             }
+            LoadStep::SkipRevisions => self.skip_revisions(index, has_other_writes),
             LoadStep::Open | LoadStep::Records { .. } | LoadStep::Close => {
                 self.has_other_writes = has_other_writes && self.is_incomplete();
                 return Outcome::Swapped(self.apply_records(load, index, store));
@@ -555,6 +565,12 @@ impl Loads {
             _ => {}
         }
         true
+    }
+
+    fn skip_revisions(&mut self, index: Index, has_other_writes: bool) {
+        self.has_other_writes = has_other_writes && self.is_incomplete();
+        let above = index + self.revision_offset + SKIPPED_REVISIONS;
+        self.raise(index, above.min(LOADED_REVISION_MAX));
     }
 
     /// The entry with this index gets a revision above `above`.

@@ -2,6 +2,7 @@
 
 pub(super) mod blobs;
 pub(super) mod command;
+pub(super) mod durability;
 pub(super) mod envelope;
 pub(super) mod kind;
 pub(super) mod level;

@@ -151,6 +151,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 LoadStep::Follow(_) => ("replicaof", "", None),
                 LoadStep::Finish { .. }
                 | LoadStep::Raise { .. }
+                | LoadStep::SkipRevisions
                 | LoadStep::Open
                 | LoadStep::Close => return None,
             }

@@ -7,6 +7,7 @@
 use super::Notifications;
 use super::commands::settings::Setting;
 use crate::kv::{EvictionPolicy, parse_integer};
+use crate::node::AppendFsync;
 use Meaning::{Constant, Flag, Live, NoEffect, Refused, Start};
 use log::LevelFilter;
 
@@ -54,6 +55,7 @@ const SWITCH: Meaning = Start(StartSetting::OneOf("yes no"));
 #[rustfmt::skip]
 const TABLE: &[(&str, Meaning)] = &[
     ("acllog-max-len", Live(|it| count(it).map(|max| Setting::DenialsMax(max as usize)))),
+    ("appendfsync", Live(|it| AppendFsync::parse(it).map(Setting::AppendFsync))),
     ("busy-reply-threshold lua-time-limit",
         Live(|it| count(it).map(|ms| Setting::ScriptTime(ms.min(SCRIPT_TIME_MS_MAX))))),
     ("latency-monitor-threshold", Live(|it| count(it).map(Setting::LatencyThreshold))),
@@ -109,7 +111,6 @@ const TABLE: &[(&str, Meaning)] = &[
     ("socket-mark-id", Refused { unless: "0", why: "sockets have no marks for a firewall" }),
     ("rdma-port", Refused { unless: "0", why: "there is no RDMA" }),
 
-    ("appendfsync", Constant("always")),
     ("appendonly", Constant("yes")),
     ("save", Constant("")),
     ("hash-max-listpack-entries set-max-listpack-entries", Constant("128")),
@@ -228,10 +229,6 @@ impl Meaning {
 fn check_constant(name: &str, value: &str) -> Result<(), String> {
     match name {
         "appendonly" => switch(value).map(drop),
-        "appendfsync" if ["everysec", "no"].iter().any(|it| value.eq_ignore_ascii_case(it)) => {
-            Ok(())
-        }
-        "appendfsync" => Err("argument must be 'always', 'everysec' or 'no'".to_owned()),
         // Without a shell, the quotes of `--save ""` reach the program.
         "save" if matches!(value, "\"\"" | "''") => Ok(()),
         _ => value.split_whitespace().try_for_each(|number| memory_value(number).map(drop)),

@@ -216,6 +216,10 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     let machine = view.node.machine();
     out.gauge("raftkv_log_bytes", "Size of the log on disk.", storage.log_bytes);
     out.gauge("raftkv_log_segments", "Files of the log.", storage.segments);
+    let help = "Whether writes are acknowledged before their sync, as with appendfsync everysec.";
+    out.gauge("raftkv_commits_from_memory", help, u8::from(view.node.commits_from_memory()));
+    let help = "Whether the process before this one may have lost unsynced writes.";
+    out.gauge("raftkv_unclean_start", help, u8::from(view.node.may_have_lost_writes()));
     out.gauge("raftkv_snapshots", "Snapshots on disk.", storage.snapshots);
     let newest = storage.newest_snapshot;
     let index = newest.map_or(0, |file| file.position.index);

@@ -49,6 +49,7 @@ impl View<'_> {
         let text = match (name, meaning) {
             (_, Meaning::Constant(value)) => value,
             ("acl-pubsub-default", _) => shown.unwrap_or("resetchannels"),
+            ("appendfsync", _) => redis.node_settings.appendfsync.name(),
             ("cluster-enabled", _) => switch(redis.is_cluster_at(self.port)),
             ("daemonize", _) => shown.unwrap_or("no"),
             ("latency-tracking", _) => switch(stats.tracks_latency),

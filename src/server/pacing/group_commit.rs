@@ -100,6 +100,12 @@ impl GroupCommit {
         Waits { sending: self.gathers(raft, reads, now), own_disk: self.lags(raft, now) }
     }
 
+    /// In place of `wanted`, while entries have no sync and no message to share.
+    pub fn wait_for_nothing(&mut self) -> Waits {
+        self.deadline = None;
+        Waits::default()
+    }
+
     fn gathers(&mut self, raft: &Raft, reads: u64, now: Instant) -> bool {
         let (last, commit) = (raft.log().last().index, raft.commit_index());
         let new = last.saturating_sub(self.sent);

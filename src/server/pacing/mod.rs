@@ -39,6 +39,9 @@ impl Pacing {
         self.writes.received(node.raft(), arrived);
         node.overlap_read_rounds(self.reads.overlaps(now));
         node.gather_reads(self.reads.gathers(node.read_rounds(), now));
+        if node.commits_from_memory() {
+            return self.writes.wait_for_nothing();
+        }
         let mut wanted = self.writes.wanted(node.raft(), node.tally().reads, now);
         // No entry can join the group while a script waits for it.
         wanted.sending &= !node.defers_writes();

@@ -90,6 +90,28 @@ fn twenty_moments_of_a_mixed_load_with_failovers_are_restored_after_all_disks_ar
 }
 
 #[test]
+fn an_archive_follows_a_node_that_commits_from_memory_across_a_kill() {
+    let (mut cluster, mut client) = single_node(&["--appendfsync", "everysec"]);
+    let archive = Archive::beside(&cluster);
+    let _archiver = archive.follow(&cluster, &[]);
+    archive.await_complete(&cluster);
+    client.expect(&[("RPUSH list a", ":1"), ("SET a 1", "+OK")]);
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[("RPUSH list b", ":2"), ("INCR a", ":2")]);
+    // The index of a digest is a revision, and those have jumped.
+    await_condition("the archive has every write", || {
+        let last = format!("\"last_index\":{},", cluster.info(0).unwrap()["raft_last_applied"]);
+        archive.run(&cluster, "check", &["--output", "json"]).1.contains(&last)
+    });
+    assert_eq!(metrics(&cluster, 0)["raftkv_archive_gaps_total"], 0.0);
+    let (other, mut restored) = single_node(&[]);
+    archive.succeeds(&other, "restore", &[]);
+    restored.expect(&[("LRANGE list 0 -1", "[a b]"), ("GET a", "2")]);
+}
+
+#[test]
 fn a_part_of_an_earlier_time_is_restored_beside_newer_keys() {
     let (cluster, mut client) = single_node(&[]);
     let archive = Archive::beside(&cluster);

@@ -79,6 +79,30 @@ fn a_file_with_includes_and_quotes_is_obeyed_and_the_log_names_the_rest_once() {
 }
 
 #[test]
+fn a_redis_syncs_once_a_second_unless_told_otherwise_and_a_kill_loses_nothing() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let settings = [
+        ("--appendonly yes", "everysec"),
+        ("--appendfsync always --appendonly no", "always"),
+        ("--appendfsync no", "everysec"),
+        ("--appendonly no", "everysec"),
+    ];
+    for (round, (flags, in_force)) in settings.into_iter().enumerate() {
+        start(&mut cluster, &Vec::from_iter(flags.split(' ')));
+        let mut client = client(&cluster);
+        for count in 1..=50 {
+            assert_eq!(client.ask("INCR n"), format!(":{}", 50 * round + count));
+        }
+        assert_eq!(cluster.info(0).unwrap()["appendfsync_in_force"], in_force);
+        let mut status = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        let (code, out, errors) = run(status.args(["--servers", &cluster.address(0), "status"]));
+        let is_noted = (out + &errors).contains("synced once a second");
+        assert_eq!((code, is_noted), (Some(0), in_force == "everysec"));
+        cluster.kill(0);
+    }
+}
+
+#[test]
 fn what_cannot_be_obeyed_ends_the_start_with_its_place_and_without_secrets() {
     let cluster = Cluster::stopped(1, &[]);
     for (text, part) in [

@@ -37,6 +37,8 @@ pub struct Node {
     wakes_at: Cell<Micros>,
     pub paused_until: Cell<Micros>,
     pub turns: Cell<u64>,
+    /// After its last turn, a power cut could have lost committed entries.
+    pub has_unsynced: Cell<bool>,
 }
 
 pub struct Cluster {
@@ -64,6 +66,7 @@ impl Cluster {
             wakes_at: Cell::new(0),
             paused_until: Cell::new(0),
             turns: Cell::new(0),
+            has_unsynced: Cell::new(false),
         };
         let (excuses, journal, now, clients_wake_at) = Default::default();
         let nodes = (0..size).map(node).collect();
@@ -177,6 +180,8 @@ impl Cluster {
             self.now()..node.machine.now(),
         );
         self.journal.borrow().check_state(number, server.node().machine());
+        let durable_index = server.node().raft().log().durable_index();
+        node.has_unsynced.set(server.node().synced_index() < durable_index);
         drop(process);
         match turned {
             // The kernel counts the timeout of a poll in milliseconds.

@@ -32,6 +32,7 @@ pub struct Journal {
     uncommitted: BTreeMap<(Index, Term), Entry>,
     /// The digest of `state` after each entry.
     digests: BTreeMap<Index, u64>,
+    committed: Vec<Entry>,
 }
 
 pub fn tag(number: usize) -> String {
@@ -54,6 +55,16 @@ impl Journal {
                 *digest,
                 "raft-{node} differs from the log at entry {index}"
             );
+        }
+    }
+
+    /// A single node has lost the entries after this one. Only the state and its digests follow that.
+    pub fn lose_after(&mut self, index: Index) {
+        self.committed.retain(|entry| entry.index <= index);
+        self.digests.retain(|at, _| *at <= index);
+        self.state = Machine::default();
+        for entry in &self.committed {
+            self.state.apply(entry).expect("it was applied before");
         }
     }
 
@@ -101,6 +112,7 @@ impl Journal {
                 self.note_effect(command, executed.outcome);
             }
             self.digests.insert(index, self.state.digest());
+            self.committed.push(entry.clone());
             let leases = self.state.store().leases();
             self.leases.extend(leases.iter().map(|(id, _)| (id, None)));
             for (_, ended) in self.leases.iter_mut().filter(|(id, _)| leases.get(**id).is_none()) {

@@ -16,6 +16,8 @@
 //!   password.
 //! - Older releases, levels below 8, and a level that is lowered while clients work.
 //! - An initial member that leaves or moves, standing learners, and a lost majority of the disks.
+//! - A power cut that loses acknowledged writes under `appendfsync everysec`, and a single node that
+//!   grows. `everysec.rs` has random runs for these.
 //! - Damaged files, clocks that drift, and a cut between a client and its node.
 //! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident
 //!   memory is a constant of each node.
@@ -36,6 +38,7 @@ mod client;
 mod cluster;
 mod departures;
 mod etcd;
+mod everysec;
 mod excuses;
 mod expiry;
 mod grpc;
@@ -154,7 +157,7 @@ impl Run {
             }
             _ => {}
         }
-        let plan = Plan::draw(&swarm);
+        let plan = Plan::draw(&swarm, seed);
         cluster.tell(|| format!("{plan:?}, latency {:?}, {:?}", swarm.latency, swarm.strikes));
         let excuses = cluster.excuses.get_mut();
         excuses.request_timeout = plan.request_timeout;

@@ -202,12 +202,23 @@ async fn end_process(run: &Run, strike: Strike, node: usize) {
     let cluster = &run.cluster;
     let failure = match strike {
         Strike::Kill => return cluster.kill(node),
-        Strike::PowerCut => return cluster.cut_power(node),
+        Strike::PowerCut => return cut_power_without_loss(run, node),
         Strike::Stop => return cluster.stop(node).await,
         Strike::CrashAtDisk => Failure::Crash,
         _ => [Failure::Write, Failure::Sync][fastrand::usize(..2)],
     };
     cluster.nodes[node].machine.disk.borrow().arm(failure, fastrand::u32(..4));
     cluster.await_condition("a crash", async || !cluster.is_running(node) || run.is_healed()).await;
-    if fastrand::bool() { cluster.cut_power(node) } else { cluster.kill(node) }
+    if fastrand::bool() { cut_power_without_loss(run, node) } else { cluster.kill(node) }
+}
+
+/// The oracle allows no loss, so a single node that has committed from memory is only killed.
+fn cut_power_without_loss(run: &Run, node: usize) {
+    let cluster = &run.cluster;
+    if cluster.initial_members == 1 && cluster.nodes[node].has_unsynced.get() {
+        run.count("a node with unsynced writes is killed");
+        cluster.kill(node);
+    } else {
+        cluster.cut_power(node);
+    }
 }

@@ -41,6 +41,8 @@ pub struct Plan {
     pub request_timeout: Micros,
     snapshot_log_bytes: &'static str,
     leader_priority: &'static str,
+    /// One bit for each node: whether it has `appendfsync everysec`.
+    everysec: u8,
 }
 
 pub fn any<T: Copy>(choices: &[T]) -> T {
@@ -48,7 +50,7 @@ pub fn any<T: Copy>(choices: &[T]) -> T {
 }
 
 impl Plan {
-    pub fn draw(swarm: &Swarm) -> Plan {
+    pub fn draw(swarm: &Swarm, seed: u64) -> Plan {
         let password = any(&[Password::ByFlag, Password::ByCommand, Password::Midway]);
         let memory = any(&[Memory::Unequal, Memory::FullStore, Memory::Eviction]);
         Plan {
@@ -62,6 +64,7 @@ impl Plan {
             request_timeout: any(&[SECOND, 5 * SECOND]),
             snapshot_log_bytes: any(&["16KiB", "1MiB"]),
             leader_priority: any(&["1", "1", "raft-0=0", "raft-1=3,raft-2=2"]),
+            everysec: fastrand::Rng::with_seed(!seed).u8(..),
         }
     }
 
@@ -82,6 +85,7 @@ impl Plan {
             ["--lease-reads", if swarm.lease_reads { leases } else { "off" }],
             ["--leader-priority", self.leader_priority],
             ["--snapshot-log-bytes", self.snapshot_log_bytes],
+            ["--appendfsync", if self.everysec >> node & 1 == 1 { "everysec" } else { "always" }],
             ["--request-timeout", &timeout],
             ["--notify-keyspace-events", if self.has_notifications { "KEA" } else { "Ex" }],
             ["--memory-limit", if self.is_small(node) { "96MiB" } else { "1GiB" }],

@@ -50,7 +50,8 @@ const ROWS: &[Row] = &[
     command("waitaof", exactly(3), Anywhere, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",
             "whether this node has synced this connection's writes, and how many others have")
-        .differs("It waits only for this node's disk. The second number is the rest of a majority."),
+        .differs("It waits only for this node's disk, which it syncs at once. The second number is the \
+            rest of a majority."),
     command("shutdown", at_least(0), TopLevel, "@admin @slow @dangerous", &[], shutdown)
         .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
         .differs("The options change nothing, because the log has every write. It cannot be aborted."),
@@ -216,9 +217,9 @@ fn bgrewriteaof(args: &mut Args<'_>) -> Parsed {
 }
 
 /// The reply to `WAITAOF` in a transaction or a script, whose own reply comes after the commit.
-pub(crate) fn put_synced(out: &mut Vec<u8>, replicas: u32) {
+pub(crate) fn put_synced(out: &mut Vec<u8>, commits_are_synced: bool, replicas: u32) {
     put_array(out, 2);
-    put_integer(out, 1);
+    put_integer(out, commits_are_synced.into());
     put_integer(out, replicas.into());
 }
 

@@ -61,6 +61,7 @@ pub(crate) enum Setting {
     Percentiles(Vec<f64>),
     LogLevel(log::LevelFilter),
     ProtectedMode(bool),
+    AppendFsync(crate::node::AppendFsync),
     LfuLogFactor(u64),
     /// In minutes; 0: frequencies never fall.
     LfuDecayTime(u64),
@@ -99,6 +100,7 @@ impl Setting {
             | Setting::Percentiles(_)
             | Setting::LogLevel(_)
             | Setting::ProtectedMode(_)
+            | Setting::AppendFsync(_)
             | Setting::LfuLogFactor(_)
             | Setting::LfuDecayTime(_)
             | Setting::AlreadySo

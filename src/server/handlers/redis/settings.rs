@@ -8,7 +8,7 @@ use crate::config::{Config, Tuning};
 use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, Override, Request, SettingChange, Settings};
 use crate::node::{
-    CacheSettings, Configured, Feature, LfuSettings, Node, RequestKind, store_share,
+    AppendFsync, CacheSettings, Configured, Feature, LfuSettings, Node, RequestKind, store_share,
 };
 use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::message::SharedSetting;
@@ -40,6 +40,7 @@ const REDIS_DEFAULTS: [(&str, &str); 6] = [
 #[derive(Default)]
 pub(crate) struct NodeSettings {
     pub is_protected: bool,
+    pub appendfsync: AppendFsync,
     pub lfu: LfuSettings,
     /// The values that `CONFIG GET` only repeats.
     pub shown: Vec<(&'static str, String)>,
@@ -78,6 +79,9 @@ impl Handlers {
             }
         }
         let mut settings = Vec::new();
+        if tuning.has_redis_defaults {
+            settings.push(Setting::AppendFsync(AppendFsync::EverySecond));
+        }
         for (name, value) in given {
             warn_if_partly_obeyed(name, value);
             let Some((name, meaning)) = known_settings::find(name.as_bytes()) else { continue };
@@ -235,6 +239,7 @@ impl RedisState {
             match setting.clone() {
                 Setting::LogLevel(level) => log::set_max_level(level),
                 Setting::ProtectedMode(is_on) => own.is_protected = is_on,
+                Setting::AppendFsync(setting) => own.appendfsync = setting,
                 Setting::LfuLogFactor(factor) => own.lfu.log_factor = factor,
                 Setting::LfuDecayTime(minutes) => own.lfu.decay_minutes = minutes,
                 Setting::WithoutEffect { name, shown } => own.note_without_effect(name, shown),

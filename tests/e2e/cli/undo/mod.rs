@@ -66,3 +66,16 @@ fn listed_undo(cluster: &Cluster, text: &str) -> String {
     let offered = row.split("  ").find_map(|cell| cell.trim().strip_prefix("cltraft ")).expect(row);
     offered.replace('\'', "")
 }
+
+#[test]
+fn a_flush_is_undone_at_a_node_that_commits_from_memory_and_was_killed() {
+    let (mut cluster, mut client) = single_node(&["--appendfsync", "everysec"]);
+    send(&mut client, ["SET a 1", "RPUSH list x", "FLUSHALL", "SET b 2"]);
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    send(&mut client, ["SET c 3"]);
+    exits(0, &cluster, &format!("{} --yes", listed_undo(&cluster, "FLUSHALL")));
+    client.expect(&[("MGET a b c", "[1 2 3]"), ("LRANGE list 0 -1", "[x]")]);
+}

@@ -6,6 +6,7 @@ mod blocking;
 mod clocks;
 mod deliveries;
 mod denials;
+mod everysec;
 mod expiry;
 mod held_pops;
 mod leases;

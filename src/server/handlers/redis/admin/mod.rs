@@ -55,10 +55,11 @@ impl RedisHandler {
                 let at_s = state.saves.last_at_s();
                 context.say_number(self, at_s as i64)
             }
-            // The reply to a transaction comes when its writes are on disk.
+            // The reply to a transaction comes when its writes are committed.
             Admin::WaitForDisk { .. } if self.aside.is_some() => {
                 let replicas = sure_replicas(context.node);
-                context.say(self, |out, _| put_synced(out, replicas))
+                let is_synced = !context.node.commits_from_memory();
+                context.say(self, |out, _| put_synced(out, is_synced, replicas))
             }
             Admin::WaitForDisk { timeout } => self.wait_for_disk(context, timeout),
             // As in Redis, the only reply is the end of the connection.

@@ -138,7 +138,7 @@ impl Awaited {
 
 fn log_reply(node: &Node, index: Index, until: Option<Instant>, now: Instant) -> Option<Vec<u8>> {
     // Until an entry is applied, the disk may have another one in its place.
-    let is_synced = index <= node.raft().log().durable_index().min(node.machine().applied());
+    let is_synced = index <= node.synced_index().min(node.machine().applied());
     (is_synced || until.is_some_and(|until| until <= now)).then(|| {
         let mut reply = Vec::new();
         put_array(&mut reply, 2);
@@ -159,11 +159,16 @@ impl RedisHandler {
         context: &mut Context<'_>,
         timeout: Option<Duration>,
     ) -> Step {
-        let index = self.written.max(self.written_earlier);
+        // A sync takes all that is held, also the pops and scripts that others have run for this client.
+        let held = if context.node.has_unsynced() { context.node.machine().applied() } else { 0 };
+        let index = self.written.max(self.written_earlier).max(held);
         let until = timeout.map(|timeout| context.now + timeout);
         match log_reply(context.node, index, until, context.now) {
             Some(reply) => context.said(self, reply),
-            None => self.wait_for(context, Awaited::Log { index, until }),
+            None => {
+                context.node.want_sync();
+                self.wait_for(context, Awaited::Log { index, until })
+            }
         }
     }
 

@@ -116,6 +116,10 @@ impl CallHost for NodeHost<'_> {
         Some(self.node.machine().functions())
     }
 
+    fn syncs_commits(&self) -> bool {
+        !self.node.commits_from_memory()
+    }
+
     fn sure_replicas(&self) -> u32 {
         sure_replicas(self.node)
     }

@@ -1,0 +1,293 @@
+//! `appendfsync everysec`: when entries may commit before they are synced, and what follows a loss.
+//!
+//! Only the sole member of a cluster commits from memory. Nobody can contradict its log, so to lose the
+//! end of that log is the same as to have crashed earlier. That holds while no other node, snapshot or
+//! archive learns of an unsynced entry:
+//!
+//! - A turn that adds a member, or sends any message of Raft's, syncs first.
+//! - A snapshot begins, and the log is read for an archive, only after a sync.
+//! - An unsynced entry stays in memory, because the log on disk lacks it.
+//!
+//! Raft takes a held entry for a durable one. [`Node::synced_index`] says what outlasts a power cut.
+//!
+//! Clients may have seen the revisions of lost entries. So a node that may have lost some is *unsure*,
+//! and begins its term with an entry that skips them. It holds nothing until that entry is synced.
+
+use super::snapshot::log_in_memory_bytes;
+use super::{Feature, Node};
+use crate::kv::{LEVEL_11, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
+use crate::raft::{Entry, Index, Payload, Ready};
+
+/// The most bytes of unsynced entries. It bounds the time of one sync, and what a start has to skip.
+const UNSYNCED_BYTES_MAX: usize = 4 << 20;
+const _: () = assert!(UNSYNCED_BYTES_MAX / Entry::OVERHEAD_BYTES < SKIPPED_REVISIONS as usize);
+
+/// The values of Redis's setting.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum AppendFsync {
+    #[default]
+    Always,
+    EverySecond,
+    /// It has the effect of `EverySecond`.
+    No,
+}
+
+impl AppendFsync {
+    pub fn name(self) -> &'static str {
+        match self {
+            AppendFsync::Always => "always",
+            AppendFsync::EverySecond => "everysec",
+            AppendFsync::No => "no",
+        }
+    }
+
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let all = [AppendFsync::Always, AppendFsync::EverySecond, AppendFsync::No];
+        let found = all.into_iter().find(|it| text.eq_ignore_ascii_case(it.name()));
+        found.ok_or_else(|| "argument must be 'always', 'everysec' or 'no'".to_owned())
+    }
+}
+
+/// When this node syncs the writes of Redis's clients, and why.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SyncPolicy {
+    EverySecond,
+    #[default]
+    Always,
+    AlwaysInCluster,
+    AlwaysAtOlderLevel,
+    AlwaysOnFullDisk,
+}
+
+impl SyncPolicy {
+    /// The value of `appendfsync` that is in force.
+    pub fn name(self) -> &'static str {
+        if self == SyncPolicy::EverySecond { "everysec" } else { "always" }
+    }
+
+    /// The promise, for people.
+    pub fn promise(self) -> &'static str {
+        match self {
+            SyncPolicy::EverySecond => {
+                "writes are synced once a second (appendfsync everysec): a killed process loses none, \
+                 and a power cut those of about the last second"
+            }
+            SyncPolicy::Always => "every write is synced before it is acknowledged",
+            SyncPolicy::AlwaysInCluster => {
+                "every write is synced before it is acknowledged, because only a single node obeys \
+                 appendfsync"
+            }
+            SyncPolicy::AlwaysAtOlderLevel => {
+                "every write is synced before it is acknowledged, because appendfsync needs feature \
+                 level 11"
+            }
+            SyncPolicy::AlwaysOnFullDisk => {
+                "every write is synced before it is acknowledged, because the disk is nearly full"
+            }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Syncing {
+    setting: AppendFsync,
+    unsynced: Option<Unsynced>,
+    /// `None`: the start has lost nothing.
+    skip: Option<Skip>,
+}
+
+/// The entries that are held, and not synced.
+#[derive(Debug)]
+struct Unsynced {
+    first: Index,
+    bytes: usize,
+    /// Somebody waits for their sync.
+    is_awaited: bool,
+}
+
+/// The entry that skips the revisions which may be lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Skip {
+    Owed,
+    Proposed(Index),
+}
+
+impl Node {
+    #[inline]
+    pub(crate) fn set_appendfsync(&mut self, setting: AppendFsync) {
+        self.syncing.setting = setting;
+    }
+
+    #[inline]
+    pub(crate) fn sync_policy(&self) -> SyncPolicy {
+        if self.syncing.setting == AppendFsync::Always {
+            SyncPolicy::Always
+        } else if !self.is_sole_member() {
+            SyncPolicy::AlwaysInCluster
+        } else if !self.has(Feature::MemoryCommits) {
+            SyncPolicy::AlwaysAtOlderLevel
+        } else if self.capacity.is_disk_low() {
+            SyncPolicy::AlwaysOnFullDisk
+        } else {
+            SyncPolicy::EverySecond
+        }
+    }
+
+    #[inline]
+    pub(crate) fn commits_from_memory(&self) -> bool {
+        self.sync_policy() == SyncPolicy::EverySecond
+    }
+
+    fn is_sole_member(&self) -> bool {
+        self.raft.membership().members.keys().eq([&self.raft.id()])
+    }
+
+    /// The newest entry that outlasts a power cut of this node.
+    #[inline]
+    pub fn synced_index(&self) -> Index {
+        let durable = self.raft.log().durable_index();
+        self.syncing.unsynced.as_ref().map_or(durable, |unsynced| unsynced.first - 1)
+    }
+
+    #[inline]
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.syncing.unsynced.is_some()
+    }
+
+    /// The next flush syncs what is held.
+    pub(crate) fn want_sync(&mut self) {
+        if let Some(unsynced) = &mut self.syncing.unsynced {
+            unsynced.is_awaited = true;
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_sync_awaited(&self) -> bool {
+        self.syncing.unsynced.as_ref().is_some_and(|unsynced| unsynced.is_awaited)
+    }
+
+    /// Entries and the commit index must not reach another node while this one could forget them.
+    #[inline]
+    pub(super) fn defer_early_messages(&self, ready: &mut Ready) {
+        if self.has_unsynced() || self.commits_from_memory() {
+            ready.messages.append(&mut ready.early);
+        }
+    }
+
+    /// Whether this turn, whose entries have so many `bytes`, may end without a sync.
+    #[inline]
+    pub(crate) fn may_hold(&self, ready: &Ready, bytes: usize) -> bool {
+        if !self.commits_from_memory() {
+            return false;
+        }
+        let in_memory_bytes = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
+        let held_bytes = self.syncing.unsynced.as_ref().map_or(0, |unsynced| unsynced.bytes);
+        self.raft.is_leader()
+            && self.is_sure()
+            && !self.is_sync_awaited()
+            && !self.has_log_reads()
+            && ready.messages.is_empty()
+            && held_bytes + bytes <= UNSYNCED_BYTES_MAX.min(in_memory_bytes)
+            && !ready.entries.iter().any(|entry| needs_disk(&entry.payload))
+    }
+
+    /// The turn has ended without a sync.
+    #[inline]
+    pub(crate) fn note_held(&mut self, ready: &Ready, bytes: usize) {
+        if let Some(entry) = ready.entries.first() {
+            let none = Unsynced { first: entry.index, bytes: 0, is_awaited: false };
+            self.syncing.unsynced.get_or_insert(none).bytes += bytes;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn note_synced(&mut self) {
+        self.syncing.unsynced = None;
+    }
+
+    /// `has_tail`: the last process has ended while it was allowed to hold entries.
+    #[cold]
+    pub(crate) fn note_start(&mut self, has_tail: bool) {
+        // The entry that has ended these conditions was synced, with all before it.
+        if has_tail && self.is_sole_member() && self.has(Feature::MemoryCommits) {
+            self.syncing.skip = Some(Skip::Owed);
+        }
+    }
+
+    /// Whether acknowledged writes may have been lost before this process started.
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.syncing.skip.is_some()
+    }
+
+    /// Whether the log on disk accounts for every loss, so that the next start need not know of one.
+    #[inline]
+    pub(crate) fn is_sure(&self) -> bool {
+        match self.syncing.skip {
+            None => true,
+            Some(Skip::Owed) => false,
+            Some(Skip::Proposed(index)) => index <= self.synced_index(),
+        }
+    }
+
+    /// This node has just been elected, and has proposed nothing yet.
+    pub(super) fn skip_lost_revisions(&mut self) {
+        if self.syncing.skip == Some(Skip::Owed) {
+            let command = Load { id: 1, step: LoadStep::SkipRevisions }.to_bytes();
+            let proposed = self.raft.propose(Payload::Command(command.into()));
+            let index = proposed.expect("a new leader takes its first entry").index;
+            self.newer.proposed(index, LEVEL_11);
+            self.syncing.skip = Some(Skip::Proposed(index));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{LOG_TERM, Routing, testing};
+    use super::*;
+    use crate::kv::{BackupRequest, Command, Machine, Request, WriteOp};
+    use crate::raft::{MembershipChange, RaftConfig, Restored, Waits};
+
+    /// A single node that holds its last entry.
+    fn holding() -> Node {
+        let mut config = testing::config(RaftConfig::new(1, [], 1));
+        config.initial = [(0, config.name.clone())].into();
+        let mut node = Node::new(config, Restored::default(), Machine::default());
+        for _ in 0..300 {
+            node.tick();
+            testing::turn(&mut node);
+        }
+        node.set_appendfsync(AppendFsync::EverySecond);
+        let put = Command::Write { request: None, op: WriteOp::Put { key: b"a", value: b"1" } };
+        node.request(1, Request::Write { command: put.to_bytes().into() }, Routing::Redirect);
+        let (ready, _) = node.begin_flush(Waits::default());
+        assert!(node.may_hold(&ready, 100) && !node.may_hold(&ready, UNSYNCED_BYTES_MAX + 1));
+        node.note_held(&ready, 100);
+        node.note_persisted(ready);
+        assert_eq!(node.end_flush().unwrap().answers.len(), 1);
+        node
+    }
+
+    #[test]
+    fn an_archiver_gets_no_entry_before_its_sync() {
+        let mut node = holding();
+        let piece =
+            BackupRequest::Piece { index: node.machine.applied(), term: LOG_TERM, offset: 0 };
+        node.request(2, Request::Backup(piece), Routing::Redirect);
+        let (ready, _) = node.begin_flush(Waits::default());
+        assert!(node.answers.is_empty() && node.take_backup_reads().is_empty());
+        assert!(!node.may_hold(&ready, 0));
+        node.note_synced();
+        assert_eq!(node.take_backup_reads().len(), 1);
+    }
+
+    #[test]
+    fn a_new_member_hears_nothing_before_the_sync() {
+        let mut node = holding();
+        let (name, address) = ("raft-2".to_owned(), "host:2".to_owned());
+        let change = MembershipChange::AddLearner { id: 2, name, address, replaces: None };
+        node.raft.propose_change(&change).unwrap();
+        let (ready, early) = node.begin_flush(Waits::default());
+        assert!(early.is_empty() && !ready.messages.is_empty() && !node.may_hold(&ready, 0));
+    }
+}

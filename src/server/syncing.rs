@@ -1,0 +1,66 @@
+//! The clock of `appendfsync everysec`, and the log lines that say which promise holds.
+//! `node/syncing.rs` has the rules.
+
+use super::Server;
+use crate::node::{AppendFsync, SyncPolicy};
+use crate::wal::Disk;
+use log::{info, warn};
+use std::time::{Duration, Instant};
+
+/// How long the oldest unsynced entry waits. Ticks would not do, because long turns miss some.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct SyncTimer {
+    /// `None`: everything is synced.
+    pub due: Option<Instant>,
+    logged: SyncPolicy,
+}
+
+impl<D: Disk> Server<D> {
+    /// Call this once, when the node has its settings.
+    #[cold]
+    pub(super) fn begin_syncing(&mut self) {
+        let node = self.replica.inputs();
+        node.set_appendfsync(self.handlers.redis.node_settings.appendfsync);
+        if node.may_have_lost_writes() {
+            warn!(
+                "the last process did not stop cleanly. If only the process has ended, no write is \
+                 lost. If its machine or its volume has failed, the writes of about the last second \
+                 may be. Revisions jump ahead, so that none repeats"
+            );
+        }
+    }
+
+    /// Call this before a flush. Returns whether entries wait for a sync.
+    #[inline]
+    pub(super) fn plan_sync(&mut self, now: Instant) -> bool {
+        let node = self.replica.inputs();
+        // The stronger promise covers the writes of this turn already, and the weaker one does not.
+        if self.handlers.redis.node_settings.appendfsync == AppendFsync::Always {
+            node.set_appendfsync(AppendFsync::Always);
+        }
+        if self.sync_timer.due.take_if(|due| *due <= now).is_some() {
+            node.want_sync();
+        }
+        node.has_unsynced()
+    }
+
+    /// Call this after the flush that has begun at this time.
+    #[inline]
+    pub(super) fn follow_sync(&mut self, had_unsynced: bool, begun: Instant, now: Instant) {
+        let (node, timer) = (self.replica.inputs(), &mut self.sync_timer);
+        node.set_appendfsync(self.handlers.redis.node_settings.appendfsync);
+        if node.sync_policy() != timer.logged && node.has_caught_up_once() {
+            timer.logged = node.sync_policy();
+            info!("{}", timer.logged.promise());
+        }
+        if node.has_unsynced() {
+            timer.due.get_or_insert(begun + SYNC_DELAY);
+        } else if had_unsynced {
+            timer.due = None;
+            // Clients in `WAITAOF` need not wait for the next tick.
+            self.serve_operators(now);
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The formats of feature level 11, as they were first written: the tail of a killed node, and the entry
+//! that skips revisions.
+
+use super::packed::{pack, unpack};
+use crate::support::processes::{Cluster, STEADY};
+use crate::support::resp::Resp;
+
+const FIXTURE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-11/killed");
+
+fn started(cluster: &mut Cluster) -> Resp {
+    cluster.start_node(0);
+    cluster.await_leader();
+    Resp::connect(cluster, 0)
+}
+
+/// How often the revisions had jumped when the key was last written.
+fn jumps_before(client: &mut Resp, key: &str) -> u64 {
+    let stat = client.ask(&format!("STAT {key}"));
+    let digits = stat.split_once("mod_revision :").expect("a revision").1.split([' ', ']']).next();
+    digits.and_then(|it| it.parse::<u64>().ok()).expect("a number") / 1_000_000
+}
+
+#[test]
+fn a_node_that_syncs_every_write_takes_over_the_tail_of_a_killed_one() {
+    let mut cluster = Cluster::stopped(1, &STEADY);
+    unpack(FIXTURE.as_ref(), &cluster.data_dir(0));
+    let mut client = started(&mut cluster);
+    client.expect(&[("MGET first second", "[1 2]"), ("LRANGE list 0 -1", "[a b]")]);
+    client.expect(&[("SET third 3", "+OK")]);
+    assert_eq!(["first", "second", "third"].map(|key| jumps_before(&mut client, key)), [0, 1, 2]);
+    assert!(!cluster.data_dir(0).join("wal-tail").exists());
+}
+
+/// What was stored never changes, so this leaves an existing fixture alone.
+#[test]
+#[ignore = "writes the fixture of level 11"]
+fn written_anew() {
+    let fixture = std::path::Path::new(FIXTURE);
+    std::fs::create_dir(fixture.parent().expect("a directory")).expect("there is none yet");
+    let mut cluster = Cluster::stopped(1, &[&STEADY[..], &["--appendfsync", "everysec"]].concat());
+    for lines in [["SET first 1", "RPUSH list a"], ["SET second 2", "RPUSH list b"]] {
+        let mut client = started(&mut cluster);
+        lines.into_iter().for_each(|line| drop(client.ask(line)));
+        let info = cluster.info(0).expect("it runs");
+        cluster.kill(0);
+        assert_ne!(info["raft_log_synced_index"], info["raft_last_log_index"]);
+    }
+    pack(&cluster.data_dir(0), fixture);
+}

@@ -1,0 +1,174 @@
+//! `appendfsync everysec`: what a node syncs, when, and what it says about that.
+
+use crate::support::processes::http::{etcd_call, etcd_request, metrics};
+use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+const EVERYSEC: [&str; 2] = ["--appendfsync", "everysec"];
+
+fn started(size: usize) -> (Cluster, Resp) {
+    let cluster = Cluster::start(size, &EVERYSEC);
+    let client = Resp::connect(&cluster, cluster.await_voters(&Vec::from_iter(0..size)));
+    (cluster, client)
+}
+
+fn restarted(cluster: &mut Cluster) -> Resp {
+    cluster.start_node(0);
+    cluster.await_leader();
+    Resp::connect(cluster, 0)
+}
+
+fn field(cluster: &Cluster, name: &str) -> String {
+    cluster.info(0).unwrap()[name].clone()
+}
+
+fn is_synced(cluster: &Cluster) -> bool {
+    let info = cluster.info(0).unwrap();
+    info["raft_log_synced_index"] == info["raft_last_log_index"]
+}
+
+fn syncs(cluster: &Cluster) -> f64 {
+    metrics(cluster, 0)["etcd_disk_wal_fsync_duration_seconds_count"]
+}
+
+#[test]
+fn the_work_of_a_queue_costs_one_sync_a_second() {
+    let (cluster, mut client) = started(1);
+    let mut worker = Resp::connect(&cluster, 0);
+    client.expect(&[("QUEUES PROTECT delivered:jobs", ":1")]);
+    let (before, began) = (syncs(&cluster), unix_time());
+    while unix_time() - began < Duration::from_secs(5) {
+        worker.send(&["BRPOP", "jobs", "0"]);
+        client.pipeline(&["MULTI", "HSET job a b", "LPUSH jobs 1", "EXEC", "PUBLISH news 1"]);
+        assert_eq!(worker.hear(), "[jobs 1]");
+        worker.expect(&[("EVAL return(redis.call('del','job')) 0", ":1"), ("SET t 1 PX 1", "+OK")]);
+        sleep(Duration::from_millis(100));
+    }
+    assert!((4.0..=5.0).contains(&(syncs(&cluster) - before)), "{}", syncs(&cluster) - before);
+}
+
+#[test]
+fn only_the_data_of_redis_is_acknowledged_before_its_sync() {
+    let (cluster, mut client) = started(1);
+    let session = client.ask("SESSION OPEN");
+    let in_session = format!("SESSION {session} 1 INCR n");
+    for line in [
+        "ACL SETUSER somebody on",
+        "LEASE GRANT 100 7",
+        "SET leased 1 LEASE 7",
+        "SESSION OPEN",
+        &in_session,
+        "FUNCTION FLUSH",
+        "CONFIG SET maxmemory-policy noeviction",
+        "QUEUES PROTECT delivered:jobs",
+        "SAVE",
+    ] {
+        client.expect(&[("SET a 1", "+OK")]);
+        assert!(!is_synced(&cluster), "before {line}");
+        assert!(!client.ask(line).starts_with('-'), "{line}");
+        assert!(is_synced(&cluster), "{line}");
+    }
+    etcd_call(&cluster, 0, "kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
+    assert!(is_synced(&cluster));
+}
+
+#[test]
+fn waitaof_syncs_at_once_and_never_counts_what_is_only_held() {
+    let (mut cluster, mut client) = started(1);
+    client.expect(&[("SET a 1", "+OK"), ("WAITAOF 0 0 0", "[:0 :0]")]);
+    assert_eq!(client.pipeline(&["MULTI", "SET a 2", "WAITAOF 1 0 0", "EXEC"])[3], "[+OK [:0 :0]]");
+    client.expect(&[("EVAL return(redis.call('waitaof',1,0,0)) 0", "[:0 :0]")]);
+    let began = unix_time();
+    assert_eq!(client.pipeline(&["SET a 3", "WAITAOF 1 0 0"]), ["+OK", "[:1 :0]"]);
+    assert!(unix_time() - began < Duration::from_millis(2), "{:?}", unix_time() - began);
+    cluster.cut_power(0);
+    restarted(&mut cluster).expect(&[
+        ("GET a", "3"),
+        ("SET a 4", "+OK"),
+        ("WAITAOF 1 0 0", "[:1 :0]"),
+    ]);
+}
+
+#[test]
+fn config_set_changes_the_promise_of_one_node_at_once() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("CONFIG GET appendfsync", "[appendfsync always]"), ("SET a 1", "+OK")]);
+    assert!(is_synced(&cluster) && field(&cluster, "appendfsync_in_force") == "always");
+    assert!(client.ask("CONFIG SET appendfsync often").contains("'always', 'everysec' or 'no'"));
+    client.expect(&[
+        ("CONFIG SET appendfsync NO", "+OK"),
+        ("CONFIG GET appendfsync", "[appendfsync no]"),
+    ]);
+    client.expect(&[("SET a 2", "+OK")]);
+    assert!(!is_synced(&cluster) && field(&cluster, "appendfsync_in_force") == "everysec");
+    assert_eq!(metrics(&cluster, 0)["raftkv_commits_from_memory"], 1.0);
+    cluster.await_log(0, "writes are synced once a second");
+    assert_eq!(client.pipeline(&["CONFIG SET appendfsync always", "SET a 3"]), ["+OK", "+OK"]);
+    assert!(is_synced(&cluster));
+    cluster.await_log(0, "every write is synced");
+}
+
+#[test]
+fn a_cluster_and_an_older_level_sync_every_write_and_say_why() {
+    let (mut cluster, _) = started(2);
+    cluster.await_log(0, "only a single node obeys appendfsync");
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("RAFT TRANSFER raft-0", "+OK"), ("SET a 1", "+OK")]);
+    assert_eq!(field(&cluster, "appendfsync_in_force"), "always");
+
+    client.expect(&[("RAFT REMOVE raft-1", "+OK")]);
+    sleep(Duration::from_secs(3));
+    client.expect(&[("SET a 2", "+OK")]);
+    sleep(Duration::from_millis(500));
+    assert!(!is_synced(&cluster));
+
+    client.expect(&[("RAFT LEVEL 10", "+OK"), ("SET a 3", "+OK")]);
+    assert!(
+        is_synced(&cluster) && field(&cluster, "durability").contains("needs feature level 11")
+    );
+    assert!(!cluster.machine(0).disk.borrow().files().contains_key("wal-tail"));
+    cluster.kill(1);
+    cluster.cut_power(0);
+    restarted(&mut cluster).expect(&[("GET a", "3"), ("SET a 4", "+OK")]);
+    assert!(is_synced(&cluster));
+    await_condition("the level to fall", || field(&cluster, "feature_level") == "10");
+}
+
+#[test]
+fn a_clean_stop_loses_nothing_and_a_kill_ends_the_history() {
+    let (mut cluster, mut client) = started(1);
+    let range = |cluster: &Cluster, revision: u64| {
+        let json = format!(r#"{{"key":"YQ==","revision":{revision}}}"#);
+        cluster.nc(0, &etcd_request("kv/range", &json))
+    };
+    client.expect(&[("SET a 1", "+OK")]);
+    let revision: u64 = field(&cluster, "raft_last_applied").parse().unwrap();
+    cluster.terminate(0);
+    cluster.cut_power(0);
+    restarted(&mut cluster).expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
+    assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 0.0);
+    assert!(range(&cluster, revision).contains(r#""value":"MQ==""#));
+
+    cluster.kill(0);
+    restarted(&mut cluster).expect(&[("GET a", "2")]);
+    cluster.await_log(0, "did not stop cleanly");
+    assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 1.0);
+    assert!(range(&cluster, revision).contains("compacted"));
+}
+
+#[test]
+fn a_node_with_a_full_disk_syncs_every_write() {
+    let (cluster, mut client) = started(1);
+    client.expect(&[("SET a 1", "+OK"), ("SET b 1", "+OK")]);
+    cluster.machine(0).disk.borrow().write_in_place();
+    cluster.machine(0).disk.borrow().set_full(true);
+    cluster.await_log(0, "because the disk is nearly full");
+    client.expect(&[("DEL a", ":1")]);
+    assert!(is_synced(&cluster));
+    cluster.machine(0).disk.borrow().set_full(false);
+    await_condition("space", || field(&cluster, "appendfsync_in_force") == "everysec");
+    client.expect(&[("DEL b", ":1")]);
+    assert!(!is_synced(&cluster));
+}
