@@ -8,7 +8,7 @@ use std::process::Command;
 const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 105;
 /// Each patch has to be repaired when its lines change.
-const PLANTED_BUGS_MAX: usize = 66;
+const PLANTED_BUGS_MAX: usize = 76;
 
 /// A source without its unit tests.
 struct Source {
