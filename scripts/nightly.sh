@@ -19,6 +19,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 SEARCHES=(seeds explore liars load planted mutants fuzz soak kubernetes releases)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
+# It is short, so that people can type it.
+SEED=$((RANDOM << 15 | RANDOM))
 
 # tests ARGUMENT...: cargo test, which must match a test. The last arguments are those after `--`.
 tests() {
@@ -26,11 +28,14 @@ tests() {
     cargo test "$@"
 }
 
-# Simulated clusters from a random seed, which the test prints.
+# Both simulators and the property tests, from a new seed.
 search_seeds() {
+    export SIM_SEED=$SEED PROPTEST_RNG_SEED=$SEED
+    printf 'SIM_SEED=%d PROPTEST_RNG_SEED=%d\n' "$SEED" "$SEED"
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) \
         tests --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) tests --profile sim --test sim -- servers_behave
+    cargo test --lib --test core
 }
 
 # Every order of events in worlds that are too large for each change.
@@ -52,7 +57,7 @@ WORLDS
 }
 
 # A replica among Byzantine nodes.
-search_liars() { LIARS_RUNS=200000 tests --test core -- replica::liars; }
+search_liars() { LIARS_SEED=$SEED LIARS_RUNS=200000 tests --test core -- replica::liars; }
 
 # The end-to-end tests beside a busy loop on each core, which exposes the ones that depend on timing.
 search_load() {

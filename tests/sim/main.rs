@@ -2,16 +2,15 @@
 //! clients. One seed makes one run, and repeats it exactly. `server/` does the same for the whole
 //! `Server`.
 //!
-//! - `cargo test --test sim`: some hundred runs, from a random seed that the test prints
+//! - `cargo test --test sim`: a sample of runs, always the same
 //! - `SIM_SEED=7 cargo test --test sim`: that run; `SIM_TRACE=1` also prints its events
-//! - `SIM_RUNS=20000`: this many runs, from `SIM_SEED` or a random seed on
+//! - `SIM_RUNS=20000`: this many runs, from `SIM_SEED` or 1 on
 //! - `SIM_SECONDS=60`: as many runs as begin within this time
 //! - `SIM_FAILURES=20`: go on until so many runs have failed
 //! - `SIM_THREADS=1`: so many runs at once
 //! - `--profile sim`: compiles for longer, and runs faster
 //!
-//! Without `SIM_SEED`, each call simulates new clusters, so the latest change need not be the cause of
-//! a failure.
+//! `scripts/nightly.sh seeds` draws new seeds.
 //!
 //! # What no run of `Replica` reaches
 //!
@@ -36,6 +35,7 @@
 //! sim() { cargo test --profile sim --target-dir target/fast --test sim clusters; }
 //! RUSTFLAGS="-C target-cpu=native -C profile-generate=$PWD/target/pgo" SIM_SEED=1 SIM_RUNS=300 sim
 //! llvm-profdata merge -o target/sim.profdata target/pgo
+//! export SIM_SEED=$RANDOM$RANDOM
 //! RUSTFLAGS="-C target-cpu=native -C profile-use=$PWD/target/sim.profdata" SIM_RUNS=1000000 sim
 //! ```
 //!
@@ -99,7 +99,7 @@ use seeds::say;
 use world::{Report, run};
 
 /// Runs if `SIM_RUNS` does not say otherwise.
-const RUNS: u64 = 500;
+const RUNS: u64 = 50;
 /// This many runs have every kind of fault. The rarest one, a change of members that is truncated,
 /// happens in 1 run out of 170.
 const RUNS_THAT_MEET_ALL: u64 = 2000;
@@ -119,6 +119,8 @@ struct Sum {
     slowest_calm: (u64, u64),
     undecided: u64,
     void: u64,
+    /// Shows whether another process or machine has repeated the runs.
+    hashes: u64,
 }
 
 impl Sum {
@@ -132,6 +134,7 @@ impl Sum {
         self.slowest_calm = self.slowest_calm.max((report.calm, seed));
         self.undecided += u64::from(!report.is_decided);
         self.void += u64::from(report.is_void);
+        self.hashes ^= report.hash;
     }
 }
 
@@ -140,9 +143,9 @@ fn clusters_keep_every_promise_under_every_fault() {
     let mut sum = Sum::default();
     let search = seeds::search(RUNS, run, |seed, report| sum.add(seed, &report));
     let runs = search.runs;
-    let Sum { faults, events, terms_led, committed, answered, unknown, .. } = sum;
+    let Sum { faults, events, terms_led, committed, answered, unknown, hashes, .. } = sum;
     say(&format!(
-        "\n{search}: {events} events, {terms_led} terms with a \
+        "\n{search}, hash {hashes:016x}: {events} events, {terms_led} terms with a \
          leader, {committed} entries, {answered} answers, {unknown} unknown outcomes; well again \
          within {} ms (SIM_SEED={}); {} histories too unclear to decide; {} runs without an \
          answer before the faults ended\n{faults}",

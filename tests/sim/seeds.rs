@@ -8,12 +8,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Seeds that are run twice.
-const REPEATED: u64 = 10;
+/// Seeds that are run twice: in a plain `cargo test`, and with `SIM_RUNS`.
+const USUALLY_REPEATED: u64 = 2;
+const REPEATED_MAX: u64 = 10;
 /// Runs at once, if `SIM_THREADS` does not say otherwise.
 const THREADS: u64 = 2;
-/// Random seeds are short, so that people can type them.
-const SEED_MAX: u64 = 1_000_000_000;
 
 /// Takes a seed, and whether to print the events. Panics if a rule is broken.
 type Simulator<R> = fn(u64, bool) -> R;
@@ -48,7 +47,7 @@ pub fn say(line: &str) {
 }
 
 fn first_seed() -> u64 {
-    number("SIM_SEED").unwrap_or_else(|| fastrand::u64(..SEED_MAX))
+    number("SIM_SEED").unwrap_or(1)
 }
 
 fn try_run<R>(run: Simulator<R>, seed: u64, is_told: bool) -> Result<R, String> {
@@ -106,11 +105,12 @@ pub fn search<R>(usual_runs: u64, run: Simulator<R>, add: impl FnMut(u64, R) + S
 
 pub fn assert_repeated<R: PartialEq + Debug>(run: Simulator<R>, hash_of: fn(&R) -> u64) {
     let (first, mut hashes) = (first_seed(), BTreeSet::new());
-    for seed in first..first + REPEATED {
+    let runs = number("SIM_RUNS").map_or(USUALLY_REPEATED, |runs| runs.min(REPEATED_MAX));
+    for seed in first..first + runs {
         let [one, two] = [(); 2]
             .map(|()| try_run(run, seed, false).unwrap_or_else(|e| panic!("SIM_SEED={seed} {e}")));
         assert_eq!(one, two, "SIM_SEED={seed}");
         hashes.insert(hash_of(&one));
     }
-    assert_eq!(hashes.len() as u64, REPEATED, "different seeds from {first} on, different runs");
+    assert_eq!(hashes.len() as u64, runs, "different seeds from {first} on, different runs");
 }

@@ -69,6 +69,8 @@ mod tests {
         // Two addresses seldom share an account, and hardly ever do all of these.
         let others = ["10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"].map(|one| opened(one, later));
         assert!(others.contains(&(SESSIONS_AT_ONCE as usize)), "{others:?}");
+        // By now, an account that these share with an earlier address has refilled a little.
+        let later = later + Duration::from_secs(1);
         let (one, other) = (opened("fd00::1", later), opened("fd00::2", later));
         assert!(one > 0 && other == 0, "{one}, {other}: a machine has both");
     }

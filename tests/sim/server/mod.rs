@@ -73,7 +73,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// Runs if `SIM_RUNS` does not say otherwise.
-const RUNS: u64 = 100;
+const RUNS: u64 = 10;
+const RUNS_THAT_MEET_ALL: u64 = 300;
 /// What so many runs must have seen, or else a check never applies.
 const EXPECTED: &[&str] = &[
     "a cache is evicted",
@@ -377,7 +378,7 @@ fn servers_behave_as_one_under_every_fault() {
     });
     let lines: String = sum.iter().map(|(what, times)| format!("\n{times:>10}  {what}")).collect();
     say(&format!("\nwhole servers, {search}, hash {hashes:016x}:{lines}"));
-    for what in EXPECTED.iter().filter(|_| search.runs >= 3 * RUNS) {
+    for what in EXPECTED.iter().filter(|_| search.runs >= RUNS_THAT_MEET_ALL) {
         assert!(sum.contains_key(*what), "never happened: {what}");
     }
 }
