@@ -1,22 +1,20 @@
 //! Sends the same commands to raftkv and to a real Valkey, in RESP2 and RESP3, and compares the replies.
 //!
-//! A new data type adds rows to `generators::COMMANDS` and lines to `cases::SAME`. If Valkey's reply has
-//! no fixed order, its command also goes into [`UNORDERED`]. `COMMANDS_SEEDS=100` tries more sequences.
+//! These are the edge cases; `differential/` sends random commands. If Valkey's reply has no fixed order,
+//! its command goes into [`UNORDERED`].
 
 mod cases;
-mod generators;
 mod reply;
 
 use crate::support::processes::{Cluster, PATIENCE, STEADY};
 use crate::support::valkey::Valkey;
-use generators::{FAR_SECONDS, Generator};
 use reply::{Connection, Reply};
 
 /// Commands whose reply is an array in any order.
 const UNORDERED: &[&str] = &["KEYS"];
 
-const SEEDS: u64 = 8;
-const STEPS_PER_SEED: usize = 250;
+/// Absolute expiry times begin here, later than any relative one ends. So they can be compared exactly.
+const FAR_SECONDS: i64 = 5_000_000_000;
 
 /// Both servers, with one connection to each.
 struct Pair {
@@ -137,21 +135,4 @@ fn documented_differences_from_valkey_exist() {
             assert_eq!(index, Some(commands.len() - 1), "only the last reply differs: {case}");
         }
     }
-}
-
-#[test]
-#[ignore = "needs valkey-server"]
-fn random_commands_are_answered_as_by_valkey() {
-    let seeds =
-        std::env::var("COMMANDS_SEEDS").map_or(SEEDS, |text| text.parse().expect("a number"));
-    let (mut pair, mut failures) = (Pair::start(), Vec::new());
-    for seed in 0..seeds {
-        let sequence = Generator::new(seed).sequence(STEPS_PER_SEED);
-        let commands: Vec<&str> = sequence.iter().map(String::as_str).collect();
-        failures.extend([2, 3].into_iter().find_map(|protocol| {
-            let difference = pair.first_difference(protocol, &commands)?;
-            Some(format!("seed {seed}, RESP{protocol}: {}", difference.describe(&commands)))
-        }));
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
