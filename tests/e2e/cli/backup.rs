@@ -1,12 +1,12 @@
 //! `cltraft backup`, `check` and `restore` against real nodes.
 
-use crate::support::processes::{Cluster, PATIENCE, await_condition, run, wait_for_exit};
+use crate::support::processes::{Cluster, PATIENCE, await_condition, cltraft, run, wait_for_exit};
 use raftkv::client::{BackupSource, Client, ClientError, ErrorCause};
 use raftkv::kv::{Blobs, Expiry};
 use std::fs;
 use std::io::Read;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -39,13 +39,6 @@ impl Drop for Folder {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.0).expect("the folder is the test's own");
     }
-}
-
-fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
-    let servers: Vec<String> = (0..cluster.size()).map(|node| cluster.address(node)).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env_clear().args(["--servers", &servers.join(",")]).args(words);
-    command
 }
 
 fn put_all(client: &mut Client, pairs: &[(String, String)]) {

@@ -1,9 +1,8 @@
 //! Backups and restores of collections and further databases.
 
-use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::processes::{Cluster, STEADY, cltraft_exits};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
-use std::process::Command;
 
 fn started() -> (Cluster, Resp) {
     let cluster = Cluster::start(1, &STEADY);
@@ -14,17 +13,10 @@ fn started() -> (Cluster, Resp) {
     (cluster, client)
 }
 
-fn cltraft(cluster: &Cluster, words: &[&str], status: i32) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    let said = run(command.env_clear().args(["--servers", &cluster.address(0)]).args(words));
-    assert_eq!(said.0, Some(status), "{words:?}: {said:?}");
-    said.1 + &said.2
-}
-
 /// Returns the file.
 fn back_up(cluster: &Cluster, keys: usize) -> String {
     let file = cluster.data_dir(0).with_extension("backup").to_str().expect("text").to_owned();
-    assert!(cltraft(cluster, &["backup", &file], 0).contains(&format!(": {keys} keys")));
+    assert!(cltraft_exits(cluster, &["backup", &file], 0).contains(&format!(": {keys} keys")));
     file
 }
 
@@ -37,7 +29,7 @@ fn every_form_of_a_restore_brings_all_types_and_databases() {
     let ((source, mut original), (mut cluster, mut client)) = (started(), started());
     write_all_types(&mut original, "", 1100, true);
     let file = back_up(&source, KEYS);
-    let said = cltraft(&cluster, &["restore", &file], 0);
+    let said = cltraft_exits(&cluster, &["restore", &file], 0);
     assert!(
         said.contains(&format!("{KEYS} keys restored")) && said.ends_with("the same\n"),
         "{said}"
@@ -48,13 +40,13 @@ fn every_form_of_a_restore_brings_all_types_and_databases() {
     for line in changes.into_iter().chain(["SELECT 9", "SADD other x"]) {
         succeed(&mut client, line);
     }
-    assert!(cltraft(&cluster, &["restore", &file], 3).contains("--replace"));
-    cltraft(&cluster, &["restore", "--merge", &file], 0);
+    assert!(cltraft_exits(&cluster, &["restore", &file], 3).contains("--replace"));
+    cltraft_exits(&cluster, &["restore", "--merge", &file], 0);
     client.expect(&[("DEL other", ":1")]);
     assert_eq!(digest(&cluster), digest(&source));
 
     client.expect(&[("SADD other x", ":1")]);
-    assert!(cltraft(&cluster, &["restore", "--replace", &file], 0).ends_with("the same\n"));
+    assert!(cltraft_exits(&cluster, &["restore", "--replace", &file], 0).ends_with("the same\n"));
     cluster.kill(0);
     cluster.start_node(0);
     assert_eq!(digest(&cluster), digest(&source));
@@ -65,7 +57,7 @@ fn every_form_of_a_restore_brings_all_types_and_databases() {
     let directory = first.data_dir(0);
     let words =
         ["restore", "--data-dir", directory.to_str().expect("text"), "--name", "raft-0", &file];
-    assert!(cltraft(&first, &words, 0).contains(&format!("its {KEYS} keys")));
+    assert!(cltraft_exits(&first, &words, 0).contains(&format!("its {KEYS} keys")));
     first.start_node(0);
     assert_eq!(digest(&first), digest(&source));
 }
@@ -79,5 +71,5 @@ fn a_key_of_a_million_elements_and_an_entry_as_long_as_a_request_are_restored() 
     succeed(&mut client, &format!("XADD stream * {long} {long}"));
     succeed(&mut client, &format!("ZADD zset 1 {long}"));
     succeed(&mut client, &format!("HSET hash {long} {long}"));
-    assert!(cltraft(&cluster, &["restore", &back_up(&source, 4)], 0).ends_with("the same\n"));
+    assert!(cltraft_exits(&cluster, &["restore", &back_up(&source, 4)], 0).ends_with("the same\n"));
 }

@@ -1,10 +1,9 @@
 //! A restore or an import that the cluster cannot take changes nothing, and one that fits is not
 //! refused.
 
-use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::processes::{Cluster, STEADY, cltraft_exits};
 use crate::support::redis_data::succeed;
 use crate::support::resp::Resp;
-use std::process::Command;
 
 const SMALL_STORE: [&str; 2] = ["--store-bytes-max", "1MiB"];
 
@@ -19,23 +18,16 @@ fn started(flags: &[&str], lines: &[&str]) -> Cluster {
     cluster
 }
 
-fn cltraft(cluster: &Cluster, words: &[&str], status: i32) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    let said = run(command.env_clear().args(["--servers", &cluster.address(0)]).args(words));
-    assert_eq!(said.0, Some(status), "{words:?}: {said:?}");
-    said.1 + &said.2
-}
-
 fn backup_of(cluster: &Cluster) -> String {
     let file = cluster.data_dir(0).with_extension("backup").to_str().expect("text").to_owned();
-    cltraft(cluster, &["backup", &file], 0);
+    cltraft_exits(cluster, &["backup", &file], 0);
     file
 }
 
 fn is_refused(cluster: &Cluster, words: &[&str], reason: &str) {
     let digest = || cluster.client().digest().expect("it answers").digest;
     let before = digest();
-    let said = cltraft(cluster, words, 3);
+    let said = cltraft_exits(cluster, words, 3);
     assert!(said.contains(reason) && said.contains("nothing was done"), "{words:?}: {said}");
     assert_eq!(digest(), before);
     assert_eq!(cluster.info(0).expect("it answers")["restore_unfinished"], "0");
@@ -81,7 +73,7 @@ fn the_backup_of_a_full_store_fits_into_it_again() {
     );
     assert!(Resp::connect(&cluster, 0).ask("SET more 1").starts_with("-OOM"));
     let file = backup_of(&cluster);
-    assert!(cltraft(&cluster, &["restore", "--replace", &file], 0).contains("the same"));
+    assert!(cltraft_exits(&cluster, &["restore", "--replace", &file], 0).contains("the same"));
 }
 
 #[test]
@@ -89,7 +81,7 @@ fn a_merge_counts_the_keys_that_stay() {
     let source = started(&[], &["MSET a @ b @ c @ d @ e @ f @ g @"]);
     let (file, cluster) =
         (backup_of(&source), started(&SMALL_STORE, &["MSET a @ b @ c @ d @ e @ x @"]));
-    cltraft(&cluster, &["restore", "--merge", &file], 0);
+    cltraft_exits(&cluster, &["restore", "--merge", &file], 0);
     let other = started(&SMALL_STORE, &["MSET u @ v @ w @ x @ y @ z @"]);
     is_refused(&other, &["restore", "--merge", &file], "--store-bytes-max");
 }
@@ -115,7 +107,7 @@ fn a_merge_counts_what_the_store_holds_on_the_way() {
     Resp::connect(&cluster, 0).expect(&[("LSET a 0 new", "+OK"), ("RPUSH list more", ":9")]);
     is_refused(&cluster, &["restore", "--merge", &file], "until its replacement is whole");
     Resp::connect(&cluster, 0).expect(&[("DEL list", ":1")]);
-    assert!(cltraft(&cluster, &["restore", "--merge", &file], 0).contains("the same"));
+    assert!(cltraft_exits(&cluster, &["restore", "--merge", &file], 0).contains("the same"));
 
     // The strings that shrink come last.
     let source = started(&[], &["MSET a @ b @ c @ d @ e @ f @ u 1 v 1 w 1 x 1 y 1 z 1"]);
@@ -135,8 +127,8 @@ fn a_user_who_may_not_run_info_restores_and_imports_within_the_announced_limits(
         &["restore", "--replace", &file],
         &["import", "--replace", "--from-etcd", &from],
     ] {
-        assert!(cltraft(&cluster, words, 0).contains("may not run INFO"));
-        assert!(cltraft(&small, words, 3).contains("--value-bytes-max"));
+        assert!(cltraft_exits(&cluster, words, 0).contains("may not run INFO"));
+        assert!(cltraft_exits(&small, words, 3).contains("--value-bytes-max"));
     }
     Resp::connect(&cluster, 0).expect(&[("KEYS *", "[a]")]);
     Resp::connect(&small, 0).expect(&[("KEYS *", "[precious]")]);

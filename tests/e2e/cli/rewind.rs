@@ -1,13 +1,12 @@
 //! `cltraft rewind`, and the restore of a node's own snapshot.
 
-use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::processes::{Cluster, STEADY, cltraft_at, run};
 use crate::support::resp::Resp;
 use std::path::Path;
 use std::process::Command;
 
 fn cltraft(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    let (status, out, error) = run(command.args(["--servers", &cluster.address(0)]).args(args));
+    let (status, out, error) = run(&mut cltraft_at(&cluster.address(0), args));
     (status, out + &error)
 }
 

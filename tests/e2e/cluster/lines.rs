@@ -1,7 +1,9 @@
 //! Real processes whose standard output or error takes nothing: the disk is full, the reader of the pipe
 //! has exited, or nobody reads. A lost log line harms no process, and no data is lost silently.
 
-use crate::support::processes::{Cluster, QUICK, await_condition, free_ports, wait_for_exit};
+use crate::support::processes::{
+    Cluster, QUICK, await_condition, cltraft_at, free_ports, wait_for_exit,
+};
 use raftkv::config::cluster_id;
 use raftkv::lines;
 use raftkv::node::Standing;
@@ -357,9 +359,7 @@ fn the_main_jobs_reader_learns_where_lines_are_missing() {
 }
 
 fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env_clear().args(["--servers", &cluster.address(0)]).args(words).stdin(Stdio::null());
-    command
+    cltraft_at(&cluster.address(0), words)
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! is missing after a scale, and save it if one node is left.
 
 use crate::support::processes;
-use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
+use crate::support::processes::{Cluster, await_condition, cltraft_at, run, wait_for_exit};
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,7 @@ use std::process::{Child, Command, Stdio};
 
 fn cltraft(cluster: &Cluster, nodes: &[usize], words: &[&str]) -> Command {
     let servers: Vec<String> = nodes.iter().map(|node| cluster.address(*node)).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env_clear().args(["--servers", &servers.join(",")]).args(words);
-    command
+    cltraft_at(&servers.join(","), words)
 }
 
 fn text(path: &Path) -> &str {

@@ -3,7 +3,7 @@
 
 use super::{JSON, begin_post, call, get, number, post, read_head};
 use crate::support::link::Link;
-use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_at, run};
 use crate::support::resp::Resp;
 use raftkv::util::base64;
 use std::io::{BufRead, Read, Write, copy};
@@ -22,8 +22,7 @@ fn started(size: usize) -> Cluster {
 }
 
 fn cltraft(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    run(command.env_clear().args(["--servers", &cluster.address(0)]).args(words))
+    run(&mut cltraft_at(&cluster.address(0), words))
 }
 
 fn succeeds(cluster: &Cluster, words: &[&str]) -> String {

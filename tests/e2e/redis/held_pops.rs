@@ -1,9 +1,8 @@
 //! Protected queues: what confirms a pop, and what gives its elements back.
 
 use crate::support::processes::http::metrics;
-use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_at, run};
 use crate::support::resp::Resp;
-use std::process::Command;
 
 fn await_held(cluster: &Cluster, node: usize, held: usize) {
     let has = || cluster.info(node).is_some_and(|info| info["held_elements"] == held.to_string());
@@ -11,8 +10,7 @@ fn await_held(cluster: &Cluster, node: usize, held: usize) {
 }
 
 fn cltraft(cluster: &Cluster, args: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    let (status, out, error) = run(command.args(["--servers", &cluster.address(0)]).args(args));
+    let (status, out, error) = run(&mut cltraft_at(&cluster.address(0), args));
     assert_eq!(status, Some(0), "{error}");
     out
 }

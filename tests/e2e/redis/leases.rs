@@ -1,25 +1,18 @@
 //! Leases, locks and elections on real clusters, with Redis's protocol, the client library and
 //! `cltraft`.
 
-use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, run};
+use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, cltraft, run};
 use crate::support::resp::Resp;
 use raftkv::client::{ClientConfig, Lock, LockError, LockRequest};
 use std::io::{BufRead, BufReader, Read};
 use std::ops::ControlFlow;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 fn config(cluster: &Cluster) -> ClientConfig {
     let servers = (0..cluster.size()).map(|node| cluster.address(node));
     ClientConfig { total_timeout: Some(PATIENCE), ..ClientConfig::new(servers) }
-}
-
-fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
-    let servers: Vec<String> = (0..cluster.size()).map(|node| cluster.address(node)).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env("RAFTKV_SERVERS", servers.join(",")).args(words);
-    command
 }
 
 /// While the leader is killed again and again, no two clients have the lock at the same time, and the

@@ -1,14 +1,13 @@
 //! Users of real clusters: what they may do, at every node, and from when on.
 
 use crate::support::processes::forger::Forger;
-use crate::support::processes::{Cluster, QUICK, await_condition, run};
+use crate::support::processes::{Cluster, QUICK, await_condition, cltraft_at, run};
 use crate::support::resp::Resp;
 use raftkv::kv::Answer;
 use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
 use raftkv::protocol::binary::frame::put_frame;
 use raftkv::protocol::binary::hello::Speaker;
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Instant;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -211,8 +210,7 @@ fn a_wrong_password_costs_a_second_in_every_protocol() {
 
 /// Runs `cltraft` as this user. Returns its exit status, and all that it prints.
 fn cltraft(cluster: &Cluster, user: Option<(&str, &str)>, words: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env_clear().args(["--servers", &cluster.address(0)]).args(words);
+    let mut command = cltraft_at(&cluster.address(0), words);
     if let Some((name, password)) = user {
         command.args(["--user", name]).env("RAFTKV_PASSWORD", password);
     }

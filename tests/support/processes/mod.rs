@@ -338,6 +338,26 @@ pub fn wait_for_exit(child: &mut Child) -> ExitStatus {
     status.expect("it ended")
 }
 
+/// `cltraft` with these servers, and without the environment of the test.
+pub fn cltraft_at(servers: &str, words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    command.env_clear().args(["--servers", servers]).args(words).stdin(Stdio::null());
+    command
+}
+
+/// `cltraft` with all nodes of the cluster.
+pub fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
+    let servers: Vec<String> = (0..cluster.size()).map(|node| cluster.address(node)).collect();
+    cltraft_at(&servers.join(","), words)
+}
+
+/// Runs `cltraft` at the first node, which must exit with this status. Returns all that it has printed.
+pub fn cltraft_exits(cluster: &Cluster, words: &[&str], status: i32) -> String {
+    let said = run(&mut cltraft_at(&cluster.address(0), words));
+    assert_eq!(said.0, Some(status), "{words:?}: {said:?}");
+    said.1 + &said.2
+}
+
 /// Runs a command to its end. Returns exit status, standard output and standard error.
 pub fn run(command: &mut Command) -> (Option<i32>, String, String) {
     let (status, output, errors) = Program::start(command).finish();
