@@ -90,19 +90,6 @@ impl Event<'_> {
 }
 
 impl Store {
-    /// Changes of keys from this revision on, in order. Those of one entry come together.
-    pub fn events_since(&self, from: Index) -> Result<impl Iterator<Item = Event<'_>>, Compacted> {
-        let first = self.compact_revision();
-        if from < first {
-            return Err(Compacted { first });
-        }
-        let old_values_from = self.old_values_from(from);
-        Ok(self.events_at(ChangeId::first_of(from), |_| Some(true))?.map(move |(_, event)| Event {
-            before: event.before.filter(|_| event.revision >= old_values_from),
-            ..event
-        }))
-    }
-
     /// For a watch that begins now at this revision, the first one whose events may show what they have
     /// replaced; 0 if all may. As in etcd, that is not so for the compacted revision.
     pub(crate) fn old_values_from(&self, start: Index) -> Index {

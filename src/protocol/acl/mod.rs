@@ -31,12 +31,12 @@ pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};
 pub(crate) use permissions::{admit_call, audited_call, check_call, has_first_argument};
-pub(crate) use requests::{admit_request, check_leader_change, check_lock};
+pub(crate) use requests::{admit_request, check_leader_change, check_lock, check_subcommand};
 pub use requests::{
-    audited_request, check_changes, check_lease_end, check_leased, check_request, check_status,
-    check_users, check_watch,
+    audited_request, check_changes, check_leased, check_request, check_status, check_users,
+    check_watch,
 };
 pub(crate) use tokens::{SEALED_TOKENS_VERSION, TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};
 pub use tokens::{token_of, user_of_token};
 
-pub use super::redis::compat::{audited_command, check_command, is_free};
+pub use crate::compat::{audited_command, check_command, check_lease_end, is_free};

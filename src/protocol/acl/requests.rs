@@ -212,12 +212,6 @@ pub fn check_status(user: &User) -> Result<(), Denial> {
     check_name(user, "info")
 }
 
-/// The end of a lease removes these keys.
-pub fn check_lease_end(user: &User, keys: &[Key]) -> Result<(), Denial> {
-    check_subcommand(user, "lease", "revoke")?;
-    check_leased(user, keys, KeyAccess::WRITE)
-}
-
 /// A user who sees a lease learns the names of its keys, and one who renews it keeps them.
 pub fn check_leased(user: &User, keys: &[Key], access: KeyAccess) -> Result<(), Denial> {
     check_keys(user, keys.iter().map(|key| &**key), access)
@@ -254,7 +248,7 @@ fn subject(name: &str, subcommand: &str) -> Subject {
     })
 }
 
-pub(super) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
+pub(crate) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
     subject(name, subcommand).check(user)
 }
 

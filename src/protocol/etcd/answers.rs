@@ -2,7 +2,9 @@
 //! ([`super::put_header`]). Where none is named here, the header is the whole answer.
 
 use super::requests::LeaderKey;
-use crate::util::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
+use crate::util::protobuf::{put_bytes, put_message, put_nested, put_number};
+
+pub use crate::compat::split_events;
 
 /// The ID of a watch that could not begin. An answer to a request for progress has it, too: it tells how
 /// far all watches of the stream are.
@@ -37,25 +39,6 @@ impl WatchAnswer<'_> {
 /// Adds an event to a `WatchResponse`.
 pub fn put_event(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
     put_nested(out, 11, put);
-}
-
-/// Splits such events between two of them, so that each part has at most `bytes_max` or one event.
-pub fn split_events(mut events: &[u8], bytes_max: usize) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        // Most need no look, and many watches may get them.
-        let mut end = if events.len() <= bytes_max { events.len() } else { 0 };
-        let mut fields = Fields::new(events);
-        while end < events.len() && fields.next().is_some() {
-            let next = events.len() - fields.rest().len();
-            if end > 0 && next > bytes_max {
-                break;
-            }
-            end = next;
-        }
-        let (part, rest) = events.split_at(end);
-        events = rest;
-        (!part.is_empty()).then_some(part)
-    })
 }
 
 /// LeaseGrant and LeaseKeepAlive. `ttl` is in seconds; for LeaseKeepAlive, 0 says that the lease has

@@ -6,12 +6,9 @@ use crate::util::protobuf::{FieldValue, Fields, put_message, put_number};
 /// Fields of `ResponseHeader`, and where an answer has it.
 const HEADER: u64 = 1;
 const REVISION: u64 = 3;
-/// Fields of `TxnRequest`, `TxnResponse`, `RequestOp` and `ResponseOp`.
+/// Fields of `TxnRequest`, `TxnResponse` and `RequestOp`.
 const SUCCESS: u64 = 2;
-const SUCCEEDED: u64 = 2;
 const RESPONSES: u64 = 3;
-const REQUEST_RANGE: u64 = 1;
-const RESPONSE_RANGE: u64 = 1;
 const REQUEST_PUT: u64 = 2;
 const REQUEST_DELETE_RANGE: u64 = 3;
 
@@ -83,28 +80,6 @@ pub fn only_response(txn_response: &[u8], responder: &Responder) -> Vec<u8> {
     });
     let response = operation.and_then(|(_, value)| value.bytes().ok()).unwrap_or_default();
     joined(split_header(response).1, responder, revision)
-}
-
-/// The `RangeRequest` of a `TxnRequest` that has nothing else.
-pub fn only_range(txn: &[u8]) -> Option<&[u8]> {
-    only_field(only_field(txn, SUCCESS)?, REQUEST_RANGE)
-}
-
-fn only_field(message: &[u8], wanted: u64) -> Option<&[u8]> {
-    let mut fields = Fields::new(message);
-    match (fields.next(), fields.next()) {
-        (Some(Ok((number, FieldValue::Bytes(value)))), None) if number == wanted => Some(value),
-        _ => None,
-    }
-}
-
-/// The answer to such a transaction, from that to its range.
-pub fn txn_response_of_range(response: &[u8], responder: &Responder) -> Vec<u8> {
-    let (mut operation, mut rest) = (Vec::with_capacity(response.len() + 8), Vec::new());
-    put_message(&mut operation, RESPONSE_RANGE, response);
-    put_number(&mut rest, SUCCEEDED, 1);
-    put_message(&mut rest, RESPONSES, &operation);
-    joined(&rest, responder, split_header(response).0)
 }
 
 /// A `TxnRequest` that only does this `PutRequest`.

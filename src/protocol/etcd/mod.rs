@@ -27,12 +27,13 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+pub use crate::compat::{only_range, txn_response_of_range};
 pub(crate) use framing::framed_bytes;
 pub use framing::{message_prefix, next_message, timeout};
 pub(crate) use header::with_revision;
 pub use header::{
-    Responder, number_in, only_range, only_response, put_header, revision_in, txn_of_delete,
-    txn_of_put, txn_response_of_range, with_origin,
+    Responder, number_in, only_response, put_header, revision_in, txn_of_delete, txn_of_put,
+    with_origin,
 };
 pub use json::{from_json, to_json};
 pub(crate) use json_splitter::JsonSplitter;

@@ -15,7 +15,6 @@ mod action;
 mod args;
 mod blocking;
 mod commands;
-pub(super) mod compat;
 mod edits;
 mod help;
 pub(crate) mod known_settings;
@@ -52,10 +51,6 @@ pub(crate) use commands::queues::put_queues;
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
 pub use commands::server::ConfigQuery;
 pub(crate) use commands::settings::{Setting, SlowLogQuery};
-pub use compat::{
-    Planned, SPECS, Spec, TextCommand, Verb, Word, look_up, names, parse, parse_as,
-    transaction_to_resp,
-};
 pub use edits::{Edit, Edited, transaction, transaction_once};
 pub use help::{help, markdown_table};
 pub(crate) use help::{help_on, put_subcommands};
@@ -68,6 +63,9 @@ pub use requests::{store_request, watch_step};
 pub(crate) use scope::{Scope, Support};
 pub use table::AllowedCommands;
 pub(crate) use table::{Call, Flag, Row, find, rows};
+
+pub use crate::compat::{Planned, SPECS, Spec, TextCommand, Verb, Word};
+pub use crate::compat::{look_up, names, parse, parse_as, transaction_to_resp};
 
 /// The version of Redis that this server is compatible with: the newest one whose commands on
 /// Redis's own data types all exist here.

@@ -4,6 +4,7 @@
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
 //! long is skipped as it arrives, and gets an error. The connection stays open.
 
+pub use crate::compat::keys_to_get;
 use crate::kv::parse_integer;
 use crate::protocol::Limits;
 use crate::protocol::binary::client_frame_bytes_max;
@@ -93,12 +94,6 @@ pub fn next_command<'a>(
     step.unwrap_or_else(TextStep::Error)
 }
 
-/// The keys of the `GET`s at the front of `inbox`, if they have arrived and are written as libraries
-/// write them.
-pub fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
-    leading_gets(inbox).take_while(|(get, _)| get.field.is_none()).map(|(get, _)| get.key)
-}
-
 /// A `GET`, or with a field an `HGET`.
 #[derive(Clone, Copy)]
 pub(crate) struct PlainGet<'a> {
@@ -106,7 +101,8 @@ pub(crate) struct PlainGet<'a> {
     pub field: Option<&'a [u8]>,
 }
 
-/// Like `keys_to_get`, also for `HGET`, each with the bytes after its command.
+/// The `GET`s and `HGET`s at the front of `inbox`, if they have arrived and are written as libraries
+/// write them. Each comes with the bytes after its command.
 #[inline]
 pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (PlainGet<'_>, &[u8])> {
     std::iter::from_fn(move || {

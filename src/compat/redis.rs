@@ -4,19 +4,17 @@
 //! needs no change here: it has no [`Spec`], and [`parse`] knows it only if [`TextCommand`] can
 //! express it.
 
-use super::action::{Action, FourLetterWord, Local, TransactionCommand};
-use super::args::unknown_command;
-use super::reply::{ExecPart, Format, exec_to_resp};
-use super::resp::Version;
-use super::table::{AllowedCommands, Call, Flag, Row, find};
-use super::{
-    ClientCommand, CommandQuery, ConfigQuery, Edit, Greeting, PubSubQuery, RaftQuery, Reply,
-    ScriptCall, ScriptQuery, SentinelQuery, Shape, Subscribe,
-};
 use crate::kv::redis::key_specs::reported_range;
 use crate::kv::redis::signature::Signature;
-use crate::kv::{Answer, Limits, Range, Request, RequestId, User};
+use crate::kv::{Answer, Key, KeyAccess, Limits, Range, Request, RequestId, User};
 use crate::protocol::acl::{self, AclQuery, Audited, Credentials, Denial};
+use crate::protocol::redis::resp::{Version, leading_gets};
+use crate::protocol::redis::{
+    Action, AllowedCommands, Call, ClientCommand, CommandQuery, ConfigQuery, Edit, ExecPart, Flag,
+    Format, FourLetterWord, FunctionCommand, Greeting, Local, PasswordChange, PubSubQuery,
+    RaftQuery, Reply, Row, ScriptCall, ScriptQuery, SentinelQuery, Shape, Subscribe,
+    TransactionCommand, exec_to_resp, find, unknown_command,
+};
 use crate::raft::Index;
 use std::rc::Rc;
 
@@ -310,7 +308,7 @@ pub fn is_free(spec: &Spec) -> bool {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum TextCommand {
-    /// Needs the store. [`super::answer_to_resp`] writes the reply.
+    /// Needs the store. `answer_to_resp` writes the reply.
     Ask {
         request: Request,
         shape: Shape,
@@ -334,7 +332,7 @@ pub enum TextCommand {
     Info {
         sections: Vec<String>,
     },
-    /// [`super::help()`], a text.
+    /// `help()`, a text.
     Help,
     /// `+OK`, without any effect.
     Ok,
@@ -380,7 +378,7 @@ pub enum TextCommand {
     Sentinel(SentinelQuery),
     /// Whether this node leads, and which other nodes exist.
     Role,
-    /// For [`super::resp::put_error`], with its code.
+    /// For `resp::put_error`, with its code.
     Error(String),
 }
 
@@ -415,9 +413,9 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Transaction(TransactionCommand::Discard) => TextCommand::Discard,
         Action::Transaction(TransactionCommand::Watch(keys)) => TextCommand::Watch(keys),
         Action::Transaction(TransactionCommand::Unwatch) => TextCommand::Unwatch,
-        Action::Local(
-            Local::Ok | Local::Select(0) | Local::Functions(super::FunctionCommand::Flush),
-        ) => TextCommand::Ok,
+        Action::Local(Local::Ok | Local::Select(0) | Local::Functions(FunctionCommand::Flush)) => {
+            TextCommand::Ok
+        }
         Action::Local(Local::Error(error)) => TextCommand::Error(error),
         Action::Local(Local::Ping(message)) => TextCommand::Ping(message),
         Action::Local(Local::Echo(message)) => TextCommand::Echo(message),
@@ -426,16 +424,16 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Reset) => TextCommand::Reset,
         Action::Local(Local::Hello(greeting)) => TextCommand::Hello(greeting),
         Action::Local(Local::Auth(credentials)) => TextCommand::Auth(credentials),
-        Action::Local(Local::SetPassword(super::PasswordChange { request, .. })) => {
+        Action::Local(Local::SetPassword(PasswordChange { request, .. })) => {
             TextCommand::Ask { request, shape: Shape::Plain }
         }
         Action::Local(Local::Acl(query)) => TextCommand::Acl(query),
         Action::Local(Local::Client(command)) => TextCommand::Client(command),
         // The released form has no place for `NOLOOP`.
         Action::Local(Local::Tracking(it)) if it.prefixes.is_empty() && it.redirect.is_none() => {
-            TextCommand::Client(super::ClientCommand::Tracking(Some(it.caching)))
+            TextCommand::Client(ClientCommand::Tracking(Some(it.caching)))
         }
-        Action::Local(Local::Unblock { .. }) => TextCommand::Client(super::ClientCommand::Unblock),
+        Action::Local(Local::Unblock { .. }) => TextCommand::Client(ClientCommand::Unblock),
         Action::Local(Local::Scripts(query)) => TextCommand::Scripts(query),
         Action::Local(Local::ReadOnly(is_on)) => TextCommand::ReadOnly(is_on),
         Action::Local(Local::Wait { .. }) => TextCommand::Wait,
@@ -488,4 +486,16 @@ pub fn transaction_to_resp(answer: &Answer, planned: &[Planned], reply: Reply, o
         Planned::Step(shape) => ExecPart::Step(Format::Shape(*shape)),
     };
     exec_to_resp(answer, &planned.iter().map(part).collect::<Vec<_>>(), reply, out);
+}
+
+/// The keys of the `GET`s at the front of `inbox`, if they have arrived and are written as libraries
+/// write them.
+pub fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
+    leading_gets(inbox).take_while(|(get, _)| get.field.is_none()).map(|(get, _)| get.key)
+}
+
+/// The end of a lease removes these keys.
+pub fn check_lease_end(user: &User, keys: &[Key]) -> Result<(), Denial> {
+    acl::check_subcommand(user, "lease", "revoke")?;
+    acl::check_leased(user, keys, KeyAccess::WRITE)
 }
