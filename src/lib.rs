@@ -90,6 +90,7 @@ pub mod util {
     pub mod stamp;
     pub mod suggest;
     pub(crate) mod text_file;
+    pub(crate) mod vec_map;
     pub mod watched_files;
 
     // Paths of earlier releases.

@@ -6,7 +6,8 @@
 //! one broken state cannot spoil the sound ones.
 
 use crate::raft::{Index, NodeId, quorum};
-use std::collections::{BTreeMap, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::VecDeque;
 
 /// Indexes between two points of comparison.
 pub const POINT_EVERY: Index = 512;
@@ -30,7 +31,7 @@ impl Point {
 pub struct Audit {
     own: VecDeque<Point>,
     /// At the leader: the digests that the voters reported.
-    reports: BTreeMap<Index, BTreeMap<NodeId, u64>>,
+    reports: VecMap<Index, VecMap<NodeId, u64>>,
     /// Points that all voters have reported.
     compared: u64,
 }

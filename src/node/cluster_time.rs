@@ -16,7 +16,7 @@
 
 use super::Node;
 use crate::raft::{NodeId, quorum};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// Clocks that differ by no more agree.
 pub(super) const CLOCK_TOLERANCE_MS: i64 = 250;
@@ -78,7 +78,7 @@ pub(super) struct Clocks {
     is_confirmed: bool,
     /// A majority of the clocks has no higher offset. `None`: too few have answered.
     pub majority_offset_max: Option<i64>,
-    peers: BTreeMap<NodeId, PeerClock>,
+    peers: VecMap<NodeId, PeerClock>,
     jumped_at_ms: i64,
     next_question_ms: i64,
 }

@@ -24,7 +24,7 @@ use crate::kv::{
     versions_not_counted,
 };
 use crate::raft::{Index, Membership, NodeId};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// How a membership says a level.
 pub(super) fn agreed(level: FeatureLevel) -> FeatureLevel {
@@ -40,8 +40,8 @@ pub(super) fn level_of_version(version: u16) -> FeatureLevel {
 #[derive(Debug, Default)]
 pub(super) struct NewerEntries {
     /// For each level, the last entry that this process has applied, and the last that it has proposed.
-    applied: BTreeMap<FeatureLevel, Index>,
-    proposed: BTreeMap<FeatureLevel, Index>,
+    applied: VecMap<FeatureLevel, Index>,
+    proposed: VecMap<FeatureLevel, Index>,
 }
 
 impl NewerEntries {
@@ -59,7 +59,7 @@ impl NewerEntries {
 }
 
 /// The highest level that has an entry after `index`.
-fn highest_after(last_entries: &BTreeMap<FeatureLevel, Index>, index: Index) -> FeatureLevel {
+fn highest_after(last_entries: &VecMap<FeatureLevel, Index>, index: Index) -> FeatureLevel {
     last_entries.iter().rfind(|(_, last)| **last > index).map_or(FIRST_LEVEL, |(level, _)| *level)
 }
 

@@ -8,7 +8,7 @@ use crate::kv::entry::op::Op;
 use crate::kv::{Command, Counts, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::put_u32;
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// The default limit of a value in version 0.1.0, in bytes.
 const FIRST_VALUE_BYTES_MAX: u32 = 1024 * 1024;
@@ -31,7 +31,7 @@ impl ClusterLimits {
         ClusterLimits { limits, of_keys: None, of_values: None }
     }
 
-    fn of(own: Limits, others: &BTreeMap<NodeId, Limits>, membership: &Membership) -> Self {
+    fn of(own: Limits, others: &VecMap<NodeId, Limits>, membership: &Membership) -> Self {
         let mut smallest = ClusterLimits::alone(own);
         for (id, limits) in others.iter() {
             let Some(member) = membership.members.get(id) else { continue };
@@ -104,14 +104,14 @@ pub(super) struct AnnouncedLimits {
     own: Limits,
     /// This node's limits below feature level 8 and from there on, if they depend on the level.
     by_level: Option<[Limits; 2]>,
-    others: BTreeMap<NodeId, Limits>,
+    others: VecMap<NodeId, Limits>,
     smallest: ClusterLimits,
 }
 
 impl AnnouncedLimits {
     pub fn new(own: Limits) -> Self {
         let smallest = ClusterLimits::alone(own);
-        AnnouncedLimits { own, by_level: None, others: BTreeMap::new(), smallest }
+        AnnouncedLimits { own, by_level: None, others: VecMap::new(), smallest }
     }
 
     /// What all members accept.

@@ -3,7 +3,7 @@
 use super::{DiskSpace, Standing};
 use crate::kv::{FeatureLevel, Limits};
 use crate::raft::{NodeId, number};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// Another node, as it introduces itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Peer {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Peers(BTreeMap<NodeId, Connection>);
+pub(super) struct Peers(VecMap<NodeId, Connection>);
 
 #[derive(Debug)]
 struct Connection {

@@ -22,7 +22,8 @@ use super::quorum::majority_index;
 use super::read_lease::{REQUESTS_PER_PROMISE, certain_part};
 use super::role::RoleState;
 use super::{Index, NodeId, Notice, Raft};
-use std::collections::{BTreeMap, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// For how long a follower must keep up before it gets a lease again. The time doubles whenever it
@@ -33,7 +34,7 @@ const LEASE_BAR_MAX: Duration = Duration::from_secs(32);
 /// What a leader knows of the leases of its followers.
 #[derive(Debug, Default)]
 pub struct Grants {
-    followers: BTreeMap<NodeId, Grant>,
+    followers: VecMap<NodeId, Grant>,
     /// What a majority had at the last review. A follower that still lacks it at the next one lags.
     reviewed_index: Index,
 }
@@ -75,7 +76,7 @@ impl Raft {
     pub(super) fn lease_holders(&self) -> impl Iterator<Item = NodeId> {
         let grants = match &self.role {
             RoleState::Leader(leadership) => leadership.grants.followers.iter(),
-            _ => Default::default(),
+            _ => const { &VecMap::new() }.iter(),
         };
         grants.filter(|(_, grant)| self.promises.now < Some(grant.until)).map(|(id, _)| *id)
     }

@@ -23,7 +23,7 @@
 
 use super::role::RoleState;
 use super::{ConfirmedRead, Distrust, NodeId, Raft, Term};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 use std::time::Duration;
 
 /// The longest promise, and so the time for which a restarted node does not vote. It is part of the
@@ -64,7 +64,7 @@ pub(super) fn certain_part(length: Duration) -> Duration {
 #[derive(Debug, Default)]
 pub struct ReadLease {
     /// Until when it relies on each, by its own clock.
-    pub(super) ends: BTreeMap<NodeId, Duration>,
+    pub(super) ends: VecMap<NodeId, Duration>,
     next_request: Duration,
     /// It has told another node to begin an election.
     pub(super) is_given_up: bool,

@@ -7,10 +7,10 @@ use super::progress::Progress;
 use super::read::Reads;
 use super::read_lease::ReadLease;
 use super::{Entry, Index, NodeId, Payload, Raft, Term};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// The answers to a request for votes, by voter.
-pub type Votes = BTreeMap<NodeId, bool>;
+pub type Votes = VecMap<NodeId, bool>;
 
 /// The role of a node, as others see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub enum RoleState {
 #[derive(Debug)]
 pub struct Leadership {
     /// Every other member, and removed ones until their removal is committed.
-    pub progress: BTreeMap<NodeId, Progress>,
+    pub progress: VecMap<NodeId, Progress>,
     /// The no-op that the term began with. Until it is committed, the leader does not know what is.
     pub first_index: Index,
     pub reads: Reads,
@@ -112,7 +112,7 @@ impl Raft {
     }
 
     pub(super) fn become_pre_candidate(&mut self) {
-        self.role = RoleState::PreCandidate { votes: Votes::from([(self.config.id, true)]) };
+        self.role = RoleState::PreCandidate { votes: Votes::from_iter([(self.config.id, true)]) };
         self.restart_election_timer();
     }
 

@@ -78,6 +78,7 @@ use crate::kv::{Held, Limits, StepBuffer, Store};
 use crate::protocol::redis::resp::{Version, error_reply};
 use crate::protocol::redis::{FUNCTION_PREFIX, Published, Support};
 use crate::raft::{Index, Term};
+use crate::util::vec_map::VecMap;
 use commands::Commands;
 use functions::CompiledLibrary;
 use interpreter::Interpreter;
@@ -199,7 +200,7 @@ pub struct Scripts {
     uses: u64,
     loaded: Loaded,
     /// By their names.
-    libraries: BTreeMap<String, CompiledLibrary>,
+    libraries: VecMap<String, CompiledLibrary>,
 }
 
 struct KnownScript {

@@ -6,9 +6,9 @@
 
 use super::Server;
 use crate::raft::{NodeId, Term};
+use crate::util::vec_map::VecMap;
 use crate::wal::Disk;
 use log::info;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// For how long a voter must have been fit to lead. The time doubles with each transfer to that voter,
@@ -22,7 +22,7 @@ const REPORT_GAP_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Priorities {
     pub own: u8,
     /// The voters with a higher priority, by their numbers.
-    preferred: BTreeMap<NodeId, Preferred>,
+    preferred: VecMap<NodeId, Preferred>,
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Preferred {
 
 impl Priorities {
     pub fn new(own: u8) -> Self {
-        Priorities { own, preferred: BTreeMap::new() }
+        Priorities { own, preferred: VecMap::new() }
     }
 
     /// A voter is fit to lead. Returns whether the transfer to it is due.

@@ -8,9 +8,10 @@ use super::Server;
 use crate::node::{Feature, Service};
 use crate::protocol::binary::message::Message;
 use crate::raft::NodeId;
+use crate::util::vec_map::VecMap;
 use crate::wal::Disk;
 use log::warn;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// A disk is judged by the median of so many syncs, which a large entry or a pause does not move.
@@ -30,7 +31,7 @@ pub(super) struct DiskSpeeds {
     /// This node's newest syncs of the log.
     syncs: VecDeque<Duration>,
     /// For each voter, the reports in a row that have shown a far faster disk.
-    faster: BTreeMap<NodeId, u32>,
+    faster: VecMap<NodeId, u32>,
     /// The voters whose last report has shown a far slower disk.
     slower: BTreeSet<NodeId>,
     reported_at: Option<Instant>,

@@ -10,7 +10,8 @@ use super::snapshots::file::{self, SnapshotHeader};
 use super::{Disk, SPARES_MAX, Wal, WalError};
 use crate::raft::Position;
 use crate::util::sorting;
-use std::collections::{BTreeSet, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::VecDeque;
 
 /// Files that are removed at once. After a long downtime all are due.
 const REMOVED_PER_CALL: usize = 2;
@@ -111,10 +112,10 @@ impl<D: Disk> Wal<D> {
     pub(crate) fn kept_states(&self) -> Vec<Position> {
         let kept = self.undo.files.iter().filter_map(|it| file::position_in(&it.former_name));
         let own = self.snapshots().iter().map(|it| it.position);
-        let states: BTreeSet<_> =
-            sorting::inserted(kept.chain(own).chain([Position { index: 0, term: 0 }]));
+        let states = kept.chain(own).chain([Position { index: 0, term: 0 }]);
+        let states: VecMap<_, ()> = states.map(|it| (it, ())).collect();
         let oldest = self.index_before_kept_log();
-        states.into_iter().filter(|it| it.index >= oldest).collect()
+        states.keys().copied().filter(|it| it.index >= oldest).collect()
     }
 
     /// A piece of one of these snapshots. `None`: the file is gone or damaged.

@@ -30,6 +30,7 @@ use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_array, put_integer};
 use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use deliveries::Deliveries;
 use jobs::JobId;
 use records::WaitingCopy;
@@ -47,7 +48,7 @@ const COUNTED_ELEMENTS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Queues {
-    patterns: BTreeMap<Vec<u8>, Confirmation>,
+    patterns: VecMap<Vec<u8>, Confirmation>,
     holds: BTreeMap<Holder, Rc<HeldPop>>,
     /// The holds whose jobs will be recorded.
     jobs: BTreeSet<(JobId, Holder)>,
@@ -359,7 +360,7 @@ impl Queues {
         Outcome::reply(reply)
     }
 
-    fn set_patterns(&mut self, patterns: BTreeMap<Vec<u8>, Confirmation>) {
+    fn set_patterns(&mut self, patterns: VecMap<Vec<u8>, Confirmation>) {
         let digests = patterns.iter().map(|(pattern, rule)| xxh3_64(pattern) ^ *rule as u64);
         self.patterns_digest = digests.fold(0, u64::wrapping_add);
         self.patterns = patterns;
@@ -433,8 +434,7 @@ impl Queues {
     pub(super) fn decode_head(bytes: &[u8]) -> Result<(Self, u64), Malformed> {
         let (mut reader, mut queues) = (Reader::new(bytes), Queues::default());
         let patterns = read_list(&mut reader, Protected::read)?;
-        queues
-            .set_patterns(sorting::inserted(patterns.into_iter().map(|it| (it.pattern, it.rule))));
+        queues.set_patterns(patterns.into_iter().map(|it| (it.pattern, it.rule)).collect());
         let returns = read_list(&mut reader, |it| Ok((it.u64("element")?, it.u8("returns")?)))?;
         queues.returns = sorting::inserted(returns);
         queues.returned_elements = reader.u64("returned elements")?;

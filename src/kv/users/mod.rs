@@ -24,12 +24,11 @@ pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
 pub(crate) use rule::{rule_words, selector_rules};
 pub use user::User;
 
-use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use role::ROOT;
 
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -45,8 +44,8 @@ pub const DEFAULT_USER: &str = "default";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Users {
-    by_name: BTreeMap<Box<str>, User>,
-    roles: BTreeMap<Box<str>, Rc<UserRole>>,
+    by_name: VecMap<Box<str>, User>,
+    roles: VecMap<Box<str>, Rc<UserRole>>,
     changed_at: Index,
     /// A hash of all users, and the length of their encoding in bytes. Both are 0 while the users are
     /// the initial ones.
@@ -87,7 +86,7 @@ pub enum UserError {
 
 impl Default for Users {
     fn default() -> Self {
-        let by_name = sorting::inserted([(DEFAULT_USER.into(), User::initial_default())]);
+        let by_name = VecMap::from_iter([(DEFAULT_USER.into(), User::initial_default())]);
         let (roles, grants) = Default::default();
         let users = Users { by_name, roles, changed_at: 0, digest: 0, encoded_bytes: 0, grants };
         Users { grants: users.list_grants(), ..users }
@@ -204,7 +203,7 @@ impl Users {
     /// Fails also if bytes are missing.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let changed_at = reader.u64("index of the users")?;
-        let mut users = Users { by_name: BTreeMap::new(), ..Users::default() };
+        let mut users = Users { by_name: VecMap::new(), ..Users::default() };
         for _ in 0..reader.u32("number of roles")? {
             let name = change::read_name(reader.text("name of a role")?)?;
             let role = UserRole::read(reader.blob("permissions of a role")?)?;

@@ -5,7 +5,7 @@ use super::role::{ROOT, UserRole, allow_range};
 use super::rule::{CLEAR_SELECTORS, KeyAccess, PasswordHash, Rule, hex, selector_rules};
 use crate::kv::glob;
 use crate::raft::Index;
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 use std::iter;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -40,7 +40,7 @@ pub struct User {
     /// Further sets of rules, each as those of another user.
     selectors: Vec<User>,
     /// By name.
-    roles: BTreeMap<Box<str>, Rc<UserRole>>,
+    roles: VecMap<Box<str>, Rc<UserRole>>,
     /// What the roles allow, as the rules of another user.
     by_roles: Option<Box<User>>,
     /// Only of such another user: its keys, besides those of `keys`.
@@ -61,7 +61,7 @@ impl User {
             may_run_others: false,
             commands: Vec::new(),
             selectors: Vec::new(),
-            roles: BTreeMap::new(),
+            roles: VecMap::new(),
             by_roles: None,
             ranges: Vec::new(),
             permissions_hash: 0,

@@ -17,8 +17,9 @@ mod tests;
 use super::resolver::Query;
 use super::tls::TlsMode;
 use super::{ConnId, NetConfig, PeerAddress, ResolverConfig};
+use crate::util::vec_map::VecMap;
 use mio::Registry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ pub(super) enum DialStep {
 
 #[derive(Debug)]
 pub(super) struct Dialer {
-    peers: BTreeMap<u64, DialedPeer>,
+    peers: VecMap<u64, DialedPeer>,
     resolver: ResolverConfig,
     connect_timeout: Duration,
     redial_max: Duration,

@@ -6,7 +6,7 @@ fn dialer_and_peer() -> (Dialer, SocketAddr) {
     let host = Ipv4Addr::LOCALHOST.to_string();
     let address = PeerAddress { id: 1, name: "raft-1".to_string(), host, port: 1 };
     let dialer = Dialer {
-        peers: [(1, DialedPeer::new(address))].into(),
+        peers: [(1, DialedPeer::new(address))].into_iter().collect(),
         resolver: ResolverConfig::default(),
         connect_timeout: Duration::from_millis(100),
         redial_max: Duration::from_secs(1),

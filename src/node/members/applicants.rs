@@ -10,7 +10,7 @@
 use super::Cluster;
 use crate::node::{NodeMessage, Peer, Standing};
 use crate::raft::{Membership, MembershipChange, NodeId, Raft, number};
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 
 /// How many nodes may wait to be admitted. The leader ignores further applications until there is room.
 const APPLICANTS_MAX: usize = 32;
@@ -33,7 +33,7 @@ struct Application {
 
 /// At the leader: the nodes that want to join.
 #[derive(Debug, Default)]
-pub(super) struct Applicants(BTreeMap<NodeId, Application>);
+pub(super) struct Applicants(VecMap<NodeId, Application>);
 
 impl Applicant {
     /// The change that admits it, and removes the member whose place it takes.

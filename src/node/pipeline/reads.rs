@@ -41,8 +41,8 @@ use crate::node::{
     DueKeys, Feature, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted,
 };
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::{BTreeSet, VecDeque};
 
 /// With fewer, a question for each costs the leader little.
 const MANY_READS: usize = 8;
@@ -54,7 +54,7 @@ pub(in crate::node) struct ReadIndexes {
     /// client has sent in a row.
     stale: VecDeque<(u64, u64)>,
     /// By the id of the message to the leader. Each is about the reads with lower ids.
-    questions: BTreeMap<u64, Leadership>,
+    questions: VecMap<u64, Leadership>,
     /// Reads below this id may see the state after this entry.
     answered: VecDeque<(u64, Index)>,
     /// See [`Freshness::fresh_below`].
@@ -208,10 +208,8 @@ impl Node {
 
     pub(super) fn read_index_answered(&mut self, from: NodeId, id: u64, answer: Answer) {
         let indexes = &mut self.read_indexes;
-        let to = match indexes.questions.entry(id) {
-            Entry::Occupied(question) if question.get().node == from => question.remove(),
-            _ => return,
-        };
+        let Some(&to) = indexes.questions.get(&id).filter(|to| to.node == from) else { return };
+        indexes.questions.remove(&id);
         match answer {
             Answer::Found { .. } if self.raft.term() != to.term => {}
             Answer::Found { index, .. } => {

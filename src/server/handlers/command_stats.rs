@@ -7,7 +7,8 @@ use crate::protocol::binary::message::{CounterKind, Counters};
 use crate::protocol::redis::Row;
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::util::sorting;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::util::vec_map::VecMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Scripts choose the codes of their errors, so only this many codes are counted, each cut to a length.
@@ -31,7 +32,7 @@ pub(crate) struct CommandCounts {
 pub(crate) struct CommandStats {
     /// A hash table by the address of the row, because every command comes here. It is empty until then.
     slots: Vec<(Option<&'static Row>, CommandCounts)>,
-    errors: BTreeMap<String, u64>,
+    errors: VecMap<String, u64>,
     /// Redis's `latency-tracking` and `latency-tracking-info-percentiles`.
     pub tracks_latency: bool,
     pub percentiles: Vec<f64>,

@@ -2,7 +2,7 @@
 //! most an eighth too high.
 
 use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_map};
-use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use std::time::Duration;
 
 const STEPS: u64 = 8;
@@ -76,7 +76,7 @@ impl Latencies {
     /// As in Redis, the buckets of the reply end at the powers of two.
     pub fn put_histogram(&self, out: &mut Vec<u8>, version: Version) {
         let buckets = self.cumulative().map(|(end, sum)| (end.next_power_of_two(), sum));
-        let buckets: std::collections::BTreeMap<u64, u64> = sorting::inserted(buckets);
+        let buckets: VecMap<u64, u64> = buckets.collect();
         put_map(out, version, 2);
         put_bulk(out, b"calls");
         put_integer(out, self.count() as i64);

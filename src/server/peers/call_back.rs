@@ -15,6 +15,7 @@ use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::message::Message;
 use crate::raft::{Membership, NodeId, number};
 use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -33,9 +34,9 @@ pub(super) struct CallBacks {
     /// The domain in which every node has its name, as in a StatefulSet.
     subdomain: Option<String>,
     /// The process that answered last at the address of each number.
-    found: BTreeMap<u64, (NodeId, PublicKey)>,
+    found: VecMap<u64, (NodeId, PublicKey)>,
     /// By the number that they claim.
-    pub callers: BTreeMap<u64, UnprovedCaller>,
+    pub callers: VecMap<u64, UnprovedCaller>,
 }
 
 pub(super) struct UnprovedCaller {
@@ -49,7 +50,7 @@ impl CallBacks {
     pub fn new(config: &Config) -> Self {
         let configured =
             sorting::inserted(config.members.iter().map(|(at, it)| (*at, it.address())));
-        CallBacks { configured, subdomain: None, found: BTreeMap::new(), callers: BTreeMap::new() }
+        CallBacks { configured, subdomain: None, found: VecMap::new(), callers: VecMap::new() }
     }
 }
 

@@ -6,12 +6,13 @@
 
 use crate::node::Forward;
 use crate::raft::NodeId;
-use std::collections::{BTreeMap, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldForwards {
     /// No queue is empty.
-    queues: BTreeMap<NodeId, Queue>,
+    queues: VecMap<NodeId, Queue>,
 }
 
 #[derive(Debug, Default)]

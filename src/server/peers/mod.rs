@@ -33,6 +33,7 @@ use crate::protocol::binary::hello::{VERSION_MAX, Welcome};
 use crate::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
 use crate::raft::{Distrust, Membership, NodeId, number};
 use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use crate::wal::Identity;
 use call_back::CallBacks;
 use certificates::Certificates;
@@ -65,7 +66,7 @@ const OVERDUE: Duration = Duration::from_secs(1);
 pub struct Peers {
     identity: Identity,
     /// By number.
-    peers: BTreeMap<u64, Link>,
+    peers: VecMap<u64, Link>,
     /// Names of the peers, by number.
     names: BTreeMap<u64, String>,
     membership: Rc<Membership>,
@@ -152,8 +153,7 @@ impl Peers {
             }
         }
         let link = |name: &String| Link::new(name.clone(), true, now);
-        let peers =
-            sorting::inserted(others().map(|(number, member)| (*number, link(&member.name))));
+        let peers = others().map(|(number, member)| (*number, link(&member.name))).collect();
         let names =
             sorting::inserted(others().map(|(number, member)| (*number, member.name.clone())));
         let welcome = welcome(config, &identity);

@@ -14,9 +14,8 @@ pub use file::{
 
 use super::{Disk, Wal, WalError};
 use crate::raft::Position;
-use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use file::{SnapshotHeader, SnapshotProblem, SnapshotWriter};
-use std::collections::BTreeMap;
 
 /// Finished snapshots kept.
 pub const SNAPSHOTS_KEPT: usize = 2;
@@ -102,8 +101,7 @@ pub struct FoundSnapshots {
 /// Looks for the newest snapshot that is whole, reading it once from beginning to end. Changes nothing.
 pub fn find<D: Disk>(disk: &D, names: &[String]) -> Result<FoundSnapshots, WalError> {
     let positions = names.iter().filter_map(|name| file::position_in(name));
-    let positions: BTreeMap<Position, ()> =
-        sorting::inserted(positions.map(|position| (position, ())));
+    let positions: VecMap<Position, ()> = positions.map(|position| (position, ())).collect();
     let mut found = FoundSnapshots { finished: Vec::new(), damaged: Vec::new() };
     for (position, ()) in positions.into_iter().rev() {
         let checked = SnapshotHeader::read(disk, position).and_then(|header| {

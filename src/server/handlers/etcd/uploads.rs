@@ -13,6 +13,7 @@ use crate::protocol::http2::STREAM_WINDOW_BYTES;
 use crate::server::admission::Admission;
 use crate::server::admission::memory::Charge;
 use crate::server::handlers::context::Context;
+use crate::util::vec_map::VecMap;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -39,7 +40,7 @@ pub struct Uploads {
     allocated_bytes: usize,
     /// The lengths of the messages that wait for a grant. Ids rise, so the oldest call is the first.
     waiting: BTreeMap<CallId, usize>,
-    granted: BTreeMap<CallId, Grant>,
+    granted: VecMap<CallId, Grant>,
     /// The sum of `granted`.
     account: Charge,
     /// The connection is in the budget's queue.
@@ -61,7 +62,7 @@ impl Uploads {
             parts: BTreeMap::new(),
             allocated_bytes: 0,
             waiting: BTreeMap::new(),
-            granted: BTreeMap::new(),
+            granted: VecMap::new(),
             account: admission.uploads.account(),
             is_queued: false,
             overrun: None,

@@ -15,6 +15,7 @@ use crate::kv::redis::{DATABASES, Db};
 use crate::util::base64;
 use crate::util::json::Object;
 use crate::util::sorting;
+use crate::util::vec_map::VecMap;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -100,7 +101,7 @@ impl<'a> Viewer<'a> {
     fn missing_keys(&mut self, held: &Held<'a>) -> Vec<Candidate<'a>> {
         let waited_for = self.waiting.waited_keys().map(|(db, key, it)| ((db, key), it.key_type()));
         let keys = held.iter().map(|(key, (_, key_type))| (*key, *key_type)).chain(waited_for);
-        let keys: BTreeMap<_, _> = sorting::inserted(keys.take(PAGE_LOOKED_KEYS_MAX));
+        let keys: VecMap<_, _> = keys.take(PAGE_LOOKED_KEYS_MAX).collect();
         let mut found = Vec::new();
         for ((db, key), key_type) in keys {
             if self.has_looked_enough() {

@@ -4,7 +4,8 @@
 use crate::protocol::redis::LatencyQuery;
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_text};
 use crate::util::stamp::unix_time;
-use std::collections::{BTreeMap, VecDeque};
+use crate::util::vec_map::VecMap;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// As in Redis, an event keeps so many samples, and at most one for each second.
@@ -14,7 +15,7 @@ const LATENCY_SAMPLES_MAX: usize = 160;
 pub struct Latency {
     /// 0: nothing is recorded.
     pub threshold_ms: u64,
-    events: BTreeMap<&'static str, Event>,
+    events: VecMap<&'static str, Event>,
 }
 
 #[derive(Debug, Default)]

@@ -15,8 +15,8 @@ use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::pending::{AnswerContext, Pending};
 use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::table::RedisClients;
+use crate::util::vec_map::VecMap;
 use log::warn;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const RDB_TRANSFERS_MAX: usize = 4;
@@ -49,7 +49,7 @@ impl RdbOptions {
 
 #[derive(Default)]
 pub struct RdbTransfers {
-    running: BTreeMap<ConnId, Transfer>,
+    running: VecMap<ConnId, Transfer>,
 }
 
 struct Transfer {

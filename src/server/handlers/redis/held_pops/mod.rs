@@ -22,6 +22,7 @@ use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
+use crate::util::vec_map::VecMap;
 use receipts::{Receipts, Taker};
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -42,7 +43,7 @@ pub struct HeldPops {
     answered: Index,
     next_look: Instant,
     /// At the leader: the nodes that cannot settle their holds, where their logs end, and since when.
-    silent_since: BTreeMap<NodeId, (Index, Instant)>,
+    silent_since: VecMap<NodeId, (Index, Instant)>,
     /// The pops that are in their grace period: how many of their jobs lack a record, and since when.
     unrecorded: BTreeMap<Holder, (usize, Instant)>,
 }
@@ -88,7 +89,7 @@ impl HeldPops {
             is_closing: false,
             answered: 0,
             next_look: host::now(),
-            silent_since: BTreeMap::new(),
+            silent_since: VecMap::new(),
             unrecorded: BTreeMap::new(),
         }
     }

@@ -22,8 +22,7 @@ use crate::server::handlers::redis::transactions::pending::PendingExec;
 use crate::server::handlers::requests::Recipient;
 use crate::server::handlers::users::denials::Asker;
 use crate::util::codec::Reader;
-use crate::util::sorting;
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 use std::rc::Rc;
 
 const UNEXPECTED: &str = "INDETERMINATE the leader's answer is not that to a script";
@@ -208,7 +207,7 @@ impl RedisHandler {
 /// Encodes the call again, with the text of each script at its first use.
 pub(super) fn with_texts(call: &[u8], scripts: &[Rc<Script>]) -> Bytes {
     let scripts = scripts.iter().filter(|script| script.function_name().is_none());
-    let mut texts: BTreeMap<_, _> = sorting::inserted(scripts.map(|it| (&*it.hash, it.text())));
+    let mut texts: VecMap<_, _> = scripts.map(|it| (&*it.hash, it.text())).collect();
     let mut call = Call::decode(call).expect("this node has encoded it");
     call.scripts_mut().into_iter().for_each(|eval| eval.text = texts.remove(eval.hash));
     call.to_bytes().into()

@@ -9,14 +9,14 @@ use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
 use crate::script::{CallHost, Scratch, Script, Scripts};
 use crate::util::codec::Reader;
-use std::collections::BTreeMap;
+use crate::util::vec_map::VecMap;
 use std::rc::Rc;
 
 const TOO_LONG: &str =
     "ERR the answers of the transaction would be longer than allowed; nothing was done";
 
 /// Scripts by their hashes. The cache may forget one while others are compiled.
-type FoundScripts<'a> = BTreeMap<&'a str, Rc<Script>>;
+type FoundScripts<'a> = VecMap<&'a str, Rc<Script>>;
 
 pub struct Run<'a> {
     pub version: Version,
