@@ -19,8 +19,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 /// [`run!`] makes it of an `async fn`.
-pub(super) type Function =
-    for<'a> fn(&'a Context, Args<'a>) -> Pin<Box<dyn Future<Output = Done> + 'a>>;
+pub(super) type Function = for<'a> fn(&'a Context, Args<'a>) -> Running<'a>;
+pub(super) type Running<'a> = Pin<Box<dyn Future<Output = Done> + 'a>>;
 
 /// A question about the arguments after the name. They may be invalid.
 type Predicate = fn(&[&[u8]]) -> bool;
@@ -35,10 +35,16 @@ type Supplier = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Supplied<'a>>;
 type TypedRead = fn(Vec<Rc<[u8]>>) -> ReadOp;
 
 /// The [`Function`] that calls an `async fn` with the context, the arguments, and these further values.
+/// A closure would be compiled again, with its command, in each codegen unit that names the row.
 macro_rules! run {
-    ($function:path $(, $more:expr)*) => {
-        |context, args| Box::pin($function(context, args $(, $more)*))
-    };
+    ($function:path $(, $more:expr)*) => {{
+        use $crate::kv::redis::{args::Args, context::Context, row::Running};
+        #[inline(never)]
+        fn boxed<'a>(context: &'a Context, args: Args<'a>) -> Running<'a> {
+            Box::pin($function(context, args $(, $more)*))
+        }
+        boxed
+    }};
 }
 pub(super) use run;
 
