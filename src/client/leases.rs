@@ -46,7 +46,7 @@ impl Client {
         self.keep_leases(vec![id]).map(|are_there| are_there == [true])
     }
 
-    /// The same for many at once, up to [`crate::kv::READ_KEYS_MAX`]. That costs little more than one.
+    /// Renews up to 1,024 leases at once, which costs little more than one. Says for each if it exists.
     pub fn keep_leases(&mut self, ids: Vec<LeaseId>) -> Result<Vec<bool>, ClientError> {
         match self.read(Request::Lease(LeaseRequest::KeepAlive { ids }))? {
             Answer::Found { found: Found::Renewed(ttls_ms), .. } => {

@@ -47,7 +47,6 @@ mod session;
 mod status;
 mod users;
 
-#[doc(hidden)]
 #[doc(inline)]
 pub use crate::kv::{
     Blobs, Change as KeyChange, EtcdError, EtcdResult, Expiry, FeatureLevel, Found, FoundLease,
@@ -457,7 +456,8 @@ impl Client {
         }
     }
 
-    /// Writes all of these keys atomically.
+    /// Writes keys and values, which `pairs` has in turn, atomically. The call of this name in [`owned`]
+    /// takes a slice of pairs instead.
     pub fn put_many(&mut self, pairs: Blobs<'_>) -> Result<Written, ClientError> {
         self.write(WriteOp::PutMany { pairs })
     }

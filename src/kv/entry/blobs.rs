@@ -3,8 +3,8 @@
 use crate::util::codec::{Malformed, Reader, put_blob, put_u32};
 use std::fmt;
 
-/// One or more blobs in their encoding: their number, then each with its length. Reading checks them,
-/// so iterating cannot fail.
+/// One or more byte strings, such as the keys of a request, in their encoding: their number, then each
+/// with its length. [`Blobs::new`] checks the encoding, so iterating cannot fail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Blobs<'a> {
     count: u32,
@@ -20,6 +20,7 @@ impl<'a> Blobs<'a> {
         Ok(blobs)
     }
 
+    /// Encodes these byte strings for [`Blobs::new`].
     pub fn to_bytes<'b>(items: impl IntoIterator<Item = &'b [u8]>) -> Vec<u8> {
         let mut out = Vec::new();
         put_u32(&mut out, 0);

@@ -4,7 +4,8 @@
 use crate::raft::Membership;
 use crate::util::codec::Malformed;
 
-/// A version of the protocol between nodes. Its nodes can apply all commands up to this level.
+/// A feature level says which kinds of data a cluster may store, and so which releases can be members.
+/// It has the number of the version of the protocol that has introduced it.
 pub type FeatureLevel = u16;
 /// All releases know these commands.
 pub const FIRST_LEVEL: FeatureLevel = 2;

@@ -19,8 +19,7 @@ pub enum Outcome {
     Swapped(bool),
     /// The value after an increment, the length after an append, or how many keys were removed.
     Counter(i64),
-    /// Whether a value was written or removed, and the one from before, if that was asked for and there
-    /// was one.
+    /// Whether a value was written or removed, and the previous value, if the request has asked for it.
     Changed {
         done: bool,
         old: Option<Value>,
@@ -30,7 +29,7 @@ pub enum Outcome {
     },
     /// The outcome of each step. `None`: a watched key had changed, so nothing was done.
     Transaction(Option<Vec<StepOutcome>>),
-    /// Of a transaction or a compaction of etcd's. An error means that nothing was done.
+    /// The response to a transaction or a compaction of etcd's API. After an error, nothing was done.
     Etcd(EtcdResult),
     /// The write was committed, but the state machine refused it. It has had no effect.
     Refused(Refusal),
@@ -43,6 +42,7 @@ pub enum StepOutcome {
     Found(Found),
 }
 
+/// Why the store has refused a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// The value to increment is not a decimal 64-bit integer.
@@ -61,7 +61,7 @@ pub enum Refusal {
     /// The answers to the steps of a transaction would be longer than allowed, or its reads too
     /// much work.
     TransactionTooLarge,
-    /// The rules do not fit the user.
+    /// A change of users or roles is not possible.
     User(UserError),
     /// There is a lease with this id.
     LeaseExists,
@@ -146,6 +146,7 @@ fn refusal_code(refusal: Refusal) -> u8 {
 }
 
 impl Outcome {
+    #[doc(hidden)]
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Outcome::Put => put_u8(out, PUT),
@@ -187,6 +188,7 @@ impl Outcome {
         }
     }
 
+    #[doc(hidden)]
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let kind = reader.u8("outcome")?;
         Self::read(kind, reader)

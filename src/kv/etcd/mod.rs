@@ -43,23 +43,24 @@ use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
 use crate::util::protobuf::{put_message, put_number};
 
-/// A `RangeResponse`, a `TxnResponse` or a `CompactionResponse`. It begins with its header (field 1), in
-/// which only the revision is set.
+/// etcd's `RangeResponse`, `TxnResponse` or `CompactionResponse`, encoded as Protocol Buffers. It begins
+/// with its header (field 1), in which only the revision is set.
 pub type EtcdResult = Result<Vec<u8>, EtcdError>;
 
-/// Why a request was refused. It has had no effect.
+/// Why a request of etcd's API was refused. The request has had no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EtcdError {
     KeyNotProvided = 1,
     /// A transaction writes a key twice.
     DuplicateKey = 2,
-    /// More than [`TXN_OPS_MAX`].
+    /// A transaction has too many operations.
     TooManyOps = 3,
-    /// A put has a value, and shall keep the old one.
+    /// A put has a value together with `ignore_value`.
     ValueProvided = 4,
+    /// A put has a lease together with `ignore_lease`.
     LeaseProvided = 5,
-    /// A put shall keep the value or the lease of a key that does not exist. Or an operation is empty.
+    /// A put has `ignore_value` or `ignore_lease`, and its key does not exist. Or an operation is empty.
     KeyNotFound = 6,
     LeaseNotFound = 7,
     /// The store no longer knows this revision.

@@ -35,10 +35,12 @@ pub enum ChangeRef<'a> {
 
 impl Change {
     /// An estimate of its memory, and of its length in an answer, in bytes. Never too low.
+    #[doc(hidden)]
     pub fn cost_bytes(&self) -> usize {
         self.view().cost_bytes()
     }
 
+    #[doc(hidden)]
     pub fn view(&self) -> ChangeRef<'_> {
         match self {
             Change::Set { key, value } => ChangeRef::Set { key, value },

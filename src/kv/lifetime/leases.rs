@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Never 0. Clients see it as a signed number, so those above [`LEASE_ID_MAX`] are negative.
+/// The id of a lease, which is never 0. Clients of etcd see it as a signed number.
 pub type LeaseId = u64;
 /// The largest positive id.
 pub const LEASE_ID_MAX: LeaseId = i64::MAX as u64;

@@ -20,8 +20,9 @@ pub struct EntryMoment {
     pub now_ms: u64,
 }
 
-/// For ever, until a time, or as long as a lease. Snapshots and answers have it as one number, or as
-/// two if the lease has a negative id.
+/// The lifetime of a key: for ever, until a time, or as long as a lease. See [`Stay::expires_at`] and
+/// [`Stay::lease`].
+// Snapshots and answers have it as one number, or as two if the lease has a negative id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stay {
     number: u64,
@@ -44,11 +45,13 @@ impl Stay {
         Stay { number: OF_LEASE | id, is_negative: is_negative(id) }
     }
 
+    #[doc(hidden)]
     pub fn from_number(number: u64) -> Self {
         Stay { number, is_negative: false }
     }
 
     /// It lacks the sign of a lease's id.
+    #[doc(hidden)]
     pub fn number(self) -> u64 {
         self.number
     }
@@ -81,6 +84,7 @@ impl Stay {
         (1..=now_ms).contains(&self.expires_at())
     }
 
+    /// The lease with which the key ends, if any.
     #[inline]
     pub fn lease(self) -> Option<LeaseId> {
         let id = if self.is_negative { self.number } else { self.number & !OF_LEASE };

@@ -56,13 +56,13 @@ pub enum TimedOp<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expiry {
     Never,
-    /// The time stays as it was.
+    /// The key keeps the expiry that it has.
     Keep,
-    /// This many milliseconds after the stamp.
+    /// This many milliseconds after the leader has received the write.
     After(i64),
     /// In milliseconds of Unix time.
     At(i64),
-    /// With this lease.
+    /// When this lease ends.
     Lease(LeaseId),
 }
 

@@ -77,7 +77,7 @@ pub struct Range {
     pub end: Option<Rc<[u8]>>,
     /// From the last key to the first.
     pub reverse: bool,
-    /// Only keys that fit this pattern ([`super::strings::glob`]).
+    /// Only keys that match this pattern, written as for Redis's `KEYS`.
     pub pattern: Option<Rc<[u8]>>,
     /// Each key is followed by its value.
     pub with_values: bool,
@@ -112,10 +112,12 @@ pub enum BackupPart {
     Piece(Rc<[u8]>),
 }
 
-/// The result of a [`ReadOp`], in its order.
+/// The result of a read. A read of several keys has one item for each, in the order of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
+    /// `None`: the key does not exist.
     Values(Vec<Option<Value>>),
+    /// The lengths of values, in bytes. `None`: the key does not exist.
     Lengths(Vec<Option<u32>>),
     /// Keys, or keys and values in turn. If the answer is partial, `next` is the first key that was not
     /// looked at.
@@ -123,7 +125,7 @@ pub enum Found {
         items: Vec<Value>,
         next: Option<Rc<[u8]>>,
     },
-    /// How long the key stays (`None`: it does not exist), and the time of the read, in milliseconds of
+    /// The lifetime of the key (`None`: it does not exist), and the time of the read, in milliseconds of
     /// Unix time.
     Expiry {
         stay: Option<Stay>,
@@ -131,6 +133,7 @@ pub enum Found {
     },
     /// For each key, the index of the last entry that changed it; 0 if the key does not exist.
     Versions(Vec<Index>),
+    /// A hash of all data, and the number of keys.
     Digest {
         digest: u64,
         keys: u64,
@@ -156,22 +159,24 @@ pub struct KeyStat {
     pub mod_revision: Index,
     /// How many entries have changed it, beginning with the one that made it.
     pub version: u64,
+    /// When the key expires.
     pub stay: Stay,
+    /// The length of its value.
     pub value_bytes: u32,
 }
 
 /// A lease as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundLease {
-    /// How long it stays after each renewal, in milliseconds.
+    /// The time to live that each renewal restores, in milliseconds.
     pub ttl_ms: u64,
-    /// How long it still stays if nobody renews it.
+    /// The remaining time to live, in milliseconds.
     pub left_ms: u64,
-    /// If they were wanted.
+    /// The keys that are attached to the lease, if the request has asked for them.
     pub keys: Vec<Rc<[u8]>>,
 }
 
-/// Requests about members name them, such as `raft-2`.
+/// A change of the members, their feature level or their leader. Names are those of nodes: `raft-2`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberRequest {
     /// Admits a waiting node as a learner.
@@ -185,11 +190,11 @@ pub enum MemberRequest {
     Remove {
         name: String,
     },
-    /// All members understand this version of the protocol, and may be sent what only it has.
+    /// Raises or lowers the feature level of the cluster. All members must know that level.
     Level {
         level: FeatureLevel,
     },
-    /// Hands leadership over to this voter, or to the one that is best prepared.
+    /// Transfers leadership to this voter, or to the one that is best prepared.
     Transfer {
         to: Option<String>,
     },

@@ -102,6 +102,7 @@ fn read_range(reader: &mut Reader<'_>) -> Result<Range, Malformed> {
 }
 
 impl Found {
+    #[doc(hidden)]
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Found::Values(values) => {
@@ -189,6 +190,7 @@ impl Found {
         }
     }
 
+    #[doc(hidden)]
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         match read_opcode(reader, "what was read")? {
             ReadOpcode::Values => {

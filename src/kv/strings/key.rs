@@ -10,6 +10,7 @@ use std::rc::Rc;
 /// The longest key that is stored in place, in bytes. A [`Key`] then has 24 bytes; a pointer has 16.
 const SHORT_BYTES_MAX: usize = 22;
 
+/// The bytes of a key. It dereferences to `[u8]`, and is cheap to clone.
 #[derive(Clone)]
 pub struct Key(KeyBytes);
 

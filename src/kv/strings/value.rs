@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 /// which takes less than a microsecond. Part of the log's format: a change needs a feature level.
 pub const BUFFER_BYTES_MIN: usize = 4 * 1024;
 
+/// The bytes of a value. It dereferences to `[u8]`, and is cheap to clone.
 #[derive(Clone)]
 pub struct Value(ValueBytes);
 

@@ -64,10 +64,10 @@ pub enum UserError {
     ChannelsAfterAll,
     /// The password to remove is not one of the user.
     UnknownPassword,
-    /// The rules would be longer than `USER_BYTES_MAX`, or the permissions of a role than
-    /// `ROLE_BYTES_MAX`. Or the user would have more than `USER_ROLES_MAX` roles.
+    /// The rules of a user or the permissions of a role would be too long, or a user would have too
+    /// many roles.
     TooLong,
-    /// There are `USERS_MAX` users or `ROLES_MAX` roles.
+    /// The cluster has as many users or roles as it may have.
     TooMany,
     UnknownUser,
     UserExists,
@@ -80,7 +80,7 @@ pub enum UserError {
     NoRoot,
     /// That user does not have the role `root`.
     NoRootRole,
-    /// It cannot be deleted, or not while authentication is on.
+    /// The user or role cannot be deleted, or not while authentication is on.
     Needed,
 }
 

@@ -77,7 +77,7 @@ impl<'a> Permission<'a> {
 /// The numbers of etcd's `Permission.Type`.
 const KINDS: [KeyAccess; 3] = [KeyAccess::READ, KeyAccess::WRITE, KeyAccess::BOTH];
 
-/// Its permissions, in the order of their keys, as `AuthRoleGetResponse` has them.
+/// A role of etcd's API: its permissions, ordered by key, encoded as in `AuthRoleGetResponse`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserRole(Vec<u8>);
 
