@@ -2,7 +2,9 @@
 //! goes on.
 
 use super::packed::{pack, unpack};
-use super::{ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, RELEASES, Release, Version, etcd_call};
+use super::{
+    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, RELEASES, Release, Version, etcd_call,
+};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
@@ -227,6 +229,56 @@ fn check_level_9(release: Release, cluster: &Cluster, numbers: &[u8]) {
     assert_eq!(cluster.info(0).expect("it answers")["held_elements"], "0");
 }
 
+/// A setting of the cluster for the snapshot, and one for the log.
+const SETTINGS: [[&str; 2]; 2] = [["maxmemory-policy", "volatile-ttl"], ["maxmemory", "500000000"]];
+
+/// Writes a setting, a flush with its undo, an exchange of databases, and a job for a waiting consumer.
+fn write_level_10(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_10 {
+        return;
+    }
+    let follower = (cluster.await_leader() + 1) % 3;
+    let [mut client, mut waiter] = [follower; 2].map(|node| Resp::connect(cluster, node));
+    let setting = SETTINGS[usize::from(n - 1)].join(" ");
+    succeed(&mut client, &format!("XGROUP CREATE stream{n} workers 0 MKSTREAM"));
+    waiter.send_line(&format!("XREADGROUP GROUP workers ann BLOCK 0 STREAMS stream{n} >"));
+    await_condition("the client to wait", || client.ask("INFO").contains("blocked_clients:1\r"));
+    succeed(&mut client, &format!("XADD stream{n} 1-1 job a"));
+    assert!(waiter.hear().contains("1-1"));
+    let lines = format!("CONFIG SET {setting}; SELECT 12; RPUSH undone{n} a b; FLUSHDB");
+    lines.split("; ").for_each(|line| drop(succeed(&mut client, line)));
+    let undo = |words: &[&str]| {
+        let (status, output, errors) = run(&mut Version::Released(release).cltraft(cluster, words));
+        assert_eq!(status, Some(0), "{words:?}: {output}{errors}");
+        output
+    };
+    let mistakes = undo(&["undo"]);
+    let flush = mistakes.lines().find(|line| line.contains(&format!("undone{n}")));
+    undo(&["undo", flush.and_then(|line| line.split(' ').next()).expect("its index"), "--yes"]);
+    succeed(&mut client, &format!("SWAPDB 12 {}", 12 + n));
+}
+
+fn check_level_10(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_10 {
+        return;
+    }
+    for n in numbers {
+        Resp::connect(cluster, 0).expect(&[
+            (&format!("XPENDING stream{n} workers"), "[:1 1-1 1-1 [[ann 1]]]"),
+            (&format!("SELECT {}", 12 + n), "+OK"),
+            (&format!("LRANGE undone{n} 0 -1"), "[a b]"),
+        ]);
+    }
+}
+
+/// A restore of a backup leaves the settings alone.
+fn check_settings(release: Release, cluster: &Cluster) {
+    for [name, value] in SETTINGS.iter().filter(|_| release.level >= LEVEL_10) {
+        let setting = Resp::connect(cluster, 0).ask(&format!("CONFIG GET {name}"));
+        assert_eq!(setting, format!("[{name} {value}]"));
+    }
+}
+
 fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     let mut cluster = opened(release, "stopped");
     for node in ALL {
@@ -242,6 +294,8 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_settings(release, &cluster);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
     // It was carried out by the previous release.
@@ -267,6 +321,8 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_settings(release, &cluster);
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
@@ -285,6 +341,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     check_level_7(release, &cluster, &[SAVED]);
     check_level_8(release, &cluster, &[IN_SNAPSHOT]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT]);
+    check_level_10(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -322,6 +379,7 @@ fn write_fixtures(release: Release) {
     }
     write_level_8(release, &cluster, IN_SNAPSHOT);
     write_level_9(release, &cluster, IN_SNAPSHOT);
+    write_level_10(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -341,6 +399,7 @@ fn write_fixtures(release: Release) {
     }
     write_level_8(release, &cluster, IN_LOG);
     write_level_9(release, &cluster, IN_LOG);
+    write_level_10(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");

@@ -16,6 +16,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_a6c336ad, RELEASE_A6C336AD, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_2287239b, RELEASE_2287239B, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_54a2f5e4, RELEASE_54A2F5E4, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_c4fad7ad, RELEASE_C4FAD7AD, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -53,6 +54,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 const COLLECTIONS_LEVEL: FeatureLevel = 7;
 const LEVEL_8: FeatureLevel = 8;
 const LEVEL_9: FeatureLevel = 9;
+const LEVEL_10: FeatureLevel = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -67,13 +69,15 @@ const RELEASE_5B691A0: Release = Release { commit: "5b691a0", level: LARGE_LEVEL
 const RELEASE_A6C336AD: Release = Release { commit: "a6c336ad", level: COLLECTIONS_LEVEL };
 const RELEASE_2287239B: Release = Release { commit: "2287239b", level: LEVEL_8 };
 const RELEASE_54A2F5E4: Release = Release { commit: "54a2f5e4", level: LEVEL_9 };
-const RELEASES: [Release; 6] = [
+const RELEASE_C4FAD7AD: Release = Release { commit: "c4fad7ad", level: LEVEL_10 };
+const RELEASES: [Release; 7] = [
     RELEASE_CC96E85,
     RELEASE_3D80ABB,
     RELEASE_5B691A0,
     RELEASE_A6C336AD,
     RELEASE_2287239B,
     RELEASE_54A2F5E4,
+    RELEASE_C4FAD7AD,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

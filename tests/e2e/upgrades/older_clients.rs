@@ -86,7 +86,19 @@ fn a_restore_by_release_2287239b_brings_no_password_back() {
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn release_54a2f5e4_archives_a_cluster_of_the_newest_level() {
-    let (source, older) = (started(), Version::Released(super::RELEASE_54A2F5E4));
+    let older = Version::Released(super::RELEASE_54A2F5E4);
+    archives_the_newest_level(older, &[older, Version::Current]);
+}
+
+/// That release refuses to apply a log at a level that it does not know.
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn release_c4fad7ad_archives_a_cluster_of_the_newest_level() {
+    archives_the_newest_level(Version::Released(super::RELEASE_C4FAD7AD), &[Version::Current]);
+}
+
+fn archives_the_newest_level(older: Version, restorers: &[Version]) {
+    let source = started();
     let succeeds = |version: Version, cluster: &Cluster, words: &[&str]| {
         let (status, output, errors) = run(&mut version.cltraft(cluster, words));
         assert_eq!(status, Some(0), "{version:?} {words:?}: {errors}");
@@ -104,7 +116,7 @@ fn release_54a2f5e4_archives_a_cluster_of_the_newest_level() {
 
     let digest = source.client().digest().expect("a digest").digest;
     assert!(succeeds(older, &source, &["digest"]).contains(&format!("{digest:016x}")));
-    for version in [older, Version::Current] {
+    for &version in restorers {
         let cluster = started();
         succeeds(version, &cluster, &["check", &archive.place]);
         succeeds(version, &cluster, &["restore", &archive.place]);

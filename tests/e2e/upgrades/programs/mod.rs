@@ -11,6 +11,8 @@ mod release_54a2f5e4;
 mod release_5b691a0;
 #[path = "a6c336ad.rs"]
 mod release_a6c336ad;
+#[path = "c4fad7ad.rs"]
+mod release_c4fad7ad;
 #[path = "cc96e85.rs"]
 mod release_cc96e85;
 
@@ -50,4 +52,10 @@ fn a_program_for_2287239b_works() {
 fn a_program_for_54a2f5e4_works() {
     let cluster = Cluster::start(1, &[]);
     release_54a2f5e4::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_c4fad7ad_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_c4fad7ad::run(&cluster.address(cluster.await_leader()));
 }

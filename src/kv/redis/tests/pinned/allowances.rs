@@ -100,7 +100,9 @@ fn line_of(level: FeatureLevel, case: &str, padding: usize) -> String {
 }
 
 pub fn record() -> Vec<u8> {
-    let lines = CASES.lines().map(str::trim).map(|case| {
+    // An entry that shares a long element, or edits in place, fits with any padding.
+    let has_limit = |case: &&str| !run(RECORDED_LEVEL, case, ALLOWANCE_BYTES + 1).0;
+    let lines = CASES.lines().map(str::trim).filter(has_limit).map(|case| {
         let (mut fitting, mut too_long) = (1_usize, ALLOWANCE_BYTES + 1);
         while fitting + 1 < too_long {
             let padding = fitting.midpoint(too_long);
@@ -120,7 +122,7 @@ fn the_entries_of_each_release_exceed_their_allowance_at_the_same_byte() {
     for (commit, level) in RELEASES {
         let file = std::fs::read_to_string(format!("{DIRECTORY}/{commit}.allowances"));
         let file = file.expect("the fixture");
-        assert!(file.lines().count() >= 25);
+        assert!(file.lines().count() >= 20);
         for line in file.lines() {
             let fields: Vec<&str> = line.splitn(4, ' ').collect();
             assert_eq!(line_of(level, fields[3], fields[0].parse().expect("a length")), line);

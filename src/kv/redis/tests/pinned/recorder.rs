@@ -4,8 +4,9 @@ use super::super::*;
 use super::{DIRECTORY, ENTRY, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe};
 use crate::kv::collections::Type;
 use crate::kv::{
-    AddPolicy, Candidate, Envelope, Eviction, Function, FunctionsChange, HeldPop, Holder, LEVEL_8,
-    Library, Protected, QueuesChange, Range, ReadOp, RemoveDue, Stamp, UsersChange,
+    AddPolicy, Candidate, ClusterSetting, Envelope, Eviction, Function, FunctionsChange, HeldPop,
+    Holder, LEVEL_8, LEVEL_10, Library, Override, Protected, QueuesChange, Range, ReadOp,
+    RemoveDue, SettingChange, Stamp, TimeShift, UsersChange,
 };
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
 use crate::util::resp::Version;
@@ -45,6 +46,8 @@ pub fn record() -> Vec<u8> {
         Recorder::many_keys,
         Recorder::jobs,
         Recorder::long_values,
+        Recorder::deliveries,
+        Recorder::settings_and_time_shifts,
     ] {
         recorder.step(RESET, &[]);
         part(&mut recorder);
@@ -75,7 +78,8 @@ impl Recorder {
 
     /// Stamps the command as a leader does, and sometimes treats it as a forwarded one.
     fn propose(&mut self, mut command: Vec<u8>) -> Vec<u8> {
-        let allowance_bytes = self.rng.bool().then_some(2 << 20);
+        let allowances = [None, None, Some(2 << 20), Some(Stamp::MEASURED_BYTES)];
+        let allowance_bytes = allowances[self.rng.usize(..allowances.len())];
         let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes }.encode();
         if self.rng.u32(0..10) == 0 {
             let envelope = Envelope { node: 1, id: stamp, reply: &[], command: &command };
@@ -260,6 +264,47 @@ impl Recorder {
                 self.inspect();
             }
         }
+    }
+
+    /// Pops for waiting clients, whose replies are sent or whose elements return.
+    fn deliveries(&mut self) {
+        let node = Holder { node: 1, ..Holder::default() }.to_bytes(0);
+        self.propose(single(0, "xgroup|create x g 0 mkstream"));
+        let pops = POPS.split("; ").filter(|pop| pop.starts_with('b'));
+        for line in pops.chain(["blmove l l2 left right 0", "xreadgroup group g c streams x >"]) {
+            for is_sent in [true, false] {
+                let adds = ["rpush l a b", "zadd z 1 a 2 b", "xadd x * f v"];
+                self.propose(transaction(&lines(0, &adds), ANSWER_BYTES));
+                self.propose(with_words(line, |plain| {
+                    let holder = Some(&node);
+                    let pop = Invocation { level: LEVEL_10, holder, is_delivery: true, ..plain };
+                    encode(RedisOp::to_write(0, Writing::Command(pop)))
+                }));
+                self.inspect();
+                let (sent, returned) = [self.machine.applied()].into_iter().partition(|_| is_sent);
+                self.propose(QueuesChange::SettleDeliveries { sent, returned }.to_bytes());
+                self.inspect();
+            }
+        }
+    }
+
+    fn settings_and_time_shifts(&mut self) {
+        for (setting, value) in [(ClusterSetting::MaxMemory, 1 << 30), (ClusterSetting::Policy, 1)]
+        {
+            let it = Override { setting, value, node: 1, flag: 0 };
+            for change in [SettingChange::Set, SettingChange::Remove, SettingChange::Set] {
+                self.propose(SettingChange::to_entry(&[change(it)]));
+                self.inspect();
+            }
+        }
+        for (key, lifetime_ms) in [("a", 5000), ("b", 6000), ("c", 900_000)] {
+            let writes = [format!("SET {key} v"), format!("PEXPIRE {key} {lifetime_ms}")];
+            self.propose(transaction(&lines(0, &[&writes[0], &writes[1]]), ANSWER_BYTES));
+        }
+        let (from_ms, after) = (self.now_ms(), self.machine.applied() - 2);
+        let (to_ms, until_ms) = (from_ms - 50, 9000);
+        self.propose(TimeShift { from_ms, to_ms, after, until_ms, doubt_ms: None }.to_bytes());
+        self.inspect();
     }
 
     /// The digest hashes a long string by blocks, and a long list by the order of its elements.

@@ -96,7 +96,7 @@ fn all() {
         T::RoleNotGranted {  } | T::PermissionNotGranted {  } | T::NoRoot {  } | T::NoRootRole {  } | T::Needed {  } => {} } let _ = (); }
     use raftkv::client::UserPassword as _;
     { use raftkv::client::UserRole as T; match any::<T>() { T { .. } => {} } let _ = (T::as_bytes, T::permissions, ); }
-    { use raftkv::client::Value as T; match any::<T>() { T { .. } => {} } let _ = (); }
+    { use raftkv::client::Value as T; match any::<T>() { T { .. } => {} } let _ = (T::len, T::is_empty, ); }
     { use raftkv::client::Why as T; match any::<T>() { T::TimedOut { 0: _ } | T::Interrupted {  } | T::Refused { 0: _ } | T::Rejected { 0: _
         } | T::Compacted { 0: _ } | T::NotRepeated {  } | T::SessionLost {  } | T::SessionsCrowded {  } | T::Nonsense { 0: _ } => {} } let _
         = (); }
@@ -322,14 +322,18 @@ fn all() {
     { use raftkv::config::LeaveRequest as T; match any::<T>() { T { set: _, ordinal: _, data_dir: _ } => {} } let _ = (); }
     { use raftkv::config::Member as T; match any::<T>() { T { name: _, host: _, port: _ } => {} } let _ = (T::address, ); }
     use raftkv::config::PORT as _;
+    { use raftkv::config::ProcessSettings as T; match any::<T>() { T { .. } => {} } let _ = (T::enter, T::write_pid_file,
+        T::remove_pid_file, ); }
     { use raftkv::config::RecoverRequest as T; match any::<T>() { T { name: _, number: _, cluster_id: _, data_dir: _, segment_bytes: _,
         accept_loss_of: _ } => {} } let _ = (); }
     { use raftkv::config::TlsConfig as T; match any::<T>() { T { certificate: _, key: _, ca: _, clients: _, peers: _ } => {} } let _ = (); }
+    { use raftkv::config::Tuning as T; match any::<T>() { T { .. } => {} } let _ = (T::process, ); }
     { use raftkv::config::UsageError as T; match any::<T>() { T { 0: _ } => {} } let _ = (); }
     use raftkv::config::cluster_id as _;
     use raftkv::config::parse_duration as _;
     use raftkv::config::parse_host_port as _;
     use raftkv::config::parse_size as _;
+    use raftkv::config::read_command_line as _;
     use raftkv::config::split_name as _;
     use raftkv::config::unknown_variables as _;
     use raftkv::duration as _;
@@ -366,9 +370,9 @@ fn all() {
     { use raftkv::kv::ChangeRef as T; match any::<T>() { T::Set { key: _, value: _ } | T::Deleted { key: _ } | T::Flushed {  } => {} } let _
         = (T::concerns, T::cost_bytes, T::to_change, T::encode, T::read, ); }
     { use raftkv::kv::Command as T; match any::<T>() { T::OpenSession {  } | T::Write { request: _, op: _ } | T::Users { 0: _ } | T::Lease {
-        0: _ } | T::Txn { 0: _ } | T::Compact { revision: _ } => {} } let _ = (T::encode, T::to_bytes, T::decode, T::key, T::may_be_heavy,
-        T::opens_session, T::removes_expired, T::level, T::changes_users, T::changes_leases, T::needs_versions, T::txn_bytes, T::stamp,
-        T::growth_bytes, T::needs, ); }
+        0: _ } | T::Txn { 0: _ } | T::Compact { revision: _ } => {} } let _ = (T::growth_bytes, T::needs, T::encode, T::to_bytes, T::decode,
+        T::key, T::may_be_heavy, T::opens_session, T::removes_expired, T::level, T::changes_users, T::changes_leases, T::needs_versions,
+        T::txn_bytes, T::stamp, ); }
     { use raftkv::kv::Compacted as T; match any::<T>() { T { first: _ } => {} } let _ = (); }
     { use raftkv::kv::Condition as T; match any::<T>() { T::Always {  } | T::Absent {  } | T::Present {  } | T::Equals { 0: _ } => {} } let
         _ = (T::holds, ); }
@@ -452,7 +456,7 @@ fn all() {
         => {} } let _ = (); }
     { use raftkv::kv::ReadOp as T; match any::<T>() { T::Values { 0: _ } | T::Lengths { 0: _ } | T::Range { 0: _ } | T::RandomKey {  } |
         T::Expiry { 0: _ } | T::Versions { 0: _ } | T::Digest {  } | T::Stat { 0: _ } | T::Etcd { 0: _ } | T::Redis { 0: _ } => {} } let _ =
-        (T::carry_out, T::answer_bytes, T::answer_bytes_max, T::key_bytes, T::is_search, T::keys, T::encode, T::read, T::search_work, ); }
+        (T::search_work, T::carry_out, T::answer_bytes, T::answer_bytes_max, T::key_bytes, T::is_search, T::keys, T::encode, T::read, ); }
     { use raftkv::kv::Refusal as T; match any::<T>() { T::NotAnInteger {  } | T::Overflow {  } | T::UnknownSession {  } | T::StaleSequence {
         } | T::TooLong {  } | T::AnswerForgotten {  } | T::TransactionTooLarge {  } | T::User { 0: _ } | T::LeaseExists {  } |
         T::UnknownLease {  } | T::TooManyLeases {  } | T::LeaseIsFull {  } => {} } let _ = (); }
@@ -478,10 +482,10 @@ fn all() {
     { use raftkv::kv::StepBuffer as T; match any::<T>() { T { .. } => {} } let _ = (T::push, T::steps, ); }
     { use raftkv::kv::StepOutcome as T; match any::<T>() { T::Written { 0: _ } | T::Found { 0: _ } => {} } let _ = (); }
     { use raftkv::kv::Steps as T; match any::<T>() { T { .. } => {} } let _ = (T::count, T::iter, ); }
-    { use raftkv::kv::Store as T; match any::<T>() { T { .. } => {} } let _ = (T::events_since, T::revision, T::compact_revision, T::apply,
-        T::stored_bytes, T::changes_since, T::scratch, T::adopt, T::get, T::item, T::value_bytes, T::modified, T::stat, T::next_expiry,
-        T::leases, T::leased_keys, T::keys_of_lease, T::expiring, T::mean_expiry, T::range, T::random_key, T::len, T::is_empty, T::bytes,
-        T::digest, T::history, T::work, T::garbage_items, T::garbage_bytes, ); }
+    { use raftkv::kv::Store as T; match any::<T>() { T { .. } => {} } let _ = (T::events_since, T::revision, T::compact_revision,
+        T::changes_since, T::apply, T::stored_bytes, T::next_expiry, T::garbage_items, T::garbage_bytes, T::scratch, T::adopt, T::get,
+        T::item, T::value_bytes, T::modified, T::stat, T::leases, T::leased_keys, T::keys_of_lease, T::expiring, T::mean_expiry, T::range,
+        T::random_key, T::len, T::is_empty, T::bytes, T::digest, T::history, T::work, ); }
     { use raftkv::kv::TimeCondition as T; match any::<T>() { T::Always {  } | T::Nx {  } | T::Xx {  } | T::Gt {  } | T::Lt {  } | T::XxLt {
         } => {} } let _ = (); }
     { use raftkv::kv::TimedOp as T; match any::<T>() { T::Set { key: _, value: _, condition: _, get: _, expiry: _ } | T::Expire { key: _,
@@ -507,14 +511,14 @@ fn all() {
         let _ = (); }
     use raftkv::kv::VALUE_BYTES_MAX as _;
     use raftkv::kv::VERSIONS_LEVEL as _;
-    { use raftkv::kv::Value as T; match any::<T>() { T { .. } => {} } let _ = (); }
+    { use raftkv::kv::Value as T; match any::<T>() { T { .. } => {} } let _ = (T::len, T::is_empty, ); }
     use raftkv::kv::WATCHED_KEYS_MAX as _;
     { use raftkv::kv::Watched as T; match any::<T>() { T { .. } => {} } let _ = (T::count, T::iter, ); }
     { use raftkv::kv::WatchedBuffer as T; match any::<T>() { T { .. } => {} } let _ = (T::push, T::contains, T::watched, T::bytes, ); }
     { use raftkv::kv::WriteOp as T; match any::<T>() { T::Put { key: _, value: _ } | T::Delete { key: _ } | T::CompareAndSet { key: _,
         expected: _, value: _ } | T::Increment { key: _, delta: _ } | T::Set { key: _, value: _, condition: _, get: _ } | T::Remove { key:
         _, expected: _, get: _ } | T::PutMany { pairs: _ } | T::DeleteMany { keys: _ } | T::Append { key: _, value: _, bytes_max: _ } |
-        T::Flush {  } | T::Timed { stamp: _, op: _ } => {} } let _ = (T::key_bytes, T::first_key, T::value_bytes, T::grows, T::growth_bytes,
+        T::Flush {  } | T::Timed { stamp: _, op: _ } => {} } let _ = (T::grows, T::growth_bytes, T::key_bytes, T::value_bytes, T::first_key,
         T::answer_bytes, ); }
     use raftkv::kv::check_members as _;
     use raftkv::kv::etcd as _;
@@ -545,6 +549,7 @@ fn all() {
     use raftkv::kv::is_user_name as _;
     use raftkv::kv::parse_integer as _;
     use raftkv::kv::read_lease_id as _;
+    use raftkv::kv::rewrite_rdb as _;
     use raftkv::kv::versions_not_counted as _;
     use raftkv::linearizable as _;
     { use raftkv::linearizable::Call as T; match any::<T>() { T::Get {  } | T::Put { 0: _ } | T::Delete {  } | T::Clear {  } |
@@ -597,18 +602,40 @@ fn all() {
     use raftkv::load::resp as _;
     { use raftkv::load::resp::Resp as T; match any::<T>() { T { .. } => {} } let _ = (T::of_user, ); }
     use raftkv::load::resp::command as _;
+    use raftkv::logging as _;
+    use raftkv::logging::LINE_BYTES_MAX as _;
+    { use raftkv::logging::Lines as T; match any::<T>() { T { .. } => {} } let _ = (T::new, T::set_patience, T::set_note, T::dropped,
+        T::trouble, T::untold_note, T::say, T::try_say, T::draw, T::retry, ); }
+    use raftkv::logging::Note as _;
+    { use raftkv::logging::Stream as T; match any::<T>() { T { .. } => {} } let _ = (T::new, T::write_now, T::await_room, T::stderr, ); }
+    use raftkv::logging::clean as _;
+    use raftkv::logging::clean::LINE_BYTES_MAX as _;
+    use raftkv::logging::clean::clean as _;
+    use raftkv::logging::clean::clean_line as _;
+    use raftkv::logging::clean::clean_quoted as _;
+    use raftkv::logging::clean::system_error as _;
+    use raftkv::logging::clean_line as _;
+    use raftkv::logging::clean_quoted as _;
+    use raftkv::logging::count_note as _;
+    use raftkv::logging::set_panic_hook as _;
+    use raftkv::logging::stderr as _;
+    use raftkv::logging::stdout as _;
+    use raftkv::logging::stream as _;
+    { use raftkv::logging::stream::Stream as T; match any::<T>() { T { .. } => {} } let _ = (T::new, T::write_now, T::await_room, T::stderr,
+        ); }
+    use raftkv::logging::system_error as _;
     use raftkv::net as _;
     { use raftkv::net::Asks as T; match any::<T>() { T::ToStop {  } | T::ToReload {  } | T::ForState {  } | T::ToGoOn {  } | T::Nothing {  }
         => {} } let _ = (); }
     { use raftkv::net::ConnId as T; match any::<T>() { T { .. } => {} } let _ = (); }
     use raftkv::net::HTTP_CONNECTIONS_MAX as _;
     { use raftkv::net::Net as T; match any::<T>() { T { .. } => {} } let _ = (T::connections, T::clients, T::connections_known, T::accepted,
-        T::accepted_ever, T::received_bytes, T::sent_bytes, T::clients_unserved, T::clients_unsent, T::unsent_by_client, T::clients_held,
-        T::peers_held, T::held_by_connection, T::be_short_of_memory, T::unserved_closed, T::silence, T::dial, T::know_peer, T::forget_peer,
-        T::has_address, T::leave_peer, T::probe, T::attach_peer, T::remember_address, T::peer_state, T::use_tls, T::is_encrypted,
-        T::is_closed, T::encrypted, T::judge_node, T::user_of, T::wait, T::new, T::listen_for_http, T::is_http_only, T::local_addr,
-        T::inbox, T::consume, T::outbox, T::outbox_len, T::taken, T::take_drained, T::tell_when_drained, T::woke, T::push, T::pause_reading,
-        T::mark_spoken, T::await_words, T::close, T::close_after_flush, T::half_closed, T::remote_addr, ); }
+        T::accepted_ever, T::received_bytes, T::sent_bytes, T::unserved_closed, T::clients_unserved, T::clients_unsent, T::unsent_by_client,
+        T::clients_held, T::peers_held, T::held_by_connection, T::be_short_of_memory, T::silence, T::mark_spoken, T::await_words, T::dial,
+        T::know_peer, T::forget_peer, T::has_address, T::leave_peer, T::probe, T::attach_peer, T::remember_address, T::peer_state,
+        T::use_tls, T::is_encrypted, T::is_closed, T::encrypted, T::judge_node, T::user_of, T::wait, T::new, T::listen_for_http,
+        T::is_http_only, T::local_addr, T::inbox, T::consume, T::outbox, T::outbox_len, T::taken, T::take_drained, T::tell_when_drained,
+        T::woke, T::push, T::pause_reading, T::close, T::close_after_flush, T::half_closed, T::remote_addr, ); }
     { use raftkv::net::NetConfig as T; match any::<T>() { T { listen: _, peers: _, connections_max: _, inbox_bytes_max: _,
         unserved_bytes_max: _, kept_bytes_max: _, outbox_bytes_max: _, peer_inbox_bytes_max: _, peer_outbox_bytes_max: _, connect_timeout:
         _, redial_max: _, user_timeout: _, silent_timeout: _, resolver: _, seed: _ } => {} } let _ = (); }
@@ -617,6 +644,8 @@ fn all() {
     { use raftkv::net::PeerAddress as T; match any::<T>() { T { id: _, name: _, host: _, port: _ } => {} } let _ = (); }
     { use raftkv::net::ResolverConfig as T; match any::<T>() { T { resolv_conf: _, hosts: _ } => {} } let _ = (); }
     { use raftkv::net::Terminal as T; match any::<T>() { T { .. } => {} } let _ = (T::of_this_process, T::look, T::is_lost, ); }
+    use raftkv::net::address as _;
+    use raftkv::net::address::parse_address as _;
     use raftkv::net::ask_this_process_to_stop as _;
     use raftkv::net::asks as _;
     use raftkv::net::catch_early_signals as _;
@@ -659,18 +688,18 @@ fn all() {
     { use raftkv::node::DiskSpace as T; match any::<T>() { T::Ok {  } | T::Low {  } | T::Full {  } => {} } let _ = (T::ALL, T::name, ); }
     { use raftkv::node::Divergence as T; match any::<T>() { T::State { index: _ } | T::Log { index: _ } => {} } let _ = (); }
     { use raftkv::node::NoGrowth as T; match any::<T>() { T::Disk {  } | T::Store {  } => {} } let _ = (T::ALL, T::name, T::in_words, ); }
-    { use raftkv::node::Node as T; match any::<T>() { T { .. } => {} } let _ = (T::snapshot_is_there, T::take_backup_reads, T::backup_read,
-        T::take_forgetful, T::divergence, T::digests_compared, T::start_over, T::set_time, T::limit_age_of_changes, T::level,
+    { use raftkv::node::Node as T; match any::<T>() { T { .. } => {} } let _ = (T::peer_message, T::take_ready, T::log_read, T::persisted,
+        T::carry_out, T::held, T::start_over, T::limit_age_of_changes, T::snapshot_is_there, T::take_backup_reads, T::backup_read,
+        T::take_forgetful, T::divergence, T::digests_compared, T::set_time, T::forwarded_bytes, T::forwarded_bytes_of_all, T::level,
         T::level_held_back, T::hand_over, T::leave, T::leave_for_good, T::standing, T::standing_to_tell, T::founding_waits_for,
         T::meets_a_cluster, T::applicants, T::voters_with_empty_disks, T::waiting_at, T::http_port_of, T::disk_of, T::gave_way_to,
-        T::voter_with_room, T::has_left, T::why_not_removed, T::is_last_voter, T::enable_lease_reads, T::set_clock, T::read_rounds,
-        T::gather_reads, T::overlap_read_rounds, T::read_locally, T::term_in_charge, T::forwarded_bytes, T::forwarded_bytes_of_all,
-        T::wants_snapshot, T::is_sending_snapshot, T::snapshot_is_gone, T::take_snapshot_soon, T::begin_snapshot, T::snapshot_piece,
-        T::snapshot_saved, T::lacks_entries, T::entries_reread, T::log_read, T::abandon_snapshot, T::snapshot_is_covered,
-        T::snapshot_received, T::install_snapshot, T::has_work, T::take_ready, T::persisted, T::carry_out, T::limit_entry_work, T::held,
-        T::has_state, T::new, T::raft, T::config, T::machine, T::requests_pending, T::search_steps, T::tally, T::is_connected, T::wall_ms,
-        T::now_ticks, T::cluster_limits, T::no_growth, T::members_without_room, T::refuse_growth, T::limit_store, T::limit_history, T::tick,
-        T::request, T::peer_message, T::peer_connected, T::peer_unreachable, T::forward_not_sent, T::peer_process_ended, ); }
+        T::voter_with_room, T::has_left, T::why_not_removed, T::is_last_voter, T::forward_not_sent, T::read_rounds, T::gather_reads,
+        T::overlap_read_rounds, T::term_in_charge, T::enable_lease_reads, T::set_clock, T::read_locally, T::wants_snapshot,
+        T::is_sending_snapshot, T::snapshot_is_gone, T::take_snapshot_soon, T::begin_snapshot, T::snapshot_piece, T::snapshot_saved,
+        T::lacks_entries, T::entries_reread, T::abandon_snapshot, T::snapshot_is_covered, T::snapshot_received, T::install_snapshot,
+        T::has_work, T::limit_entry_work, T::has_state, T::new, T::raft, T::config, T::machine, T::requests_pending, T::search_steps,
+        T::tally, T::is_connected, T::wall_ms, T::now_ticks, T::cluster_limits, T::no_growth, T::members_without_room, T::refuse_growth,
+        T::limit_store, T::limit_history, T::tick, T::request, T::peer_connected, T::peer_unreachable, T::peer_process_ended, ); }
     { use raftkv::node::NodeConfig as T; match any::<T>() { T { raft: _, name: _, address: _, initial: _, auto_members: _, limits: _,
         forward_timeout_ticks: _, tick: _, snapshot_log_bytes: _, snapshot_piece_bytes: _ } => {} } let _ = (); }
     { use raftkv::node::Outgoing as T; match any::<T>() { T { messages: _, answers: _ } => {} } let _ = (T::doubt, ); }
@@ -1483,6 +1512,14 @@ fn all() {
     { use raftkv::raft::Waits as T; match any::<T>() { T { sending: _, own_disk: _ } => {} } let _ = (); }
     use raftkv::raft::node_id as _;
     use raftkv::raft::number as _;
+    use raftkv::raft::payload as _;
+    use raftkv::raft::payload::ADDRESS_BYTES_MAX as _;
+    use raftkv::raft::payload::NAME_BYTES_MAX as _;
+    use raftkv::raft::payload::put_membership as _;
+    use raftkv::raft::payload::put_payload as _;
+    use raftkv::raft::payload::read_membership as _;
+    use raftkv::raft::payload::read_payload as _;
+    use raftkv::raft::payload::read_text as _;
     use raftkv::raft::quorum as _;
     use raftkv::raft::quorum::majority as _;
     use raftkv::raft::quorum::majority_index as _;
@@ -1541,6 +1578,7 @@ fn all() {
         { 0: _ } | T::Audit { 0: _ } | T::Poll { 0: _ } | T::Wal { 0: _ } | T::Replica { 0: _ } => {} } let _ = (); }
     use raftkv::server::Syncs as _;
     use raftkv::server::TimedDisk as _;
+    use raftkv::server::available_memory_bytes as _;
     use raftkv::server::history_limits as _;
     use raftkv::server::limit_store as _;
     use raftkv::stamp as _;
@@ -1549,6 +1587,8 @@ fn all() {
     use raftkv::stamp::utc as _;
     use raftkv::suggest as _;
     use raftkv::suggest::closest as _;
+    use raftkv::takeover as _;
+    use raftkv::takeover::run as _;
     use raftkv::util as _;
     use raftkv::util::address as _;
     use raftkv::util::address::parse_address as _;
@@ -1576,6 +1616,11 @@ fn all() {
     use raftkv::util::duration::parse_duration as _;
     use raftkv::util::environment as _;
     use raftkv::util::environment::check as _;
+    use raftkv::util::json as _;
+    { use raftkv::util::json::Json as T; match any::<T>() { T { .. } => {} } let _ = (T::new, T::rest, T::get, T::elements, T::members,
+        T::string, T::word, T::skip, ); }
+    { use raftkv::util::json::JsonValue as T; match any::<T>() { T { .. } => {} } let _ = (T::into_text, ); }
+    { use raftkv::util::json::Object as T; match any::<T>() { T { .. } => {} } let _ = (T::bytes, T::field, T::finish, ); }
     use raftkv::util::payload as _;
     use raftkv::util::payload::ADDRESS_BYTES_MAX as _;
     use raftkv::util::payload::NAME_BYTES_MAX as _;
@@ -1636,4 +1681,21 @@ fn all() {
     use raftkv::watched_files as _;
     { use raftkv::watched_files::WatchedFiles as T; match any::<T>() { T { .. } => {} } let _ = (T::open, T::contents, T::have_changed, ); }
     use raftkv::watched_files::read_file as _;
+    use raftkv::workload as _;
+    { use raftkv::workload::LoadTls as T; match any::<T>() { T { credentials: _, names: _ } => {} } let _ = (); }
+    { use raftkv::workload::Measured as T; match any::<T>() { T { seconds: _, operations: _, reads: _, writes: _, each: _, per_client: _,
+        errors: _, error_latency: _, unsent: _, longest_gap: _ } => {} } let _ = (T::latency, T::per_second, T::errors_in_all, ); }
+    { use raftkv::workload::Received as T; match any::<T>() { T::NeedMore {  } | T::Passed { 0: _ } | T::Answer { consumed: _, result: _ }
+        => {} } let _ = (); }
+    { use raftkv::workload::Recent as T; match any::<T>() { T { latency: _, errors: _ } => {} } let _ = (); }
+    { use raftkv::workload::Timed as T; match any::<T>() { T { begun: _, took: _ } => {} } let _ = (); }
+    use raftkv::workload::Watcher as _;
+    use raftkv::workload::Wire as _;
+    { use raftkv::workload::Work as T; match any::<T>() { T { clients: _, pipeline: _, keys: _, key: _, value_bytes: _, reads_percent: _,
+        rate: _, warmup: _, duration: _, drain: _, timeout: _, tls: _, seed: _ } => {} } let _ = (); }
+    use raftkv::workload::drive as _;
+    use raftkv::workload::fill as _;
+    use raftkv::workload::resp as _;
+    { use raftkv::workload::resp::Resp as T; match any::<T>() { T { .. } => {} } let _ = (T::of_user, ); }
+    use raftkv::workload::resp::command as _;
 }
