@@ -12,3 +12,6 @@ cargo --version
 # it needs.
 step "cargo test"
 CI=true SIM_RUNS=500 cargo test
+
+step "the largest worlds of the explorer"
+cargo test --test sim -- --ignored

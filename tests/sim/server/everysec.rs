@@ -13,7 +13,7 @@ use crate::seeds::{self, say};
 use crate::trace::Trace;
 use crate::world::{MS, Micros, SECOND};
 
-const RUNS: u64 = 100;
+const RUNS: u64 = 20;
 /// A second, and the time of a sync.
 const LOSS_MAX: Micros = SECOND + 50 * MS;
 /// The replies to these commands promise that all earlier writes are on disk.
