@@ -5,6 +5,7 @@ use super::entries::{LogFiles, Places};
 use super::replay::{Replay, Stop};
 use super::segment;
 use super::snapshots::file::{self, SnapshotHeader, SnapshotProblem};
+use super::tail;
 use super::undo::UndoFile;
 use super::{BLOCK_BYTES, Disk, SnapshotFile, WalError};
 use crate::raft::{Entry, Index, Position};
@@ -149,6 +150,8 @@ fn error_of(problem: SnapshotProblem, disk: &ReadOnlyDisk, position: Position) -
 pub(crate) struct StoredHistory {
     disk: ReadOnlyDisk,
     places: Places,
+    /// The last entries, which only the tail has.
+    held: Vec<Entry>,
     /// Oldest first, and never empty. Index 0 is the empty state before the first entry.
     pub states: Vec<Position>,
     pub last_index: Index,
@@ -189,8 +192,10 @@ impl StoredHistory {
             return Err(foreign("has no snapshot that its log continues"));
         }
         let damage = run.hole.filter(|_| matches!(run.newest.stop, Stop::Damaged { .. }));
-        let last_index = run.shape.last().index;
-        Ok(StoredHistory { disk, places: run.places, states, last_index, damage })
+        let has_tail = damage.is_none() && names.iter().any(|name| name == tail::FILE);
+        let held = if has_tail { tail::read_held(&disk, &run.standing)? } else { Vec::new() };
+        let last_index = run.shape.last().index + held.len() as Index;
+        Ok(StoredHistory { disk, places: run.places, held, states, last_index, damage })
     }
 
     /// A node removes a snapshot before the log after it. Returns whether any state has gone.
@@ -213,7 +218,11 @@ impl StoredHistory {
 
     /// Some entries from `first` on. None if the log ends before it.
     pub fn entries(&self, first: Index) -> Result<Vec<Entry>, WalError> {
+        let synced = self.last_index - self.held.len() as Index;
+        if first > synced {
+            return Ok(self.held.iter().filter(|entry| entry.index >= first).cloned().collect());
+        }
         LogFiles { disk: &self.disk, places: &self.places, name_of: &segment::file_name }
-            .read(first..=self.last_index, READ_BYTES)
+            .read(first..=synced, READ_BYTES)
     }
 }

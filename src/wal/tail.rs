@@ -197,28 +197,32 @@ impl<D: Disk> Wal<D> {
         if !self.tail.exists {
             return Ok(Vec::new());
         }
-        let path = self.disk.path(FILE);
-        let bytes = self.disk.read(FILE).map_err(|e| WalError::io("read", path.clone(), e))?;
-        let (mut unread, mut crc_before) = (Reader::new(&bytes), first_crc(&self.standing));
-        let mut records = Vec::new();
-        while let Some((crc, version, payload)) = read_frame(&mut unread, crc_before) {
-            if version != VERSION {
-                return Err(WalError::UnknownVersion { file: path, version: version.into() });
-            }
-            records.extend_from_slice(payload);
-            crc_before = crc;
-        }
-        let mut last = self.standing.last;
-        let check = |record| match record {
-            Ok(Record::Entry(entry))
-                if entry.index == last.index + 1 && entry.term >= last.term =>
-            {
-                last.index = entry.index;
-                last.term = entry.term;
-                Ok(entry)
-            }
-            _ => Err(WalError::corrupt(path.clone(), 0, "its entries do not continue the log")),
-        };
-        BatchRecords::new(&records).map(check).collect()
+        read_held(&self.disk, &self.standing)
     }
+}
+
+/// The entries of the file that continue this log.
+#[cold]
+pub(super) fn read_held<D: Disk>(disk: &D, log: &LogEnd) -> Result<Vec<Entry>, WalError> {
+    let path = disk.path(FILE);
+    let bytes = disk.read(FILE).map_err(|e| WalError::io("read", path.clone(), e))?;
+    let (mut unread, mut crc_before) = (Reader::new(&bytes), first_crc(log));
+    let mut records = Vec::new();
+    while let Some((crc, version, payload)) = read_frame(&mut unread, crc_before) {
+        if version != VERSION {
+            return Err(WalError::UnknownVersion { file: path, version: version.into() });
+        }
+        records.extend_from_slice(payload);
+        crc_before = crc;
+    }
+    let mut last = log.last;
+    let check = |record| match record {
+        Ok(Record::Entry(entry)) if entry.index == last.index + 1 && entry.term >= last.term => {
+            last.index = entry.index;
+            last.term = entry.term;
+            Ok(entry)
+        }
+        _ => Err(WalError::corrupt(path.clone(), 0, "its entries do not continue the log")),
+    };
+    BatchRecords::new(&records).map(check).collect()
 }

@@ -2,7 +2,7 @@
 //! that skips revisions.
 
 use super::packed::{pack, unpack};
-use crate::support::processes::{Cluster, STEADY};
+use crate::support::processes::{Cluster, STEADY, cltraft_exits};
 use crate::support::resp::Resp;
 
 const FIXTURE: &str =
@@ -30,6 +30,16 @@ fn a_node_that_syncs_every_write_takes_over_the_tail_of_a_killed_one() {
     client.expect(&[("SET third 3", "+OK")]);
     assert_eq!(["first", "second", "third"].map(|key| jumps_before(&mut client, key)), [0, 1, 2]);
     assert!(!cluster.data_dir(0).join("wal-tail").exists());
+}
+
+#[test]
+fn a_restore_from_the_directory_of_a_killed_node_has_its_tail() {
+    let mut cluster = Cluster::stopped(1, &STEADY);
+    let directory = cluster.data_dir(0).with_extension("killed");
+    unpack(FIXTURE.as_ref(), &directory);
+    let mut client = started(&mut cluster);
+    cltraft_exits(&cluster, &["restore", directory.to_str().expect("text")], 0);
+    client.expect(&[("MGET first second", "[1 2]"), ("LRANGE list 0 -1", "[a b]")]);
 }
 
 /// What was stored never changes, so this leaves an existing fixture alone.
