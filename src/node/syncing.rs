@@ -57,6 +57,7 @@ pub(crate) enum SyncPolicy {
     AlwaysInCluster,
     AlwaysAtOlderLevel,
     AlwaysOnFullDisk,
+    AlwaysForEtcd,
 }
 
 impl SyncPolicy {
@@ -84,6 +85,9 @@ impl SyncPolicy {
             SyncPolicy::AlwaysOnFullDisk => {
                 "every write is synced before it is acknowledged, because the disk is nearly full"
             }
+            SyncPolicy::AlwaysForEtcd => {
+                "every write is synced before it is acknowledged, because etcd's clients read here"
+            }
         }
     }
 }
@@ -91,6 +95,7 @@ impl SyncPolicy {
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
     setting: AppendFsync,
+    has_etcd_readers: bool,
     unsynced: Option<Unsynced>,
     /// `None`: the start has lost nothing.
     skip: Option<Skip>,
@@ -128,6 +133,8 @@ impl Node {
             SyncPolicy::AlwaysAtOlderLevel
         } else if self.capacity.is_disk_low() {
             SyncPolicy::AlwaysOnFullDisk
+        } else if self.syncing.has_etcd_readers {
+            SyncPolicy::AlwaysForEtcd
         } else {
             SyncPolicy::EverySecond
         }
@@ -152,6 +159,12 @@ impl Node {
     #[inline]
     pub(crate) fn has_unsynced(&self) -> bool {
         self.syncing.unsynced.is_some()
+    }
+
+    /// etcd's clients act on what they see, so this process holds nothing from this turn on.
+    pub(crate) fn note_etcd_reader(&mut self) {
+        self.syncing.has_etcd_readers = true;
+        self.want_sync();
     }
 
     /// The next flush syncs what is held.

@@ -4,7 +4,7 @@
 
 use super::client::{Client, Lost};
 use super::cluster::Cluster;
-use super::grpc::{Grpc, message, number, parts};
+use super::grpc::{Grpc, message};
 use super::plan::any;
 use super::tcp::{PORT, address};
 use super::{Counts, logging};
@@ -72,9 +72,11 @@ impl<'a> Run<'a> {
     /// A new value of the counter has a revision that no client has seen.
     async fn check_revision(&mut self, client: &mut Client<'_>) -> Result<(), Lost> {
         self.increment(client).await?;
-        let mut grpc = Grpc::over(self.connect());
-        if let Some(answer) = grpc.call("KV/Range", &message(&[(1, b"n")], &[])).await? {
-            let revision = number(parts(&answer, 2)[0], 3);
+        // A read of etcd's would make the node sync every write.
+        let stat = client.try_ask("STAT n").await?;
+        if !stat.starts_with('-') {
+            let (_, rest) = stat.split_once("mod_revision :").expect(&stat);
+            let revision: u64 = rest.split([' ', ']']).next().unwrap().parse().expect(&stat);
             assert!(revision > self.revision, "revision {revision} after {}", self.revision);
             self.revision = revision;
         }
@@ -93,7 +95,10 @@ impl<'a> Run<'a> {
             }
             1 => {
                 let put = message(&[(1, b"etcd"), (2, b"value")], &[]);
-                if Grpc::over(self.connect()).call("KV/Put", &put).await?.is_some() {
+                let range = message(&[(1, b"n")], &[]);
+                let (method, request) =
+                    if fastrand::bool() { ("KV/Put", put) } else { ("KV/Range", range) };
+                if Grpc::over(self.connect()).call(method, &request).await?.is_some() {
                     self.confirmed = self.newest();
                 }
             }

@@ -71,6 +71,13 @@ fn only_the_data_of_redis_is_acknowledged_before_its_sync() {
     }
     etcd_call(&cluster, 0, "kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
     assert!(is_synced(&cluster));
+
+    client.expect(&[("SET a 2", "+OK")]);
+    assert!(!is_synced(&cluster));
+    etcd_call(&cluster, 0, "kv/range", r#"{"key":"YQ=="}"#);
+    assert!(is_synced(&cluster));
+    client.expect(&[("SET a 3", "+OK")]);
+    assert!(is_synced(&cluster), "a watch or a lock may depend on this write");
 }
 
 #[test]
