@@ -238,13 +238,13 @@ fn change_members(
             (name.unwrap_or(format!("the node with number {leader}")), "leads")
         }
     };
-    // A single node obeys `appendfsync` from this level on.
-    let note = match request {
-        MemberRequest::Level { level } if Feature::MemoryCommits.is_in(*level) => {
-            client.leader_status().ok().and_then(|fields| members::weaker_promise(&fields))
-        }
-        _ => None,
+    // A single node obeys `appendfsync` from this level on, or once the others have gone.
+    let may_weaken = match request {
+        MemberRequest::Level { level } => Feature::MemoryCommits.is_in(*level),
+        _ => matches!(request, MemberRequest::Remove { .. }),
     };
+    let fields = may_weaken.then(|| client.leader_status().ok()).flatten();
+    let note = fields.and_then(|fields| members::weaker_promise(&fields));
     to.say(
         || match is {
             "leads" => format!("{name} leads\n"),
