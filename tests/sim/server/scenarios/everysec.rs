@@ -154,10 +154,13 @@ fn a_clean_stop_loses_nothing_and_a_kill_ends_the_history() {
     let revision: u64 = field(&cluster, "raft_last_applied").parse().unwrap();
     cluster.terminate(0);
     cluster.cut_power(0);
-    restarted(&mut cluster).expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
+    restarted(&mut cluster).expect(&[("GET a", "1")]);
     assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 0.0);
     assert!(range(&cluster, revision).contains(r#""value":"MQ==""#));
 
+    // After that read, this process would sync every write.
+    cluster.terminate(0);
+    restarted(&mut cluster).expect(&[("SET a 2", "+OK")]);
     cluster.kill(0);
     restarted(&mut cluster).expect(&[("GET a", "2")]);
     cluster.await_log(0, "did not stop cleanly");
