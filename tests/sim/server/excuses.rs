@@ -123,6 +123,10 @@ impl Cluster {
             return true;
         }
         let mut events = self.events(during);
+        // A stopping node refuses connections, so it may not recover from a fault that meets its stop.
+        if let Some(&(_, stopped_at)) = events.iter().find(|it| it.0 == Event::PlannedStop(node)) {
+            events = self.events(&(stopped_at.min(during.start)..during.end));
+        }
         let has = |event| events.iter().any(|it| it.0 == event);
         let has_full_disk = (0..self.nodes.len()).any(|it| has(Event::FullDisk(it)));
         match harm {
