@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     let read = environment::check(std::env::vars_os())
         .map_err(UsageError)
         .and_then(|()| config::read_command_line(std::env::args_os(), &variable));
-    let (invocation, tuning) = match read {
+    let (invocation, mut tuning) = match read {
         Ok(read) => read,
         Err(error) => return refuse_usage(&error),
     };
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
             })
         }
         Invocation::Run(config) => match tuning.process().enter() {
-            Ok(true) => match run(*config, &tuning) {
+            Ok(true) => match run(*config, &mut tuning) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
                     log::error!("{error}");
@@ -220,9 +220,10 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
     Ok(Folder { identity, replica, opened, syncs })
 }
 
-fn run(mut config: Config, tuning: &Tuning) -> Result<(), ServerError> {
+fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     start_logger(&config);
     limit_store(&mut config).map_err(ServerError::Memory)?;
+    tuning.fit_disk(&mut config).map_err(ServerError::Files)?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for what in config::unknown_variables(variables) {
         log::warn!("{what}");

@@ -31,10 +31,10 @@ pub fn is_meant(word: &str, is_expected: bool) -> bool {
         || word.ends_with(".conf")
 }
 
-/// Applies a file that the command line names.
-pub fn load(raw: &mut Raw, word: &str) -> Result<(), String> {
+/// Applies a file that the command line names. `is_certain`: the word can mean nothing else.
+pub fn load(raw: &mut Raw, word: &str, is_certain: bool) -> Result<(), String> {
     if word != STANDARD_INPUT {
-        return apply_text(raw, word, &read(Path::new(word))?);
+        return apply_file(raw, Path::new(word), is_certain || word.ends_with(".conf"));
     }
     let text = read_text(&mut io::stdin()).map_err(|error| format!("standard input: {error}"))?;
     raw.redis.standard_input.extend_from_slice(&text);
@@ -55,7 +55,7 @@ pub fn include(raw: &mut Raw, pattern: &str) -> Result<(), String> {
         vec![raw.redis.dir.join(pattern)]
     };
     for path in paths {
-        apply_text(raw, &path.to_string_lossy(), &read(&path)?)?;
+        apply_file(raw, &path, true)?;
     }
     raw.redis.include_depth -= 1;
     Ok(())
@@ -91,6 +91,16 @@ fn read_text(source: &mut dyn Read) -> io::Result<Vec<u8>> {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     Ok(plain_text(&bytes).into_owned())
+}
+
+/// Docker mounts a directory in the place of a missing file, and Redis reads that as an empty file.
+fn apply_file(raw: &mut Raw, path: &Path, may_be_directory: bool) -> Result<(), String> {
+    let source = path.to_string_lossy();
+    if may_be_directory && path.is_dir() {
+        raw.redis.warnings.push(format!("{source} is a directory, and counts as an empty file"));
+        return Ok(());
+    }
+    apply_text(raw, &source, &read(path)?)
 }
 
 fn apply_text(raw: &mut Raw, source: &str, text: &[u8]) -> Result<(), String> {

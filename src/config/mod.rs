@@ -5,6 +5,7 @@
 //! the same row. So flag, default and help cannot disagree.
 
 pub(crate) mod by_node;
+mod disk_size;
 mod file;
 mod flags;
 mod habits;
@@ -24,6 +25,7 @@ mod tuning;
 mod typed;
 mod users;
 
+pub(crate) use disk_size::segment_bytes_in;
 pub(crate) use flags::{FLAGS, Flag};
 pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;

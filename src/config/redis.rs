@@ -7,8 +7,8 @@ use super::parse::{parse_count, parse_limit};
 use super::ports::{BindAddress, parse_optional_port};
 use super::typed::only_value;
 use super::users::DeclaredUser;
-use crate::protocol::redis::Setting;
 use crate::protocol::redis::known_settings::{Meaning, StartSetting, is_secret, memory_value};
+use crate::protocol::redis::{DisabledCommands, Setting};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ pub struct RedisValues {
     /// The words of these users, whose meaning a later `acl-pubsub-default` changes.
     pub user_lines: Vec<Vec<String>>,
     pub join_password: Option<Password>,
+    pub(crate) disabled_commands: DisabledCommands,
+    /// For the log, which has not begun yet.
+    pub warnings: Vec<String>,
     /// The last value of each setting that was given, unless it is a secret.
     pub given: Vec<(&'static str, String)>,
     pub standard_input: Vec<u8>,
@@ -136,6 +139,7 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
             }
         }
         StartSetting::JoinPassword => redis.join_password = Password::of(value?),
+        StartSetting::RenameCommand => disable_command(redis, values)?,
         StartSetting::Port => drop(parse_optional_port(value?)?),
         StartSetting::FileMode => drop(parse_file_mode(value?)?),
         StartSetting::Text => drop(value?),
@@ -145,6 +149,25 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
                 return Err(format!("not one of: {words}"));
             }
         }
+    }
+    Ok(())
+}
+
+fn disable_command(redis: &mut RedisValues, values: &[String]) -> Result<(), String> {
+    let [command, new_name] = values else {
+        return Err("it takes a command, and \"\" to disable it".to_owned());
+    };
+    // Without a shell, the quotes reach the program.
+    if !matches!(new_name.as_str(), "" | "\"\"" | "''") {
+        return Err(
+            "commands keep their names. Disable the command with \"\", or take it from the \
+            user, as in: user default on >PASSWORD ~* &* +@all -config"
+                .to_owned(),
+        );
+    }
+    // Redis has commands that a node lacks, such as `DEBUG`.
+    if !redis.disabled_commands.add(command) {
+        redis.warnings.push(format!("rename-command: there is no command {command:?} to disable"));
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use super::flags::Raw;
 use super::typed::{Dialect, Typed};
 use super::{DeclaredUser, Password, ProcessSettings, RedisPorts, UsageError, read_node, users};
 use crate::kv::{Evictable, EvictionPolicy, Protected};
+use crate::protocol::redis::DisabledCommands;
 use crate::util::watched_files::read_file;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,13 @@ pub struct Tuning {
     pub(crate) has_address: bool,
     /// The same for `--http`.
     pub(crate) has_http: bool,
+    pub(super) has_segment_bytes: bool,
+    pub(super) has_snapshot_log_bytes: bool,
+    /// The size from which a cache evicts, so that its log and snapshots fit on the disk.
+    pub(crate) disk_cache_bytes: Option<usize>,
+    pub(crate) disabled_commands: DisabledCommands,
+    /// What is doubtful about Redis's settings.
+    pub(crate) warnings: Vec<String>,
     pub(crate) is_protected: bool,
     pub(crate) has_redis_defaults: bool,
     pub(crate) users: Vec<DeclaredUser>,
@@ -111,6 +119,11 @@ impl Tuning {
             has_direct_messages: raw.has_direct_messages,
             has_address: raw.given.contains("advertise") || raw.given.contains("peers"),
             has_http: raw.given.contains("http"),
+            has_segment_bytes: raw.given.contains("segment-bytes"),
+            has_snapshot_log_bytes: raw.given.contains("snapshot-log-bytes"),
+            disk_cache_bytes: None,
+            disabled_commands: raw.redis.disabled_commands.clone(),
+            warnings: raw.redis.warnings.clone(),
             is_protected: raw.is_protected,
             has_redis_defaults: raw.redis.has_its_defaults,
             redis_settings: raw.redis.given.clone(),

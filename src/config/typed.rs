@@ -77,7 +77,7 @@ pub fn read(
     let mut raw = of_environment(flags, env)?;
     raw.redis.has_its_defaults = dialect == Dialect::RedisServer || !files.is_empty();
     for path in &files {
-        file::load(&mut raw, path).map_err(UsageError)?;
+        file::load(&mut raw, path, dialect == Dialect::RedisServer).map_err(UsageError)?;
     }
     for directive in &directives {
         apply(&mut raw, flags, directive, "--").map_err(UsageError)?;

@@ -71,6 +71,12 @@ impl Node {
         self.archiving.gaps
     }
 
+    /// Whether an archive has begun, and advances.
+    #[cfg(feature = "server")]
+    pub(crate) fn is_archived(&self) -> bool {
+        self.logged_archive().is_some() && self.archive_stopped_ms().is_none()
+    }
+
     fn logged_archive(&self) -> Option<u64> {
         self.machine.settings().get(ClusterSetting::Archive)
     }

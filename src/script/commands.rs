@@ -14,7 +14,7 @@ use crate::protocol::redis::{
     Spec, put_synced,
 };
 
-const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
+pub(crate) const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const WRONG_NUMBER: &str = "ERR Wrong number of args calling Redis command from script";
 
 /// Most replies need no more, in bytes.

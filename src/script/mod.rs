@@ -62,8 +62,8 @@ mod unapplied;
 mod values;
 
 pub(crate) use clock::{PULSE_EVERY, Pulse};
-pub(crate) use commands::CallHost;
 pub use commands::Host;
+pub(crate) use commands::{CallHost, UNKNOWN_COMMAND};
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;

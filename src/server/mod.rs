@@ -73,6 +73,7 @@ use leader_priority::Priorities;
 use leaving::LeaveStage;
 use log::{info, warn};
 use observe::Records;
+use observe::ready_lines::ReadyLines;
 use pacing::Pacing;
 use peers::Peers;
 use peers::long_turns::long_turn_for;
@@ -230,6 +231,8 @@ impl<D: Disk> Server<D> {
     pub fn tune(&mut self, tuning: &Tuning) {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
+        self.replica.inputs().limit_cache_to_disk(tuning.disk_cache_bytes);
+        self.records.ready_lines = ReadyLines::of(tuning);
         self.stop_delay = tuning.stop_delay;
         self.tune_by_name(tuning);
         self.replica.keep_for_undo(tuning.undo_time);

@@ -75,6 +75,9 @@ impl<D: Disk> Server<D> {
                 if service == Service::Serving && self.net.is_main_standalone() {
                     info!("Ready to accept connections");
                 }
+                if service == Service::Serving {
+                    self.records.ready_lines.print_once();
+                }
                 for conn in self.handlers.access.penalties.release() {
                     self.admission.note(conn);
                 }

@@ -1,7 +1,7 @@
 //! Writes a state into an empty data directory, whose node then is a cluster of one member.
 
 use super::super::commands::CliError;
-use crate::config::{cluster_id, split_name};
+use crate::config::{cluster_id, segment_bytes_in, split_name};
 use crate::kv::Machine;
 use crate::node::REREAD_BYTES;
 use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
@@ -32,7 +32,7 @@ impl NewDirectory {
         let new = fastrand::u64(1..1 << 48);
         let identity = Identity::load_or_create(&mut disk, cluster_id(cluster), number, name, new);
         let incarnation = identity.map_err(not_done)?.incarnation;
-        let config = WalConfig { salt_seed: incarnation, ..WalConfig::default() };
+        let config = WalConfig { segment_bytes: segment_bytes_in(&path), salt_seed: incarnation };
         let (wal, found) = Wal::open_within(disk, config, REREAD_BYTES).map_err(not_done)?;
         let is_empty = found.entries.is_empty() && found.damaged.is_none();
         if !is_empty || found.evicted.last.index > 0 || found.hard_state.term > FOUNDING_TERM {

@@ -73,6 +73,10 @@ impl Node {
         self.switch_eviction();
     }
 
+    pub(crate) fn limit_cache_to_disk(&mut self, bytes: Option<usize>) {
+        self.capacity.disk_cache_bytes = bytes;
+    }
+
     fn switch_eviction(&mut self) {
         let policy = self.eviction_policy();
         if self.cache.rules.is_empty() && policy == EvictionPolicy::NoEviction {

@@ -78,6 +78,8 @@ pub(in crate::node) struct Capacity {
     reached_bytes: Option<usize>,
     /// The same for the configured limit, from its change until eviction has reached it.
     draining_bytes: Option<usize>,
+    /// The size from which eviction keeps the log and the snapshots within the disk.
+    pub disk_cache_bytes: Option<usize>,
     /// A lower limit than the usual one, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     /// `None`: nobody measures it, as in a simulation.
@@ -131,7 +133,8 @@ impl Capacity {
     pub fn eviction_mark(&self) -> Option<usize> {
         let configured =
             self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
-        lower(configured, self.memory.as_ref().and_then(Memory::eviction_mark))
+        let measured = self.memory.as_ref().and_then(Memory::eviction_mark);
+        lower(lower(configured, measured), self.disk_cache_bytes)
     }
 
     /// Once per turn, if keys are marked as evictable. `has_cache`: eviction can help now.

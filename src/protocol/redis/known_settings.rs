@@ -42,6 +42,7 @@ pub(crate) enum StartSetting {
     Databases,
     BulkBytesMax,
     JoinPassword,
+    RenameCommand,
     /// The values of the remaining kinds are checked, and kept under the name of their setting.
     Port,
     FileMode,
@@ -85,6 +86,7 @@ const TABLE: &[(&str, Meaning)] = &[
     ("databases", Start(StartSetting::Databases)),
     ("proto-max-bulk-len", Start(StartSetting::BulkBytesMax)),
     ("masterauth primaryauth", Start(StartSetting::JoinPassword)),
+    ("rename-command", Start(StartSetting::RenameCommand)),
     ("port tls-port", Start(StartSetting::Port)),
     ("unixsocketperm", Start(StartSetting::FileMode)),
     ("aclfile appenddirname appendfilename dbfilename logfile pidfile unixsocket unixsocketgroup \
@@ -96,8 +98,6 @@ const TABLE: &[(&str, Meaning)] = &[
     ("tls-auth-clients", Start(StartSetting::OneOf("yes no optional"))),
     ("tls-auth-clients-user", Start(StartSetting::OneOf("off cn"))),
 
-    ("rename-command", Refused { unless: "", why: "commands keep their names. Take the command from the \
-        user instead, as in: user default on >PASSWORD ~* &* +@all -flushall" }),
     ("replicaof slaveof", Refused { unless: "no one", why: "a node is no replica of Redis. Nodes form a \
         cluster with --peers NAME=HOST:PORT,..., and cltraft import copies the data of a Redis" }),
     ("min-replicas-to-write min-slaves-to-write", Refused { unless: "0", why: "a write always needs a \

@@ -14,7 +14,7 @@
 
 use super::allocator::PurgePolicy;
 use super::greediest::{ClosedCount, Holder, greediest, sum};
-use super::resident::{ResidentMeter, available_memory_bytes};
+use super::resident::{ResidentMeter, available_memory_bytes, warn_of_small_container};
 use super::{Admission, SHORT_PIPELINES_BYTES};
 use crate::config::Config;
 use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
@@ -405,6 +405,7 @@ const MEMORY_LIMIT_BYTES_MIN: usize = 96 * 1024 * 1024;
 ///
 /// The memory limit leaves no space for data.
 pub fn limit_store(config: &mut Config) -> Result<(), String> {
+    let is_overstated = config.memory_limit.is_some_and(warn_of_small_container);
     let (Some(limit), None) = (config.memory_limit, config.store_bytes_max) else { return Ok(()) };
     if limit < MEMORY_LIMIT_BYTES_MIN {
         let (limit, least) = (mib(limit), mib(MEMORY_LIMIT_BYTES_MIN));
@@ -413,7 +414,9 @@ pub fn limit_store(config: &mut Config) -> Result<(), String> {
         ));
     }
     let store_bytes_max = store_share(limit);
-    info!("the store may have {}, as --memory-limit is {}", mib(store_bytes_max), mib(limit));
+    if !is_overstated {
+        info!("the store may have {}, as --memory-limit is {}", mib(store_bytes_max), mib(limit));
+    }
     config.store_bytes_max = Some(store_bytes_max);
     Ok(())
 }

@@ -11,13 +11,30 @@ const DETECTED_BYTES_MIN: usize = 128 * 1024 * 1024;
 /// The default of `--memory-limit`, in bytes: the lowest limit of this process's cgroups, or else the
 /// memory of the machine. `None` where there is no `/proc`.
 pub fn available_memory_bytes() -> Option<usize> {
+    detected_memory_bytes().map(|bytes| bytes.max(DETECTED_BYTES_MIN))
+}
+
+/// Returns whether the container is below the smallest configuration, and below this limit.
+pub fn warn_of_small_container(limit_bytes: usize) -> bool {
+    let is_small = |bytes: &usize| *bytes < limit_bytes.min(DETECTED_BYTES_MIN);
+    let Some(bytes) = detected_memory_bytes().filter(is_small) else { return false };
+    log::warn!(
+        "this container has {} MiB of memory, but a node plans with {} MiB. It may be killed under \
+         load, or as its data grow: allow more memory",
+        bytes >> 20,
+        limit_bytes >> 20
+    );
+    true
+}
+
+fn detected_memory_bytes() -> Option<usize> {
     crate::host::return_if_simulated!(|_host| None);
     let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let machine = total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024;
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let cgroup = cgroup_limit(&cgroups, Path::new("/sys/fs/cgroup")).unwrap_or(usize::MAX);
-    Some(machine.min(cgroup).max(DETECTED_BYTES_MIN))
+    Some(machine.min(cgroup))
 }
 
 /// `cgroups` is the text of `/proc/self/cgroup`. A parent's limit holds for its children, and in a

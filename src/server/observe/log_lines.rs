@@ -58,7 +58,7 @@ impl LogLines {
         let before = self.seen.replace(state);
         if before.is_some_and(|before| has_lost_majority(before, state)) && !raft.is_damaged() {
             self.tell_majority_lost(config, raft.term());
-        } else if before != Some(state) {
+        } else if before != Some(state) && (raft.is_leader() || !is_alone(config, raft)) {
             self.tell_place(config, raft.membership(), state);
         }
         self.flushes.look(node);
@@ -123,6 +123,7 @@ impl LogLines {
         }
         match self.membership.replace(Rc::clone(membership)) {
             Some(before) => self.tell_changes(&before, membership),
+            None if is_alone(config, raft) => {}
             None => self.tell(EventKind::Members, format!("members: {}", in_words(membership))),
         }
     }
@@ -331,6 +332,12 @@ fn waits_for_lost_disks(config: &Config, node: &Node) -> Option<String> {
         others.join(","),
         name = own.name,
     ))
+}
+
+/// A node that needs no other one elects itself at once, so its steps towards that are no news.
+fn is_alone(config: &Config, raft: &Raft) -> bool {
+    config.members.keys().eq([&config.number])
+        && raft.membership().members.keys().all(|id| *id == raft.id())
 }
 
 fn in_words(membership: &Membership) -> String {

@@ -23,6 +23,7 @@ mod problems;
 mod process;
 mod queue_metrics;
 pub mod ready;
+pub mod ready_lines;
 mod sentinel;
 mod settings;
 mod slow_disk;
@@ -61,6 +62,7 @@ pub struct Records {
     /// As of the last flush.
     pub storage: Storage,
     pub log_lines: LogLines,
+    pub ready_lines: ready_lines::ReadyLines,
     pub meters: Meters,
     pub samples: Samples,
     pub level: CatchUp,
@@ -109,6 +111,7 @@ impl Records {
             started: now,
             storage: Storage::default(),
             log_lines: LogLines::default(),
+            ready_lines: ready_lines::ReadyLines::default(),
             meters: Meters::new(syncs),
             samples: Samples::default(),
             level: CatchUp::default(),

@@ -134,7 +134,7 @@ impl View<'_> {
         let missing = count(&[ProblemKind::Disconnected, ProblemKind::Silent]);
         let there = members - missing.min(members);
         match (missing == 0, raft.is_leader(), members) {
-            (true, _, 1) => format!("The only node works: {leader} leads term {term}."),
+            (true, _, 1) => format!("The only node works. {}", self.survival()),
             (true, true, _) => match count(&[ProblemKind::Behind]) {
                 0 => format!("All {members} nodes work. {leader} leads term {term}."),
                 lagging => format!(
@@ -151,6 +151,15 @@ impl View<'_> {
             (false, false, _) => {
                 format!("{leader} leads term {term}; {name} reaches {there} of {members} nodes.")
             }
+        }
+    }
+
+    /// What becomes of a single node's data without its machine.
+    fn survival(&self) -> &'static str {
+        if self.node.is_archived() {
+            "Its data would survive this machine if their archive is on another one."
+        } else {
+            "Its data would not survive the loss of this machine: it has no other node and no archive."
         }
     }
 

@@ -15,12 +15,12 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-fn path(cluster: &Cluster, name: &str) -> PathBuf {
+pub(super) fn path(cluster: &Cluster, name: &str) -> PathBuf {
     fs::create_dir_all(cluster.data_dir(0)).unwrap();
     cluster.data_dir(0).join(name)
 }
 
-fn redis_server(cluster: &Cluster, node: usize, args: &[&str]) -> Command {
+pub(super) fn redis_server(cluster: &Cluster, node: usize, args: &[&str]) -> Command {
     fs::create_dir_all(cluster.data_dir(node)).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_srvraft"));
     command.arg0("/bin/redis-server").env_clear().current_dir(cluster.data_dir(node));
@@ -28,7 +28,7 @@ fn redis_server(cluster: &Cluster, node: usize, args: &[&str]) -> Command {
     command
 }
 
-fn start(cluster: &mut Cluster, args: &[&str]) {
+pub(super) fn start(cluster: &mut Cluster, args: &[&str]) {
     cluster.start_command(0, redis_server(cluster, 0, args));
 }
 
@@ -39,7 +39,7 @@ fn connect_to(address: &str) -> TcpStream {
     stream
 }
 
-fn client(cluster: &Cluster) -> Resp {
+pub(super) fn client(cluster: &Cluster) -> Resp {
     Resp::over(connect_to(&cluster.address(0)))
 }
 

@@ -181,6 +181,10 @@ impl RedisHandler {
     }
 
     pub(super) fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+        if let Err(error) = context.shared.redis.node_settings.disabled_commands.check(&words.args)
+        {
+            return self.refuse_command(context, words, &error);
+        }
         let call = match Call::new(&words.args) {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),

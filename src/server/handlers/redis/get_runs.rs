@@ -129,6 +129,9 @@ impl RedisHandler {
         let (mut bytes, mut unread, now_ms) = (0, context.unread, context.node.now_ms());
         let Some((first, _)) = leading_gets(unread).next() else { return false };
         let (row, mut hits) = (if first.field.is_some() { HGET } else { GET }, 0);
+        if context.shared.redis.node_settings.disabled_commands.contains(row) {
+            return false;
+        }
         let gets = leading_gets(unread)
             .take_while(|(get, _)| get.field.is_some() == first.field.is_some());
         for (get, rest) in gets.take(RUN_GETS_MAX) {

@@ -14,7 +14,10 @@ use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::message::SharedSetting;
 use crate::protocol::redis::known_settings::{self, is_secret};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk};
-use crate::protocol::redis::{ConfigQuery, Notifications, PasswordChange, Setting, Shape};
+use crate::protocol::redis::stock_settings::is_stock_line;
+use crate::protocol::redis::{
+    ConfigQuery, DisabledCommands, Notifications, PasswordChange, Setting, Shape,
+};
 use crate::raft::number;
 use crate::server::admission::Step;
 use crate::server::handlers::Handlers;
@@ -42,6 +45,7 @@ pub(crate) struct NodeSettings {
     pub is_protected: bool,
     pub appendfsync: AppendFsync,
     pub lfu: LfuSettings,
+    pub disabled_commands: DisabledCommands,
     /// The values that `CONFIG GET` only repeats.
     pub shown: Vec<(&'static str, String)>,
     /// The settings without effect that the log has named.
@@ -72,6 +76,11 @@ impl Handlers {
     /// Takes Redis's settings from the command line and the configuration file, which are valid.
     #[cold]
     pub(crate) fn configure_at_start(&mut self, tuning: &Tuning) {
+        for warning in &tuning.warnings {
+            warn!("{warning}");
+        }
+        self.redis.node_settings.disabled_commands = tuning.disabled_commands.clone();
+        self.redis.script_runner.disabled_commands = tuning.disabled_commands.clone();
         let given = &tuning.redis_settings;
         for (name, value) in REDIS_DEFAULTS {
             if tuning.has_redis_defaults && given.iter().all(|it| it.0 != name) {
@@ -86,6 +95,9 @@ impl Handlers {
             warn_if_partly_obeyed(name, value);
             let Some((name, meaning)) = known_settings::find(name.as_bytes()) else { continue };
             match meaning.parse(name, value) {
+                Ok(Some(Setting::WithoutEffect { shown, .. })) if is_stock_line(name, value) => {
+                    self.redis.node_settings.shown.extend(shown.map(|value| (name, value)));
+                }
                 Ok(Some(setting)) => settings.push(setting),
                 _ if is_secret(name) => {}
                 _ => self.redis.node_settings.shown.push((name, value.clone())),
@@ -258,7 +270,7 @@ impl RedisState {
                 | Setting::Fixed { .. } => {}
             }
         }
-        // A default file has more of them than fit into one line of the log.
+        // A file may have more of them than fit into one line of the log.
         for names in own.named[named_before..].chunks(NAMES_PER_LINE) {
             warn!("these settings of Redis have no effect here: {}", names.join(", "));
         }

@@ -12,11 +12,11 @@ use crate::node::Node;
 use crate::protocol::acl::{self, LeaseUse};
 use crate::protocol::binary::scripts::{Body, Call, Eval, Notes, WantedNotes};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{self, Local, Published, Support, transaction_once};
+use crate::protocol::redis::{self, DisabledCommands, Local, Published, Support, transaction_once};
 use crate::raft::Bytes;
 use crate::script::{
     Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, Scripts, Seen,
-    Setting, Unapplied, convert_reply,
+    Setting, UNKNOWN_COMMAND, Unapplied, convert_reply,
 };
 use crate::server::admission::allocator::purge;
 use crate::server::admission::resident::ResidentMeter;
@@ -82,6 +82,7 @@ pub struct Site<'a> {
     pub pubsub: &'a PubSub,
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
+    pub disabled_commands: &'a DisabledCommands,
     /// `None`: the script cannot ask about the node.
     pub answers: Option<&'a NodeAnswers>,
     /// Empty between attempts.
@@ -103,6 +104,7 @@ struct NodeHost<'a> {
     pubsub: &'a PubSub,
     logs_messages: bool,
     monitors: &'a mut Monitors,
+    disabled_commands: &'a DisabledCommands,
     node: &'a Node,
     wanted: WantedNotes,
     notes: Notes,
@@ -125,10 +127,14 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn is_permitted(&mut self, call: &redis::Call<'_>) -> bool {
-        self.login.check(self.users, |user| acl::check_call(user, call)).is_ok()
+        !self.disabled_commands.contains(call.command)
+            && self.login.check(self.users, |user| acl::check_call(user, call)).is_ok()
     }
 
     fn permit(&mut self, call: &redis::Call<'_>) -> Result<(), String> {
+        if self.disabled_commands.contains(call.command) {
+            return Err(UNKNOWN_COMMAND.to_owned());
+        }
         let checked = self.login.check(self.users, |user| acl::check_call(user, call));
         let Err(refused) = checked else { return Ok(()) };
         let error = refused.error(self.login.name());
@@ -248,6 +254,7 @@ impl Attempt {
             pubsub,
             logs_messages: site.logs_messages,
             monitors,
+            disabled_commands: site.disabled_commands,
             node,
             wanted: call.wanted,
             notes: Notes::default(),

@@ -33,6 +33,7 @@ use crate::node::{
     ScriptSite, Ticket,
 };
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
+use crate::protocol::redis::DisabledCommands;
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Position, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
@@ -138,6 +139,7 @@ pub struct ScriptRunner {
     /// When the last turn with scripts has ended.
     ran_until: Instant,
     time_max: Duration,
+    pub(crate) disabled_commands: DisabledCommands,
     /// The first script in the queue waits for the answer.
     question: Option<Box<NodeQuestion>>,
 }
@@ -163,6 +165,7 @@ impl ScriptRunner {
             excused: Duration::ZERO,
             ran_until: host::now(),
             time_max: Tuning::default().script_timeout,
+            disabled_commands: DisabledCommands::default(),
             question: None,
         }
     }
@@ -633,6 +636,7 @@ impl ScriptRunner {
             pubsub,
             logs_messages,
             monitors,
+            disabled_commands: &self.disabled_commands,
             answers: unapplied.map(|_| &job.answers),
             scratch,
             seed,
