@@ -26,8 +26,6 @@
 - paths: [replica.(configuration|extraFlags)]
   when: (?i)rename-command|\buser\b|aclfile|requirepass
   refuse: all nodes have the settings of `master`
-- paths: [master.disableCommands]
-  refuse: nodes disable no commands; give the application a user without them, and set it to []
 - paths: [replica.disableCommands]
   when: '"([^F,]|F[^L])[^"]*"'
   refuse: all nodes have the settings of `master`
@@ -50,7 +48,7 @@
     - auth.(enabled|password|existingSecret|existingSecretPasswordKey)
     - (master.)?serviceAccount.(create|name|annotations)
     - networkPolicy.(enabled|allowExternal|extraIngress|ingressNSMatchLabels|ingressNSPodMatchLabels)
-    - master.(configuration|extraFlags|extraEnvVars|extraVolumes|extraVolumeMounts)
+    - master.(configuration|disableCommands|extraFlags|extraEnvVars|extraVolumes|extraVolumeMounts)
     - master.(resources|resourcesPreset|podLabels|podAnnotations|podSecurityContext|containerSecurityContext)
     - master.(nodeSelector|tolerations|affinity|nodeAffinityPreset|podAntiAffinityPreset|priorityClassName)
     - master.(topologySpreadConstraints|schedulerName|runtimeClassName|hostAliases|dnsPolicy|dnsConfig)

@@ -27,6 +27,7 @@ networkPolicy:
   enabled: true
   allowExternal: true # false: only pods with the label NAME-client=true
 master:
+  disableCommands: [FLUSHDB, FLUSHALL]
   persistence:
     enabled: true
     size: 8Gi

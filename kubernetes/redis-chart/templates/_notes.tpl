@@ -4,7 +4,9 @@
 {{- $name := include "raftkvRedis.name" . -}}
 The Services {{ $name }}-master and {{ $name }}-primary lead to the StatefulSet {{ include "raftkv.name" $raftkv }}.
 Each of its nodes takes writes, holds all data, and has a memory limit of {{ $raftkv.Values.resources.limits.memory }}.
-Unlike in Bitnami's chart, FLUSHDB and FLUSHALL are not disabled.
+{{- with (include "raftkvRedis.master" . | fromYaml).disableCommands }}
+These commands are disabled: {{ join ", " . }}.
+{{- end }}
 {{- with include "raftkvRedis.withoutEffect" . }}
 
 These values have no effect on the nodes: {{ . }}.

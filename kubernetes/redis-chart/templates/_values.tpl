@@ -46,13 +46,19 @@
 {{- $flags = append $flags (regexReplaceAll `^(\S+)\s+` (trim .) "--${1} " | replace "$" "$$") }}
 {{- end }}
 {{- end }}
+{{- range $master.disableCommands }}
+{{- $flags = append $flags (printf `--rename-command %s ""` .) }}
+{{- end }}
 {{- $flags = concat $flags ($master.extraFlags | default list | toStrings) }}
 {{- $ofTheChart := "port|bind|dir|dbfilename|appendfilename|appenddirname|include|daemonize|requirepass|tls-[a-z-]+" }}
-{{- $unsupported := "rename-command|loadmodule|replicaof|slaveof|min-(replicas|slaves)-to-write" }}
+{{- $unsupported := "loadmodule|replicaof|slaveof|min-(replicas|slaves)-to-write" }}
 {{- range $flags }}
 {{- with regexFind (printf `(?i)^--(%s|%s)([ =]|$)` $ofTheChart $unsupported) . }}
 {{- fail (printf "the setting %s of %s is refused: see docs/guides/swap-the-chart.md" (trimAll "-= " .) $.Chart.Name) }}
 {{- end }}
+{{- end }}
+{{- with regexFind `(?i)--rename-command[ =]+\S+ +["']?[^-"' ]` (join " " $flags) }}
+{{- fail (printf "rename-command of %s is refused: it can only disable a command, with \"\"" $.Chart.Name) }}
 {{- end }}
 {{- toYaml $flags }}
 {{- end }}

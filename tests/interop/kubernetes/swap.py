@@ -218,7 +218,8 @@ class Machine(contextlib.ExitStack):
 
 class Applications(unittest.TestCase):
     def test_the_address_and_the_password_reach_a_node_with_the_settings(self):
-        master = {"extraFlags": ["--maxmemory-policy allkeys-lru"], "configuration": "# why\n  timeout\t77\nsave ''"}
+        settings = "# why\n  timeout\t77\nsave ''\nrename-command KEYS ''"
+        master = {"extraFlags": ["--maxmemory-policy allkeys-lru"], "configuration": settings}
         objects = render({"auth": {"password": PASSWORD}, "master": master})
         application = objects["ConfigMap/application"]["data"]
         self.assertEqual(application, {"secret": "shop-redis", "key": "redis-password", "ports": "6379 6379"})
@@ -230,6 +231,14 @@ class Applications(unittest.TestCase):
             self.assertIn("NOAUTH", machine.ask(1, None, "GET a"))
             self.assertIn("allkeys-lru", machine.ask(1, PASSWORD, "CONFIG GET maxmemory-policy"))
             self.assertIn("77", machine.ask(1, PASSWORD, "CONFIG GET timeout"))
+            for command in "FLUSHDB", "FLUSHALL", "KEYS *":
+                self.assertIn("unknown command", machine.ask(1, PASSWORD, command))
+
+    def test_disabled_commands_replace_the_default_ones(self):
+        objects = render({"primary": {"disableCommands": ["CONFIG"]}}, "valkey")
+        arguments = main_container(objects, "StatefulSet/shop-valkey")["args"]
+        self.assertEqual(arguments, ["--appendonly yes", '--rename-command CONFIG ""'])
+        self.assertIn("are disabled: CONFIG.\n", objects["ConfigMap/shop-valkey-notes"]["data"]["notes"])
 
     def test_valkeys_names(self):
         primary = {"service": {"ports": {"valkey": 7000}}, "disableCommands": [], "persistence": {"enabled": False}}
@@ -318,7 +327,6 @@ class Values(unittest.TestCase):
             "networkPolicy.allowExternalEgress": False,
             "primary.persistence.existingClaim": "own",
             "master.persistence.annotations.backup": "daily",
-            "master.disableCommands": ["FLUSHALL"],
             "master.sidecars": [{"name": "backup"}],
             "master.extraEnvVars": [{"name": "REDIS_PASSWORD", "value": "x"}],
             "replica.service.type": "LoadBalancer",
@@ -338,6 +346,7 @@ class Values(unittest.TestCase):
         for values, advice in [
             ({"commonConfiguration": "DIR /elsewhere"}, "the setting DIR"),
             ({"master": {"extraFlags": ["--requirepass", "x"]}}, "the setting requirepass"),
+            ({"commonConfiguration": 'rename-command CONFIG "other"'}, "can only disable"),
             ({"image": {"repository": "bitnamilegacy/redis"}}, "is not raftkv"),
             ({"raftkv": {"clusterSecret": {"enable": True}}}, "raftkv.clusterSecret.enable is no value"),
         ]:
