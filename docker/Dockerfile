@@ -65,13 +65,14 @@ LABEL app=raftkv \
     org.opencontainers.image.revision="$REVISION"
 
 # The user has the number that it has in the images of Redis and Valkey, whose volumes this one opens.
-# Everybody may write to a new /data, because a service may name any user.
+# Everybody may write to a new /data and to the directory for sockets, because a service may name
+# any user.
 FROM ${DEBIAN} AS redis-base
 RUN groupadd --system --gid 999 redis \
     && useradd --system --uid 999 --gid 999 --home-dir /data redis \
     && groupadd --system --non-unique --gid 999 valkey \
     && useradd --system --non-unique --uid 999 --gid 999 --home-dir /data valkey \
-    && install --directory --owner 999 --group 999 --mode 1777 /data \
+    && install --directory --owner 999 --group 999 --mode 1777 /data /run/valkey \
     && apt-get update && apt-get install --yes --no-install-recommends redis-tools \
     && rm -rf /var/lib/apt/lists/*
 

@@ -124,7 +124,7 @@ redis_image_files() {
     files=$(mktemp -d)
     "$ROOT/docker/redis/install.sh" "$1" "$files"
     rm -f "$folder/files.tar"
-    (cd "$files" && image_tar "$folder/files.tar" 0 usr)
+    (cd "$files" && image_tar "$folder/files.tar" 0 opt run.sh usr)
     rm -rf "$files"
 }
 

@@ -3,8 +3,12 @@
 # entry point cannot drop the privileges, because many services start the server from `sh -c`.
 set -euo pipefail
 
+# shellcheck source=docker/redis/bitnami.sh
+source /usr/local/libexec/bitnami.sh
+
 SERVER=/usr/local/libexec/${0##*/}
-AS_REDIS=(setpriv --reuid redis --regid redis --clear-groups --no-new-privs)
+[[ $0 != */run.sh ]] || SERVER=/usr/local/libexec/redis-server
+user=999 group=999
 
 # setting NAME ARGUMENT...: the last value in the configuration file and the flags.
 setting() {
@@ -32,10 +36,10 @@ own_data() {
     [[ ${log:=appendonly.aof} == appendonly.aof ]] || own=raftkv-$log
     [[ ${snapshot:=dump.rdb} == dump.rdb ]] || own=raftkv-$snapshot
     [[ -d $dir && ! $dir -ef / ]] || return 0
-    find "$dir/" -maxdepth 0 ! -user redis -exec chown --quiet redis {} + ||
+    find "$dir/" -maxdepth 0 ! -user "$user" -exec chown --quiet "$user" {} + ||
         "${AS_REDIS[@]}" test -w "$dir" || return
     for path in "$dir"/{"$own","$snapshot","$log","${logs:-appendonlydir}"}; do
-        [[ ! -e $path ]] || find "$path" ! -user redis -exec chown --no-dereference redis {} + ||
+        [[ ! -e $path ]] || find "$path" ! -user "$user" -exec chown --no-dereference "$user" {} + ||
             "${AS_REDIS[@]}" test -r "$path" || return
     done
 }
@@ -43,14 +47,19 @@ own_data() {
 # explain_denial TEST PATH: Redis's image stays root under `sh -c`, so such a path may have worked there.
 explain_denial() {
     [[ ! -e $2 ]] || "${AS_REDIS[@]}" test "$1" "$2" ||
-        printf '%s: the user redis may not use %s: run chown 999 on it, or set SKIP_DROP_PRIVS=1\n' \
-            "${0##*/}" "$2" >&2
+        printf '%s: the server may not use %s: run chown %s on it, or set SKIP_DROP_PRIVS=1\n' \
+            "${0##*/}" "$2" "$user" >&2
 }
 
 stay_root() { printf '%s: warning: the server runs as root, because %s\n' "${0##*/}" "$1" >&2; }
 
+arguments=("$@")
+if is_for_bitnami "$@"; then
+    adapt_to_bitnami "$@"
+fi
 read -ra extra_flags <<<"${VALKEY_EXTRA_FLAGS-}"
-set -- "$@" "${extra_flags[@]}"
+set -- "${arguments[@]}" "${extra_flags[@]}"
+AS_REDIS=(setpriv --reuid "$user" --regid "$group" --clear-groups --no-new-privs)
 
 # Other users of the host must not read the data in a bind mount.
 [[ $(umask) != 0022 ]] || umask 0077
@@ -59,7 +68,7 @@ if ((EUID == 0)) && [[ -z ${SKIP_DROP_PRIVS-} ]]; then
     if ! "${AS_REDIS[@]}" true 2>/dev/null; then
         stay_root "the container lacks the capabilities SETUID and SETGID"
     elif [[ -z ${SKIP_FIX_PERMS-} ]] && ! own_data "$@"; then
-        stay_root "its data cannot be given to the user redis"
+        stay_root "its data cannot be given to the user $user"
     else
         explain_denial -r "${1-}"
         socket=$(setting unixsocket "$@")

@@ -10,6 +10,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+import bitnami
 import growth
 import services
 from project import BASE, HERE, ORIGINAL, PREFIX, RAFTKV, run
@@ -21,7 +22,7 @@ def main() -> None:
     try:
         run(str(HERE / "images.sh"), PREFIX, sys.argv[1])
         with ThreadPoolExecutor() as pool:
-            tests = [pool.submit(services.test), pool.submit(growth.test)]
+            tests = [pool.submit(services.test), pool.submit(growth.test), pool.submit(bitnami.test)]
         if failures := [failure for test in tests if (failure := test.exception())]:
             raise BaseExceptionGroup("tests have failed", failures)
     finally:

@@ -22,7 +22,7 @@ services:
     healthcheck: {<<: *check, test: [CMD-SHELL, redis-cli ping | grep PONG]}
   valkey-shell:
     <<: *service
-    command: [sh, -c, valkey-server --appendonly yes --requirepass $$PASSWORD]
+    command: [sh, -c, valkey-server --appendonly yes --requirepass $$PASSWORD --unixsocket /run/valkey/valkey.sock]
     environment: &password {PASSWORD: a-password-for-the-test}
     volumes: ["valkey-shell:/data"]
     healthcheck: {<<: *check, test: 'test "$$(valkey-cli --pass "$$PASSWORD" ping)" = PONG'}

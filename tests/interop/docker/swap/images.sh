@@ -50,8 +50,8 @@ done
 add_libraries "$BINARIES/srvraft"
 add_libraries "$BINARIES/cltraft"
 ln -s usr/bin "$FILES/bin"
-mkdir "$FILES/etc"
-mkdir -m 1777 "$FILES/data" "$FILES/tmp"
+mkdir "$FILES/etc" "$FILES/run"
+mkdir -m 1777 "$FILES/data" "$FILES/run/valkey" "$FILES/tmp"
 printf '%s\n' root:x:0:0::/:/bin/sh redis:x:999:999::/data:/bin/sh >"$FILES/etc/passwd"
 printf '%s\n' root:x:0: redis:x:999: >"$FILES/etc/group"
 import_files "$PREFIX-base" --change 'CMD ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'

@@ -110,8 +110,15 @@ def deny_paths_of_root() -> None:
         check("the error for a path of root has its remedy", "chown 999" in errors, True)
 
 
+def start_from_ash_with_a_missing_file() -> None:
+    script = "mkdir /redis.conf; redis-server /redis.conf & until redis-cli set a 1; do sleep 0.2; done; kill $!; wait"
+    output = run("docker", "run", "--rm", "--network", "none", RAFTKV, "/bin/ash", "-c", script)
+    check("standard output has Redis's line", "* Ready to accept connections tcp" in output, True)
+
+
 def test() -> None:
     deny_paths_of_root()
+    start_from_ash_with_a_missing_file()
     project = Project("services", depends_on=[])
     project.write("compose.yaml", (HERE / "compose.yaml").read_text())
     project.write("redis.conf", "dir /data\nappendonly yes\nmaxmemory 64mb\nmaxmemory-policy allkeys-lru\n")

@@ -1,0 +1,118 @@
+# shellcheck shell=bash
+# For redis-server.sh: gives a service that was written for Bitnami's image its data and its settings.
+# That image takes variables such as REDIS_PASSWORD or VALKEY_PASSWORD, and keeps its data in /bitnami.
+
+# The owner of the files in Bitnami's volumes, which stay readable for that image.
+BITNAMI_USER=1001
+
+refuse() {
+    printf '%s: %s\n' "${0##*/}" "$1" >&2
+    exit 1
+}
+
+is_yes() { [[ ${1,,} =~ ^(yes|true|1)$ ]]; }
+
+# Fills `given` with the variables that are not empty, by their names without REDIS_ or VALKEY_.
+read_variables() {
+    local name
+    declare -gA given=()
+    for name in "${!REDIS_@}" "${!VALKEY_@}"; do
+        [[ -z ${!name} ]] || given[${name#*_}]=${!name}
+    done
+}
+
+# is_for_bitnami ARGUMENT...: Redis's own image ignores the variables, and a command of its services may
+# use them as it likes. So they count only without arguments, or beside Bitnami's paths.
+is_for_bitnami() {
+    read_variables
+    [[ $0 == */run.sh || -e /bitnami || -e /opt/bitnami/redis || -e /opt/bitnami/valkey ]] ||
+        [[ $# == 0 && -n ${given[PASSWORD]-}${given[PASSWORD_FILE]-}${ALLOW_EMPTY_PASSWORD-} ]]
+}
+
+refuse_replication() {
+    local mode=${given[REPLICATION_MODE]-} master=${given[MASTER_HOST]-}${given[PRIMARY_HOST]-}
+    if [[ -n ${given[NODES]-} ]] || [[ -n $mode$master && $mode != @(master|primary) ]]; then
+        refuse "this service is one of Bitnami's replicas, sentinels or shards, which a node cannot be. \
+Swap only the master, and then grow it to three nodes: see docs/guides/swap-the-image.md"
+    fi
+}
+
+# A variable hides the password from ps, and gives way to requirepass in a file or a flag.
+export_password() {
+    local password=${given[PASSWORD]-} file=${given[PASSWORD_FILE]-}
+    if [[ -n $file ]]; then
+        [[ -f $file && -r $file ]] || refuse "the file with the password, $file, cannot be read"
+        password=$(<"$file")
+        [[ -n $password ]] || is_yes "${ALLOW_EMPTY_PASSWORD-}" || refuse "$file has no password"
+    fi
+    [[ -n $password && -z ${RAFTKV_REQUIREPASS-}${RAFTKV_REQUIREPASS_FILE-} ]] || return 0
+    export RAFTKV_REQUIREPASS=$password
+    printf "%s: as in Bitnami's image, clients need the password of REDIS_PASSWORD or its like\n" "${0##*/}" >&2
+}
+
+# enter_volume ARGUMENT...: it may be mounted at /bitnami or below. Without one, the data stay in /data.
+enter_volume() {
+    local dir=/bitnami/redis/data
+    [[ -e /bitnami/redis ]] || [[ ! -e /bitnami/valkey && $0 != */valkey* ]] || dir=/bitnami/valkey/data
+    [[ -e /bitnami || -n ${given[DATA_DIR]-} ]] || return 0
+    dir=${given[DATA_DIR]-$dir}
+    { mkdir -p "$dir" && cd "$dir"; } || refuse "the directory $dir cannot be used"
+    # shellcheck disable=SC2034 # redis-server.sh reads them
+    user=$BITNAMI_USER group=0
+    # A command that starts the server itself has never had Bitnami's defaults.
+    [[ $# != 0 && $0 != */run.sh ]] || given[AOF_ENABLED]=${given[AOF_ENABLED]-yes}
+}
+
+# add_flag SETTING VARIABLE
+add_flag() { [[ -z ${given[$2]-} ]] || arguments+=("--$1" "${given[$2]}"); }
+
+add_tls_flags() {
+    local port=${given[TLS_PORT_NUMBER]-${given[TLS_PORT]-6379}}
+    arguments+=(--tls-port "$port")
+    [[ $port != "${given[PORT_NUMBER]-6379}" ]] || arguments+=(--port 0)
+    add_flag tls-cert-file TLS_CERT_FILE
+    add_flag tls-key-file TLS_KEY_FILE
+    add_flag tls-key-file-pass TLS_KEY_FILE_PASS
+    add_flag tls-ca-cert-file TLS_CA_FILE
+    add_flag tls-ca-cert-dir TLS_CA_DIR
+    add_flag tls-auth-clients TLS_AUTH_CLIENTS
+}
+
+add_flags_of_variables() {
+    local word words policy=${given[RDB_POLICY]-} commands=${given[DISABLE_COMMANDS]-}
+    add_flag appendonly AOF_ENABLED
+    add_flag port PORT_NUMBER
+    add_flag aclfile ACLFILE
+    if [[ -n $policy ]] || is_yes "${given[RDB_POLICY_DISABLED]-}"; then
+        arguments+=(--save "${policy//\#/ }")
+    fi
+    is_yes "${given[ALLOW_REMOTE_CONNECTIONS]-yes}" || arguments+=(--bind '127.0.0.1 -::1')
+    ! is_yes "${given[TLS_ENABLED]-}" || add_tls_flags
+    read -ra words <<<"${commands//,/ }"
+    for word in "${words[@]}"; do
+        arguments+=(--rename-command "$word" '')
+    done
+}
+
+# adapt_to_bitnami ARGUMENT...: fills `arguments`, and may change the directory, `user` and `group`.
+adapt_to_bitnami() {
+    local path extra_flags
+    refuse_replication
+    export_password
+    enter_volume "$@"
+    arguments=()
+    if [[ ${1--} != -* ]]; then
+        arguments=("$1")
+        shift
+    fi
+    for path in /opt/bitnami/{redis/{mounted-,}etc/redis,valkey/{mounted-,}etc/valkey}.conf; do
+        [[ ${#arguments[@]} != 0 || ! -f $path ]] || arguments=("$path")
+    done
+    # Bitnami writes the variables only into the file in its own directory etc.
+    [[ -n ${arguments[0]-} && ${arguments[0]} != /opt/bitnami/*/etc/* ]] || add_flags_of_variables
+    for path in ${given[OVERRIDES_FILE]-/opt/bitnami/*/mounted-etc/overrides.conf}; do
+        [[ ! -f $path ]] || arguments+=(--include "$path")
+    done
+    read -ra extra_flags <<<"${REDIS_EXTRA_FLAGS-}"
+    arguments+=("${extra_flags[@]}" "$@")
+}
