@@ -56,7 +56,7 @@ pub const MEMBER: CommandRow = CommandRow {
         ("add NODE", "add a waiting node as a learner"),
         ("promote NODE", "make a voter of a learner that has caught up"),
         ("remove NODE", "remove a member"),
-        ("level VERSION", "let the cluster use what this version of the protocol has"),
+        ("level LEVEL", "set the feature level, after an upgrade or before going back"),
     ],
     options: &[],
     about: "\
@@ -67,14 +67,16 @@ to join.
 add adds a waiting node as a learner. If a member has the same name, it has lost its disk, and
 the same step removes it. promote makes a voter of a learner that has caught up.
 
-remove removes a member. Stop it afterwards. With an empty data directory it can join again.
+remove removes a member. Stop it afterwards. With an empty data directory it can join again. A
+node also leaves by itself if you create the file 'leave' in its data directory, and stop it.
 
-level sets the feature level, which ends an upgrade or begins a downgrade. New clusters begin
-with the highest one. Nodes that do not know a level cannot join: see docs/guides/upgrades.md.
+level sets the feature level. Replacing the programs does not raise it, and a new cluster begins
+at the highest one. Nodes that do not know the level cannot join. docs/guides/upgrades.md has the
+level of each release, and the steps for going back.
 
-By default (srvraft --auto-members on), the leader adds and promotes by itself, and you only
-remove. Only one change happens at a time. 'not possible' (exit status 3) means that nothing
-was done, and says why.
+By default (srvraft --auto-members on), the leader adds, promotes and replaces nodes by itself. A
+node with --learner on is not promoted: see docs/guides/standby.md. Only one change happens at a
+time. 'not possible' (exit status 3) means that nothing was done, and says why.
 ",
     examples: &["cltraft member list", "cltraft member remove raft-3"],
 };

@@ -25,8 +25,8 @@ pub const PUT: CommandRow = CommandRow {
     ],
     about: "\
 Writes VALUE, whatever KEY held before. If VALUE is '-', it is read from standard input.
-Put -- before a key or value that begins with '-'. By default, a key has up to 4 KiB and a
-value up to 1.5 MiB.
+Put -- before a key or value that begins with '-'. By default, a key has up to 64 KiB, and a
+value up to 128 MiB or an eighth of the nodes' memory limit, whichever is less.
 ",
     examples: &[
         "cltraft put colour blue",
