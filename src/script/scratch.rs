@@ -11,8 +11,8 @@ use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
-    Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
-    ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, LEVEL_10, Limits,
+    Outcome, ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -26,6 +26,8 @@ const SLICE_WORK: u64 = 250_000;
 const WORK_PER_BYTE: u64 = 8;
 /// The step of a command has so many bytes besides its words, unless it is the one held pop.
 const STEP_HEAD_BYTES: usize = 36;
+/// A removal that finds nothing becomes a step only while the entry has no more bytes than this.
+const MISSED_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 /// Libraries know the first sentence from Redis.
@@ -99,6 +101,8 @@ struct Used {
     results: usize,
     /// What apply counts for the commands that write: their replies, and what they build.
     replied: usize,
+    /// The steps that change nothing ([`Scratch::keeps_miss`]).
+    missed_steps: usize,
 }
 
 /// The state at the beginning of a script.
@@ -172,7 +176,10 @@ impl<'a> Scratch<'a> {
         let missing = std::mem::take(&mut self.keys.missing);
         let recording = std::mem::take(&mut self.keys.recording);
         let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
-        let Used { written: step_bytes, built, results, worked, replied } = self.used;
+        let Used { written: step_bytes, built, results, worked, replied, missed_steps } = self.used;
+        if missed_steps > 0 && missed_steps == self.steps.steps().count() {
+            self.steps = StepBuffer::default();
+        }
         let lists_written = self.keys.written_count() <= self.setting.written_keys_max;
         let is_predictable = lists_written && !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written, growth) =
@@ -265,7 +272,13 @@ impl<'a> Scratch<'a> {
             ops => {
                 self.begin_step(step.redis_level())?;
                 let (outcome, is_changed) = self.write(&ops, bytes)?;
-                if is_changed {
+                let removes = || match ops {
+                    Ops::One(Step { op, .. }) => {
+                        matches!(op, Op::Remove { expected: None, .. } | Op::RemoveMany(_))
+                    }
+                    Ops::Transaction(_) => false,
+                };
+                if is_changed || (removes() && self.keeps_miss(bytes)) {
                     self.used.written += bytes;
                     self.steps.push_writes_of(step.clone());
                 }
@@ -285,10 +298,11 @@ impl<'a> Scratch<'a> {
         self.begin_step(invocation.level)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         if writes {
-            let steps = self.steps.steps().count();
+            let changes = |it: &Self| it.steps.steps().count() - it.used.missed_steps;
+            let before = changes(self);
             self.keys.recording.begin_command(self.moment().1);
             let reply = self.write_command(db, invocation);
-            self.keys.recording.end_command(self.steps.steps().count() > steps);
+            self.keys.recording.end_command(changes(self) > before);
             reply
         } else {
             self.run((db, invocation), self.moment(), true)
@@ -344,6 +358,16 @@ impl<'a> Scratch<'a> {
         Err(self.fail(failure))
     }
 
+    /// Whether a removal that has found nothing becomes a step. `cltraft undo` reads such steps,
+    /// so a cancelled job does not come back. They alone make no entry: idle workers poll with them.
+    #[cold]
+    fn keeps_miss(&mut self, bytes: usize) -> bool {
+        let bytes_max = MISSED_BYTES_MAX.min(self.setting.limits.command_bytes_max() / 16);
+        let keeps = self.keys.agreed_level() >= LEVEL_10 && self.used.written + bytes <= bytes_max;
+        self.used.missed_steps += usize::from(keeps);
+        keeps
+    }
+
     fn fail(&mut self, failure: String) -> String {
         self.failure.insert(failure).clone()
     }
@@ -358,7 +382,11 @@ impl<'a> Scratch<'a> {
         if let Some(refusal) = self.keys.refusal.take() {
             return Err(self.fail(refusal));
         }
-        if is_changed {
+        let removes = || {
+            ["hdel", "srem", "zrem", "lrem", "xdel"].contains(&invocation.row.signature.name)
+                && reply == b":0\r\n"
+        };
+        if is_changed || (removes() && self.keeps_miss(bytes)) {
             self.used.written += bytes;
             self.steps.push(&RedisOp::to_write(db, Writing::Command(invocation)).into());
         }
