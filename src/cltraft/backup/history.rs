@@ -6,7 +6,7 @@ use crate::cltraft::archive::{Archive, is_place};
 use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Envelope, FreeBudget, LEVEL_9, Loader, Machine, Outcome};
+use crate::kv::{Envelope, FreeBudget, HistoryLimits, LEVEL_9, Loader, Machine, Outcome};
 use crate::raft::{Entry, Index, Position};
 use crate::util::stamp::{unix_ms, utc};
 use crate::wal::StoredHistory;
@@ -253,6 +253,7 @@ pub(in crate::cltraft) fn replay_window(
             continue;
         }
         let (_, mut machine) = history.load(state)?;
+        machine.set_history_limits(HistoryLimits::fixed(0));
         replay_with(history, &mut machine, last + 1, &mut |entry, machine| {
             window.last_ms = Envelope::time_of(&entry.payload).unwrap_or(window.last_ms);
             let is_early = match since {

@@ -50,6 +50,8 @@ struct Series {
     last_ms: u64,
     /// Keys that were written after this revision do not count: the application makes and removes those.
     first_revision: Index,
+    /// A large removal of such keys adjoins it, so it may be another batch of the same deletion.
+    adjoins_large: bool,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +61,8 @@ struct Search {
     open: BTreeMap<Group, Series>,
     /// The series that were too short by themselves.
     short: Vec<Series>,
+    /// The time of the last large removal of such keys.
+    large_ms: BTreeMap<Group, u64>,
     swept_ms: u64,
 }
 
@@ -100,6 +104,7 @@ impl Search {
         use IntentKind::*;
         if time_ms.abs_diff(self.swept_ms) >= SERIES_PAUSE_MS / 4 {
             self.end_series(|it| time_ms.abs_diff(it.last_ms) > SERIES_PAUSE_MS);
+            self.large_ms.retain(|_, ms| time_ms.abs_diff(*ms) <= SERIES_PAUSE_MS);
             self.swept_ms = time_ms;
         }
         let (store, index) = (machine.store(), entry.index);
@@ -127,6 +132,12 @@ impl Search {
             removed.bytes = bytes_before.saturating_sub(store.total_bytes());
         }
         if let Some(what) = name_of(command, &change, &removed) {
+            for group in gone().map(|(key, _)| (key.0, prefix_of(&key.1))) {
+                if let Some(series) = self.open.get_mut(&group) {
+                    series.adjoins_large = true;
+                }
+                self.large_ms.insert(group, time_ms);
+            }
             if removed.examples.is_empty() {
                 removed.add_examples(
                     change.keys.into_iter().filter(|(_, it)| it.is_changed).map(|it| it.0),
@@ -158,9 +169,10 @@ impl Search {
             return series.into_iter().for_each(|it| it.removed.last_index = index);
         }
         let series = self.open.entry(group).or_insert_with_key(|group| {
+            let adjoins_large = self.large_ms.contains_key(group);
             let (what, group) = ("series of removals", Some(group.clone()));
             let removed = Destruction { index, time_ms, what, group, ..Destruction::default() };
-            Series { removed, last_ms: time_ms, first_revision: revision }
+            Series { removed, last_ms: time_ms, first_revision: revision, adjoins_large }
         });
         let bytes = |it: &Stored| key.1.len() + it.data.bytes(crate::kv::LEVEL_10);
         series.last_ms = time_ms;
@@ -172,7 +184,7 @@ impl Search {
 
     fn end_series(&mut self, has_ended: impl Fn(&Series) -> bool) {
         for (_, series) in self.open.extract_if(.., |_, it| has_ended(it)) {
-            if series.removed.keys >= LISTED_KEYS_MIN {
+            if series.removed.keys >= LISTED_KEYS_MIN || series.adjoins_large {
                 self.found.push(series.removed);
             } else {
                 self.short.push(series);
@@ -185,7 +197,7 @@ impl Search {
         self.end_series(|_| true);
         self.short.sort_by_key(|it| it.removed.index);
         let mut joined: Vec<Series> = Vec::new();
-        for Series { removed, last_ms, first_revision } in self.short {
+        for Series { removed, last_ms, first_revision, adjoins_large } in self.short {
             let is_quick = |it: &&mut Series| {
                 let allowed_ms = (it.removed.keys as u64 + 1) * MIXED_INTERVAL_MS_MAX;
                 removed.time_ms
@@ -196,6 +208,7 @@ impl Search {
                     removed: Destruction { group: None, ..removed },
                     last_ms,
                     first_revision,
+                    adjoins_large,
                 });
                 continue;
             };

@@ -17,6 +17,7 @@ pub(crate) struct UndoPlan {
     pub source: Option<PathBuf>,
     pub selection: Selection,
     pub on_conflict: OnConflict,
+    pub overrides: Overrides,
     pub is_dry_run: bool,
     pub is_confirmed: bool,
 }
@@ -30,8 +31,19 @@ pub(crate) struct UndoRange {
     /// It was given as one index.
     pub is_single: bool,
     pub only_removals: bool,
-    /// What the range has itself created counts as lost too.
+}
+
+/// Each of these brings back what an undo would leave out for one reason.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Overrides {
+    /// The old value wins a conflict.
+    pub overwrites: bool,
+    pub with_deleted: bool,
+    pub with_expired: bool,
+    /// What a range has itself created counts as lost too.
     pub with_new: bool,
+    /// A range also reverts pops, increments and appends.
+    pub with_work: bool,
 }
 
 #[derive(Debug)]
@@ -81,8 +93,8 @@ pub(super) fn since(given: &Given) -> Result<Option<Before>, String> {
 }
 
 pub(super) fn undo(words: &[Vec<u8>], given: &Given) -> Result<UndoPlan, String> {
-    let (only_removals, with_new) = (given.has("only-removals"), given.has("with-new"));
-    let range = |from, to, is_single| UndoRange { from, to, is_single, only_removals, with_new };
+    let only_removals = given.has("only-removals");
+    let range = |from, to, is_single| UndoRange { from, to, is_single, only_removals };
     let range = match (words, moment(given, "from")?, range_end(given)?) {
         ([], None, None) => None,
         ([], Some(from), to) => Some(range(from, to, false)),
@@ -96,8 +108,9 @@ pub(super) fn undo(words: &[Vec<u8>], given: &Given) -> Result<UndoPlan, String>
         }
         _ => return Err("takes one INDEX, or --from and --to".to_owned()),
     };
-    let of_undo = ["db", "match", "only-removals", "with-new", "on-conflict", "dry-run", "yes"]
+    let of_undo = ["db", "match", "only-removals", "on-conflict", "dry-run", "yes"]
         .into_iter()
+        .chain(["with-deleted", "with-expired", "with-new", "with-work"])
         .find(|it| given.has(it));
     match (range, of_undo) {
         (None, Some(option)) => return Err(format!("needs INDEX or --from with --{option}")),
@@ -116,6 +129,13 @@ pub(super) fn undo(words: &[Vec<u8>], given: &Given) -> Result<UndoPlan, String>
             Some("refuse") => OnConflict::Refuse,
             Some("overwrite") => OnConflict::Overwrite,
             Some(_) => return Err("takes keep, overwrite or refuse after --on-conflict".to_owned()),
+        },
+        overrides: Overrides {
+            overwrites: given.text("on-conflict") == Some("overwrite"),
+            with_deleted: given.has("with-deleted"),
+            with_expired: given.has("with-expired"),
+            with_new: given.has("with-new"),
+            with_work: given.has("with-work"),
         },
         is_dry_run: given.has("dry-run"),
         is_confirmed: given.has("yes"),

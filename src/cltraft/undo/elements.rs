@@ -71,7 +71,7 @@ pub(super) fn element_in(data: &Data, name: &[u8]) -> Option<Element> {
     Some(Element { name: name.to_vec(), value, expires_at: deadline_in(Some(data), name) })
 }
 
-fn deadline_in(data: Option<&Data>, name: &[u8]) -> u64 {
+pub(super) fn deadline_in(data: Option<&Data>, name: &[u8]) -> u64 {
     collection_of(data).and_then(|it| it.field_deadline(name)).unwrap_or(0)
 }
 
@@ -85,7 +85,7 @@ pub(super) fn cardinality(data: &Data) -> usize {
 }
 
 /// Times are 0 for "never".
-pub(super) fn is_shortened(before_ms: u64, after_ms: u64) -> bool {
+fn is_shortened(before_ms: u64, after_ms: u64) -> bool {
     after_ms != 0 && (before_ms == 0 || after_ms < before_ms)
 }
 

@@ -1,7 +1,8 @@
 //! `cltraft undo` brings back what some entries have destroyed, and keeps all that was written since.
 //!
 //! It replays the log from a snapshot before the mistake (`source.rs`). `damage.rs` notes what the
-//! mistake destroys, as a `loss.rs` for each key, and follows the later entries for those keys.
+//! mistake destroys, as a `loss/` for each key, and follows the later entries for those keys. The
+//! losses wait in temporary files (`lost_keys.rs`), so memory holds only the replayed state.
 //! `patches.rs` compares each loss with the present key, and `steps.rs` sends the patches, which
 //! `kv/bulk_load/undo.rs` applies. `key_history.rs` is `cltraft history`.
 
@@ -10,9 +11,11 @@ mod damage;
 mod elements;
 mod key_history;
 mod loss;
+mod lost_keys;
 mod patches;
 pub(super) mod report;
 mod source;
+mod spill;
 mod steps;
 
 use super::backup::history::{self, History, shown};
@@ -24,7 +27,7 @@ use super::command_line::undo::{HistoryPlan, UndoPlan, UndoRange};
 use super::commands::{CliError, To, nothing_done};
 use super::{Exit, complain};
 use crate::client::Client;
-use crate::kv::{LEVEL_10, Machine};
+use crate::kv::{HistoryLimits, LEVEL_10, Machine};
 use crate::raft::Index;
 use crate::util::json::Object;
 use damage::{Damage, Mistake};
@@ -62,14 +65,15 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
              clients have written since: add --to"
         )));
     }
+    if !range.is_single {
+        tell_range(&damage).map_err(nothing_done)?;
+    }
     let has_keys = !damage.keys.is_empty() || !damage.left_out.is_empty();
     let Some(entries) = damage.entries.filter(|_| has_keys) else {
         return nothing_lost(&damage, range, to);
     };
-    let overwrites = plan.on_conflict == OnConflict::Overwrite;
-    let mut replayed =
-        Replayed { history: &mut history, machine, damage, overwrites, may_have_written: false };
-    let report = replayed.plan();
+    let mut replayed = Replayed { history: &mut history, machine, damage, may_have_written: false };
+    let report = replayed.plan().map_err(nothing_done)?;
     let refuses = plan.on_conflict == OnConflict::Refuse && report.keys(Verdict::Conflict) > 0;
     if plan.is_dry_run || refuses || !report.needs_patches() {
         let end = if plan.is_dry_run || refuses {
@@ -122,6 +126,28 @@ fn in_words([first, last]: [Index; 2]) -> String {
     if first == last { format!("entry {first}") } else { format!("the entries {first} to {last}") }
 }
 
+fn end_in_words(end: Before) -> String {
+    match end {
+        Before::Time(ms) => shown(ms),
+        Before::Index(index) | Before::IndexOrTime { index, .. } => format!("entry {index}"),
+    }
+}
+
+/// A time without a zone is local, so people see how it was read. An empty range is most likely wrong.
+fn tell_range(damage: &Damage) -> Result<(), String> {
+    let [from, to] = [damage.mistake.from, damage.mistake.to].map(end_in_words);
+    let Some(entries) = damage.entries else {
+        return Err(format!(
+            "the log has no entry from {from} to {to}; `cltraft undo --since 1` shows what it covers"
+        ));
+    };
+    let ([first, last], entries) = (damage.times_ms.map(shown), in_words(entries));
+    complain(&format!(
+        "the range from {from} to {to} has {entries}, written from {first} to {last}"
+    ));
+    Ok(())
+}
+
 /// Replays the log from the newest snapshot before the mistake up to the present.
 fn find_damage(
     history: &mut ClusterHistory,
@@ -131,6 +157,7 @@ fn find_damage(
     let last_max = history.last_index();
     let resolve = |end: Before| end.among(1..=last_max);
     let (from, to) = (resolve(range.from), range.to.map_or(Before::Index(last_max), resolve));
+    let ends = [from, to];
     match (from, to) {
         (Before::Index(index), _) if !(1..=last_max).contains(&index) => {
             return Err(format!("the log has no entry {index}: it ends at {last_max}"));
@@ -141,18 +168,24 @@ fn find_damage(
         (Before::Index(from), Before::Index(to)) | (Before::Time(from), Before::Time(to))
             if from > to =>
         {
-            return Err("--from is after --to".to_owned());
+            let [from, to] = ends.map(end_in_words);
+            return Err(format!("--from is after --to: {from} and {to}"));
         }
         _ => {}
     }
     let Some(base) = history::state_preceding(history, from)? else {
         let first = history.states()[0] + 1;
         let advice = if plan.source.is_some() { "" } else { ": name an archive with --source" };
-        return Err(format!("the log does not reach back that far, only to entry {first}{advice}"));
+        return Err(format!(
+            "the log does not reach back to {}, only to entry {first}{advice}",
+            end_in_words(from)
+        ));
     };
     let (_, mut machine) = history::load_base(history, base + 1)?;
-    let UndoRange { is_single, only_removals, with_new, .. } = range;
-    let mistake = Mistake { from, to, is_single, only_removals, with_new, last_max };
+    // No entry's effect depends on the history of changes, and nobody watches this copy.
+    machine.set_history_limits(HistoryLimits::fixed(0));
+    let (UndoRange { is_single, only_removals, .. }, overrides) = (range, plan.overrides);
+    let mistake = Mistake { from, to, is_single, only_removals, overrides, last_max };
     let (mut damage, cluster) = (Damage::new(mistake, plan.selection.clone()), history.cluster);
     let check_cluster = |machine: &Machine| match machine.membership().cluster_id {
         own if own == 0 || own == cluster => Ok(()),
@@ -176,10 +209,8 @@ fn find_damage(
 
 /// One entry without a loss is most likely a wrong index. A range may well be harmless.
 fn nothing_lost(damage: &Damage, range: UndoRange, to: &mut To<'_>) -> Result<Exit, CliError> {
-    let why = match damage.entries {
-        Some(entries) => format!("no such key has lost anything by {}", in_words(entries)),
-        None => "the log has no entry in that range".to_owned(),
-    };
+    let entries = damage.entries.map_or_else(String::new, in_words);
+    let why = format!("no such key has lost anything by {entries}");
     if range.is_single {
         return Err(nothing_done(format!("{why}; `cltraft undo` lists the likely mistakes")));
     }
@@ -201,7 +232,7 @@ fn tell(
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
     let text =
-        || format!("{}{}{}: {end}\n", report.table(), report.named_keys(), in_words(entries));
+        || format!("{}{}{}: {end}\n", report.named_keys(), report.table(), in_words(entries));
     to.say(text, || json_of(report, Some(entries), plan.is_dry_run))?;
     if report.keys(Verdict::Counter) > 0 && to.output == Output::Table {
         complain(
@@ -211,9 +242,21 @@ fn tell(
     let conflicts = report.keys(Verdict::Conflict);
     if conflicts > 0 {
         complain(&format!(
-            "{conflicts} keys were set to something else since, and stay as they are; --on-conflict \
-             overwrite gives them their old values"
+            "{conflicts} keys have a conflict, and stay as they are; --on-conflict overwrite gives \
+             them back what they have lost"
         ));
     }
-    Ok(if conflicts > 0 { Exit::No } else { Exit::Done })
+    let (new, worked) = (report.keys(Verdict::New), report.keys(Verdict::OfWorker));
+    if new > 0 {
+        complain(&format!(
+            "{new} keys lack what the range has created and destroyed: locks, or the data of jobs \
+             whose ids come back; --with-new includes that"
+        ));
+    }
+    if worked > 0 {
+        complain(&format!(
+            "{worked} keys keep changes that look like the application's work; --with-work reverts those"
+        ));
+    }
+    Ok(if conflicts + new + worked > 0 { Exit::No } else { Exit::Done })
 }

@@ -2,9 +2,10 @@
 //! table that this file follows.
 
 use super::changes::{DbKey, stored};
-use super::elements::{Name, collection_of, difference, value_in};
+use super::elements::{Name, collection_of, deadline_in, difference, value_in};
 use super::loss::{Loss, LostElement, Since};
 use super::report::Verdict;
+use crate::cltraft::command_line::undo::Overrides;
 use crate::kv::collections::{Collection, EntryId, Pair, Type};
 use crate::kv::undo::{ListPlace, Patch, PatchElement, sum_of};
 use crate::kv::{Data, Stay, Store, Stored};
@@ -27,8 +28,7 @@ pub(super) struct Present<'a> {
     pub store: &'a Store,
     pub now_ms: u64,
     pub pushes: Pushes,
-    /// The old value wins a conflict.
-    pub overwrites: bool,
+    pub overrides: Overrides,
 }
 
 /// What still fits into a step.
@@ -74,6 +74,22 @@ impl Loss {
                 Decision::Skip
             }
             (_, None, None) => Decision::Put,
+            // The mistake has only shortened the field's lifetime, and a sum would keep that.
+            (Type::Hash, Some(Since::Incremented), _)
+                if lost.left.as_ref() == Some(&lost.value)
+                    && deadline_in(data, name) != lost.expires_at =>
+            {
+                Decision::Conflict
+            }
+            (_, Some(Since::Set), Some(now)) => {
+                let is_added_again =
+                    matches!(key_type, Type::Set | Type::SortedSet) && lost.left.is_none();
+                if is_added_again || now == lost.value {
+                    Decision::Skip
+                } else {
+                    Decision::Conflict
+                }
+            }
             (_, Some(Since::Incremented), Some(now)) => {
                 let missing = difference(key_type, &lost.value, lost.left.as_deref());
                 let missing = missing.filter(|it| sum_of(key_type, &now, it).is_some());
@@ -139,29 +155,59 @@ impl Loss {
         self.stay.is_over(present.now_ms) || self.stay.lease().is_some_and(has_ended)
     }
 
+    /// Whether a key that exists still has the value or the lifetime that the mistake has given to it.
+    fn is_mistake_left(&self) -> bool {
+        let string = self.elements.values().next().filter(|_| self.key_type == Type::String);
+        let is_set = string.is_some() && self.since.values().any(|it| *it == Since::Set);
+        self.usurper.is_some()
+            || (!is_set && (self.left_stay.is_some() || string.is_some_and(|it| it.left.is_some())))
+    }
+
     /// What an undo does with this loss now.
     pub fn judge(&mut self, present: &Present<'_>) -> Verdict {
-        let held = stored(present.store, present.key);
+        let (held, overrides) = (stored(present.store, present.key), present.overrides);
         self.note_presence(held.is_some());
         let data = held.as_ref().map(|it| &it.data).filter(|it| it.key_type() == self.key_type);
-        if data.is_some() || !self.since.is_empty() {
+        if overrides.with_deleted {
+            self.since.retain(|name, _| value_in(data, name).is_some());
+            self.is_taken_from = false;
+        }
+        if overrides.with_expired && self.is_over(present) {
+            self.stay = Stay::FOREVER;
+        }
+        if data.is_some() && self.is_replaced {
             self.unpack();
+        } else if data.is_some() {
+            self.unpack_end(false);
         }
         if data.is_some() || held.is_none() {
             self.drop_needless(data);
         }
-        let conflict = if present.overwrites { Verdict::Overwritten } else { Verdict::Conflict };
+        let conflict = if overrides.overwrites { Verdict::Overwritten } else { Verdict::Conflict };
+        let (is_over, has_elements) = (self.is_over(present), self.has_elements());
         let needs_stay = self.is_whole || self.key_type == Type::String || data.is_none();
         match (&held, data) {
-            (_, Some(_)) if !self.has_elements() && self.left_stay.is_some() => {
-                if self.is_over(present) { Verdict::Expired } else { Verdict::Lifetime }
+            // The old lifetime would remove the key now.
+            (_, Some(_)) if !has_elements && self.left_stay.is_some() => {
+                if is_over {
+                    conflict
+                } else {
+                    Verdict::Lifetime
+                }
             }
-            _ if !self.has_elements() && self.deleted > 0 && self.begun.is_none() => {
-                Verdict::Deleted
+            _ if !has_elements && self.has_lost_stay => {
+                if is_over || data.is_none() {
+                    Verdict::Expired
+                } else {
+                    conflict
+                }
             }
-            _ if !self.has_elements() => Verdict::Present,
-            _ if needs_stay && self.is_over(present) => Verdict::Expired,
-            (None, _) if self.is_replaced => Verdict::Deleted,
+            _ if !has_elements && self.deleted > 0 && self.begun.is_none() => Verdict::Deleted,
+            _ if !has_elements => Verdict::Present,
+            (Some(_), _) if needs_stay && is_over && self.is_mistake_left() => conflict,
+            _ if needs_stay && is_over => Verdict::Expired,
+            _ if self.is_cleared => conflict,
+            (None, _) if self.is_replaced => conflict,
             (None, _) => Verdict::Missing,
             (Some(other), None) if self.usurper == Some(other.data.key_type()) => Verdict::Reverted,
             (Some(_), None) => conflict,
@@ -192,7 +238,9 @@ impl Loss {
         data: Option<&'a Data>,
     ) -> Box<dyn Iterator<Item = (&'a Name, &'a LostElement)> + 'a> {
         match self.key_type {
-            Type::List if place == ListPlace::Left => Box::new(self.elements.iter().rev()),
+            Type::List if place == ListPlace::Left => Box::new(
+                self.elements.iter().rev().take_while(|it| self.precedes_packed(it.0, true)),
+            ),
             Type::Stream => {
                 let after_groups = vec![GROUP_SECTION + 1];
                 let head = self.elements.range((Unbounded, Excluded(after_groups.clone())));
@@ -200,7 +248,7 @@ impl Loss {
                     head.partition(|(name, _)| *name == TOP_KEY || value_in(data, name).is_some());
                 Box::new(first.into_iter().chain(self.elements.range(after_groups..)).chain(last))
             }
-            _ => Box::new(self.elements.iter()),
+            _ => Box::new(self.elements.iter().take_while(|it| self.precedes_packed(it.0, false))),
         }
     }
 
@@ -265,6 +313,18 @@ impl Loss {
         is_needed.then(|| Patch::version_of(present.store, present.key.0, &present.key.1))
     }
 
+    /// Whether a key that exists gets its old lifetime.
+    fn restores_stay(&self, held: Option<&Stored>, is_forced: bool) -> bool {
+        // `HSET` or `INCR` has made the key again, and would have kept its expiry time.
+        let lacks_expiry = self.is_whole
+            && !self.has_new_lifetime
+            && self.stay.expires_at() > 0
+            && held.is_some_and(|it| it.stay == Stay::FOREVER);
+        self.left_stay.is_some()
+            || lacks_expiry
+            || (is_forced && (self.key_type == Type::String || self.has_lost_stay))
+    }
+
     /// Appends the next patch for a loss with this verdict. Returns false if the step is too full.
     pub fn add_patch(
         &mut self,
@@ -280,11 +340,11 @@ impl Loss {
         let replaces = held.as_ref().is_some_and(is_foreign)
             || (self.is_replaced && self.is_whole && is_forced);
         let data = held.as_ref().filter(|_| !replaces).map(|it| &it.data);
-        self.unpack();
         if replaces {
             self.since.clear();
         }
         let (place, mut rest) = (self.place(present.pushes), *budget);
+        self.unpack_end(self.key_type == Type::List && place == ListPlace::Left);
         // A rank inside a list costs the cluster a pass over that list.
         let passed =
             collection_of(data).filter(|_| self.key_type == Type::List && place == ListPlace::Rank);
@@ -312,14 +372,7 @@ impl Loss {
             let (value, is_added) = (added.unwrap_or(value), added.is_some());
             PatchElement { name, value, is_added, expires_at: *expires_at }
         });
-        // `HSET` or `INCR` has made the key again, and would have kept its expiry time.
-        let lacks_expiry = self.is_whole
-            && !self.has_new_lifetime
-            && self.stay.expires_at() > 0
-            && held.as_ref().is_some_and(|it| it.stay == Stay::FOREVER);
-        let restores_stay = self.left_stay.is_some()
-            || lacks_expiry
-            || (is_forced && self.key_type == Type::String);
+        let is_over = self.is_over(present);
         let patch = Patch {
             db,
             key,
@@ -327,10 +380,11 @@ impl Loss {
             version: self.needed_version(present, verdict, puts),
             key_type: self.key_type,
             replaces,
-            sets_stay: restores_stay && !self.is_over(present),
+            sets_stay: self.restores_stay(held.as_ref(), is_forced) && (is_forced || !is_over),
             is_forced,
             place,
-            stay: self.stay,
+            // No key can get a lease that has ended, so a time that has passed stands for it.
+            stay: if is_over { Stay::until(1) } else { self.stay },
             elements: elements.collect(),
         };
         patch.encode(out);

@@ -26,10 +26,17 @@ pub(super) enum Verdict {
     Expired,
     New,
     OfWorker,
+    Added,
     Present,
 }
 
 impl Verdict {
+    /// Those that need a patch, in the order of their numbers.
+    pub const PATCHED: [Verdict; 8] = {
+        use Verdict::*;
+        [Missing, Reverted, List, Members, Stream, Counter, Lifetime, Overwritten]
+    };
+
     pub fn needs_patch(self) -> bool {
         self < Verdict::Conflict
     }
@@ -45,21 +52,27 @@ impl Verdict {
             Verdict::Counter => ("counter", "counters that get their old value added"),
             Verdict::Lifetime => ("expiry", "keys that get their expiry time back"),
             Verdict::Overwritten => ("overwritten", "conflicts: the old value wins"),
-            Verdict::Conflict => ("conflict", "conflicts: the present key stays"),
-            Verdict::Deleted => ("deleted", "left out: deleted since"),
-            Verdict::Expired => ("expired", "left out: expired, or their lease has ended"),
-            Verdict::New => ("new", "left out: created in the range (see --with-new)"),
-            Verdict::OfWorker => {
-                ("worker", "left out: changed with the taking of a job (name its INDEX)")
+            Verdict::Conflict => {
+                ("conflict", "conflicts: the present key stays (--on-conflict overwrite)")
             }
-            Verdict::Present => ("present", "back already"),
+            Verdict::Deleted => ("deleted", "left out: deleted since (--with-deleted)"),
+            Verdict::Expired => {
+                ("expired", "left out: expired, or their lease has ended (--with-expired)")
+            }
+            Verdict::New => ("new", "left out: created in the range (--with-new)"),
+            Verdict::OfWorker => {
+                ("worker", "left out: taken jobs, increments and appends (--with-work)")
+            }
+            Verdict::Added => ("added", "nothing lost: only created or added to"),
+            Verdict::Present => ("present", "back already, or written again"),
         }
     }
 
     /// The application may need repair where these keys are concerned, so each one is named.
     fn label(self) -> Option<&'static str> {
-        matches!(self, Verdict::Counter | Verdict::Overwritten | Verdict::Conflict)
-            .then(|| self.names().0)
+        let is_named =
+            self == Verdict::Counter || (Verdict::Overwritten..Verdict::Present).contains(&self);
+        is_named.then(|| self.names().0)
     }
 }
 
@@ -137,7 +150,7 @@ impl Report {
         table::aligned(&[head].into_iter().chain(rows).collect::<Vec<_>>())
     }
 
-    /// A line for each counter and each conflict.
+    /// A line for each counter, and for each key that does not simply come back.
     pub fn named_keys(&self) -> String {
         let mut text = String::new();
         for (label, tally) in self.0.iter().filter_map(|(verdict, it)| Some((verdict.label()?, it)))

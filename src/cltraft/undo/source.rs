@@ -6,7 +6,7 @@ use crate::cltraft::archive::read_entries;
 use crate::cltraft::backup::history::History;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Loader, Machine};
+use crate::kv::{HistoryLimits, Loader, Machine};
 use crate::raft::{Entry, Index, Position};
 use crate::util::codec::{Malformed, Reader};
 
@@ -113,7 +113,7 @@ impl ClusterHistory {
         position: Position,
         progress: &mut ProgressLine,
     ) -> Result<Machine, String> {
-        let (mut loader, mut bytes) = (Loader::default(), 0);
+        let (mut loader, mut bytes) = (Loader::with_history(HistoryLimits::fixed(0)), 0);
         loop {
             let piece = self.client.past_snapshot(&self.server, position, bytes);
             let piece = piece.map_err(|it| it.to_string())?;

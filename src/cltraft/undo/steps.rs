@@ -5,9 +5,11 @@
 
 use super::changes::DbKey;
 use super::damage::Damage;
+use super::lost_keys::{put_key, read_key};
 use super::patches::{Budget, Present};
 use super::report::{Report, Verdict};
 use super::source::ClusterHistory;
+use super::spill::SpillFile;
 use crate::client::{ClientError, Loaded};
 use crate::cltraft::backup::capacity::Capacity;
 use crate::cltraft::backup::history::History;
@@ -34,19 +36,17 @@ pub(super) struct Replayed<'a> {
     pub history: &'a mut ClusterHistory,
     pub machine: Machine,
     pub damage: Damage,
-    /// The old value wins a conflict.
-    pub overwrites: bool,
     pub may_have_written: bool,
 }
 
 impl Replayed<'_> {
     /// The verdicts if the undo were done in this moment.
-    pub fn plan(&mut self) -> Report {
+    pub fn plan(&mut self) -> Result<Report, String> {
         let (mut report, store, now_ms) =
             (Report::default(), self.machine.store(), self.history.time_ms);
-        for (key, lost) in &mut self.damage.keys {
-            let present =
-                Present { key, store, now_ms, pushes: lost.pushes, overwrites: self.overwrites };
+        let overrides = self.damage.mistake.overrides;
+        self.damage.keys.for_each(|key, lost| {
+            let present = Present { key, store, now_ms, pushes: lost.pushes, overrides };
             for loss in &mut lost.losses {
                 let verdict = loss.judge(&present);
                 report.add(verdict, key, loss.count());
@@ -54,9 +54,10 @@ impl Replayed<'_> {
                     report.add(Verdict::Deleted, key, loss.deleted);
                 }
             }
-        }
+            false
+        });
         self.damage.report_left_out(&mut report, now_ms);
-        report
+        self.damage.keys.check().map(|()| report)
     }
 
     /// An undo that filled the store would end halfway, and the application would get `OOM`. Evictable
@@ -72,9 +73,9 @@ impl Replayed<'_> {
             stay.lease().is_some() || capacity.lasting_footprint(&saved).store_bytes > 0
         };
         let mut bytes = store.stored_bytes();
-        for (key, lost) in &mut self.damage.keys {
-            let present =
-                Present { key, store, now_ms, pushes: lost.pushes, overwrites: self.overwrites };
+        let overrides = self.damage.mistake.overrides;
+        self.damage.keys.for_each(|key, lost| {
+            let present = Present { key, store, now_ms, pushes: lost.pushes, overrides };
             for loss in lost.losses.iter_mut().filter(|it| is_lasting(key.0, &key.1, it.stay)) {
                 bytes += match loss.judge(&present) {
                     Verdict::Missing => ITEM_BYTES + key.1.len() + loss.growth_bytes(),
@@ -82,7 +83,8 @@ impl Replayed<'_> {
                     _ => 0,
                 };
             }
-        }
+            false
+        });
         for (db, database) in store.databases() {
             let all = [database.strings(), database.collections()].map(|it| it.between(b"", None));
             for record in all.into_iter().flatten() {
@@ -130,16 +132,20 @@ impl Replayed<'_> {
 
     /// Lists and sorted sets come last. They often hold the ids of jobs whose data are in other keys.
     pub fn run(&mut self, plan: &Report) -> Result<Report, String> {
-        let is_queue = |key: &DbKey| {
-            let mut losses = self.damage.keys[key].losses.iter();
-            losses.any(|it| matches!(it.key_type, Type::List | Type::SortedSet))
-        };
-        let (queues, others): (VecDeque<_>, _) =
-            self.damage.keys.keys().cloned().partition(is_queue);
+        let [others, queues] = [SpillFile::default(), SpillFile::default()];
+        self.damage.keys.for_each(|key, lost| {
+            let is_queue =
+                lost.losses.iter().any(|it| matches!(it.key_type, Type::List | Type::SortedSet));
+            let (list, mut bytes) = (if is_queue { &queues } else { &others }, Vec::new());
+            put_key(&mut bytes, key);
+            list.append(&bytes);
+            false
+        });
+        others.check().and(queues.check()).and(self.damage.keys.check())?;
         let (mut report, mut progress) = (Report::default(), ProgressLine::on_stderr());
         let (total, before) = (plan.patched_elements() as u64, self.damage.patched);
-        let sent = [others, queues].into_iter().try_for_each(|mut keys| {
-            self.send_all(&mut keys, &mut report, &mut |patched| {
+        let sent = [others, queues].into_iter().try_for_each(|listed| {
+            self.send_all(&listed, &mut report, &mut |patched| {
                 let done = total.min(patched - before);
                 progress.bar_or_log(done, total, |it| format!("{it} elements"));
             })
@@ -151,12 +157,17 @@ impl Replayed<'_> {
 
     fn send_all(
         &mut self,
-        keys: &mut VecDeque<DbKey>,
+        listed: &SpillFile,
         report: &mut Report,
         show: &mut dyn FnMut(u64),
     ) -> Result<(), String> {
         let (mut scale, mut progress) = (UNDO_ELEMENTS_MAX, (self.damage.patched, Instant::now()));
-        while !keys.is_empty() {
+        let (mut keys, mut next) = (VecDeque::new(), 0);
+        while !keys.is_empty() || next < listed.end() {
+            while keys.len() < 2 * LOADED_ITEMS_MAX && next < listed.end() {
+                keys.extend(listed.read(&mut next, read_key));
+                listed.check()?;
+            }
             self.catch_up()?;
             if self.damage.patched != progress.0 {
                 progress = (self.damage.patched, Instant::now());
@@ -166,7 +177,12 @@ impl Replayed<'_> {
                         .to_owned(),
                 );
             }
-            let Some(step) = self.next_step(keys, scale, report) else { continue };
+            let (waiting, step) = (keys.len(), self.next_step(&mut keys, scale, report));
+            self.damage.keys.check()?;
+            if keys.len() < waiting {
+                progress.1 = Instant::now();
+            }
+            let Some(step) = step else { continue };
             show(self.damage.patched);
             let loaded = self.history.client.load(step);
             self.may_have_written |=
@@ -207,7 +223,7 @@ impl Replayed<'_> {
                 store,
                 now_ms,
                 pushes: lost.pushes,
-                overwrites: self.overwrites,
+                overrides: self.damage.mistake.overrides,
             };
             while let Some(loss) = lost.losses.last_mut() {
                 let verdict = loss.judge(&present);

@@ -22,10 +22,17 @@ pub(super) const UNDO: CommandRow = CommandRow {
         option("match", "PATTERN", "only the keys that fit this pattern, as in KEYS"),
         option("only-removals", "", "only the keys that were deleted, not what was overwritten"),
         option("with-new", "", "also what the range has first created, and then destroyed"),
+        option("with-work", "", "also the pops, increments and appends of the range"),
+        option("with-deleted", "", "also what clients have deleted since"),
+        option(
+            "with-expired",
+            "",
+            "also keys whose time or lease has ended; they then never expire",
+        ),
         option(
             "on-conflict",
             "keep|overwrite|refuse",
-            "for keys that were set to something else since (keep)",
+            "for keys that clients have written since (keep)",
         ),
         option("dry-run", "", "only print the plan"),
         option("yes", "", "do not ask"),
@@ -36,7 +43,9 @@ pub(super) const UNDO: CommandRow = CommandRow {
 Undoes a mistake, such as FLUSHALL, while the application runs, and keeps all that was written
 since: old jobs join the new ones, a counter gets its old value added, and what a client has
 deleted since stays deleted. It prints its plan, and asks. A second run adds nothing twice, so
-repeat it after an interruption. The status is 1 if there are conflicts.
+repeat it after an interruption. It names each key that it leaves out, and the option that
+includes it. The status is 1 if it could not know what you want: there are conflicts, or a range
+has left out new keys or the application's work.
 
 It needs the rights of backup and restore. The nodes keep their log for --undo-time.
 ",

@@ -1,17 +1,22 @@
 //! What a mistake has destroyed in one key, and what clients and undos have done to that since.
 
+mod packed;
+
 use super::changes::{KeyChange, KeyIntent};
 use super::elements::{
     Element, Name, cardinality, collection_of, difference, element_in, elements_of, is_lost,
-    is_shortened, lost_from_list, value_in,
+    lost_from_list, value_in,
 };
 use super::report::Verdict;
+use super::spill::SpillFile;
 use crate::kv::collections::{Collection, EntryId, Type};
 use crate::kv::intents::IntentKind;
 use crate::kv::undo::{ListPlace, Patch, sum_of};
 use crate::kv::{Data, Stay, Stored};
 use crate::raft::Index;
-use std::collections::BTreeMap;
+use packed::Block;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 
 #[derive(Debug)]
 pub(super) struct LostElement {
@@ -40,15 +45,31 @@ pub(super) enum Scope {
     Whole,
 }
 
-#[derive(Debug)]
+/// What a key holds while it has the lifetime that the mistake has given to it.
+pub(super) enum Doomed {
+    Shared(Data),
+    /// The loss has been in the file.
+    Read(Vec<Element>),
+}
+
+impl Doomed {
+    fn elements(&self) -> Box<dyn Iterator<Item = Element> + '_> {
+        match self {
+            Doomed::Shared(data) => elements_of(data),
+            Doomed::Read(elements) => Box::new(elements.iter().cloned()),
+        }
+    }
+}
+
 pub(super) struct Loss {
     /// The first and the last entry.
     pub mistake: [Index; 2],
     pub key_type: Type,
     /// Of the key before the mistake.
     pub stay: Stay,
-    /// A value that was lost whole stays one clone until its elements are needed.
-    whole: Option<Data>,
+    file: Rc<SpillFile>,
+    /// The lost elements that are not in `elements` yet.
+    packed: VecDeque<Block>,
     pub elements: BTreeMap<Name, LostElement>,
     pub since: BTreeMap<Name, Since>,
     /// The mean memory of an element before the mistake.
@@ -59,14 +80,18 @@ pub(super) struct Loss {
     pub usurper: Option<Type>,
     /// A client has replaced the whole collection since.
     pub is_replaced: bool,
+    /// A client has deleted the key since. It may have meant only the elements that it saw.
+    pub is_cleared: bool,
     /// A client has removed elements since without naming them.
     pub is_taken_from: bool,
     /// A client has chosen a lifetime for the key since, even one without an end.
     pub has_new_lifetime: bool,
+    /// The mistake has changed the key's lifetime, and the key has not had the old one since.
+    pub has_lost_stay: bool,
     /// The lifetime that the mistake has given to the key, while the key has it.
     pub left_stay: Option<Stay>,
     /// What the key holds meanwhile. It is lost too if that lifetime ends.
-    pub doomed: Option<Data>,
+    pub doomed: Option<Doomed>,
     /// How far the groups of a stream had read.
     pub groups: Vec<(Name, EntryId)>,
     /// The elements that clients have deleted by name since.
@@ -88,14 +113,20 @@ impl Loss {
         scope: &Scope,
         index: Index,
         counts: &dyn Fn(&Element) -> bool,
+        file: &Rc<SpillFile>,
     ) -> Option<Loss> {
-        let Stored { data: before, stay } = change.before.as_ref()?;
+        let stored @ Stored { data: before, stay } = change.before.as_ref()?;
         let key_type = before.key_type();
         let after = data_of(&change.after, key_type);
-        let mut loss = Loss::empty(before, *stay, index);
+        let is_whole = after.is_none() && matches!(scope, Scope::Whole);
+        let mut loss = if is_whole {
+            Loss::whole(stored, index, file)
+        } else {
+            Loss::empty(stored, index, file)
+        };
         loss.note_usurper(change);
-        if after.is_none() && matches!(scope, Scope::Whole) {
-            return Some(Loss { whole: Some(before.clone()), is_whole: true, ..loss });
+        if is_whole {
+            return Some(loss);
         }
         let changed =
             |count| elements_of(before).filter(|it| is_lost(it, after)).take(count).collect();
@@ -111,26 +142,26 @@ impl Loss {
         let is_set = change.intents.iter().all(|it| it.command == "lset");
         let replacing = after.filter(|_| key_type != Type::List || is_set);
         loss.add(lost.into_iter().filter(counts), replacing, index);
-        let is_overwritten = key_type == Type::String && !loss.elements.is_empty();
-        loss.left_stay = change.after.as_ref().map(|it| it.stay).filter(|left| {
-            let has_lost_lease = stay.lease().is_none() && left.lease().is_some();
-            left != stay
-                && (is_overwritten
-                    || has_lost_lease
-                    || is_shortened(stay.expires_at(), left.expires_at()))
-        });
+        loss.left_stay = change.after.as_ref().map(|it| it.stay).filter(|left| left != stay);
+        loss.has_lost_stay = loss.left_stay.is_some();
         loss.note_lifetime(change);
         (!loss.elements.is_empty() || loss.left_stay.is_some()).then_some(loss)
     }
 
-    fn empty(before: &Data, stay: Stay, index: Index) -> Loss {
+    pub fn whole(before: &Stored, index: Index, file: &Rc<SpillFile>) -> Loss {
+        let packed = packed::pack(&before.data, file);
+        Loss { packed, is_whole: true, ..Loss::empty(before, index, file) }
+    }
+
+    fn empty(Stored { data: before, stay }: &Stored, index: Index, file: &Rc<SpillFile>) -> Loss {
         let stream = collection_of(Some(before)).filter(|it| it.key_type() == Type::Stream);
         let groups = stream.into_iter().flat_map(|it| it.groups().1);
         Loss {
             mistake: [index; 2],
             key_type: before.key_type(),
-            stay,
-            whole: None,
+            stay: *stay,
+            file: Rc::clone(file),
+            packed: VecDeque::new(),
             elements: BTreeMap::new(),
             since: BTreeMap::new(),
             element_bytes: before.heap_bytes() / cardinality(before).max(1),
@@ -138,8 +169,10 @@ impl Loss {
             is_flush: false,
             usurper: None,
             is_replaced: false,
+            is_cleared: false,
             is_taken_from: false,
             has_new_lifetime: false,
+            has_lost_stay: false,
             left_stay: None,
             doomed: None,
             groups: groups.map(|(name, group)| (name.to_vec(), group.last_delivered)).collect(),
@@ -163,26 +196,17 @@ impl Loss {
         }
     }
 
-    /// Makes `elements` complete.
-    pub fn unpack(&mut self) {
-        if let Some(data) = self.whole.take() {
-            self.add(elements_of(&data), None, self.mistake[0]);
-        }
-    }
-
     pub fn has_elements(&self) -> bool {
-        self.whole.is_some() || !self.elements.is_empty()
+        !self.packed.is_empty() || !self.elements.is_empty()
     }
 
     /// Of a stream, only the entries count.
     pub fn count(&self) -> usize {
-        match &self.whole {
-            Some(data) => cardinality(data),
-            None if self.key_type == Type::Stream => {
-                self.elements.range(Collection::entry_key(EntryId::MIN)..).count()
-            }
-            None => self.elements.len(),
-        }
+        let unpacked = match self.key_type {
+            Type::Stream => self.elements.range(Collection::entry_key(EntryId::MIN)..).count(),
+            _ => self.elements.len(),
+        };
+        unpacked + self.packed.iter().map(|block| block.count).sum::<usize>()
     }
 
     /// About how much larger its elements make the store.
@@ -240,6 +264,7 @@ impl Loss {
         self.note_usurper(change);
         self.left_stay =
             change.after.as_ref().map(|it| it.stay).filter(|it| sets_stay && *it != self.stay);
+        self.has_lost_stay = self.left_stay.is_some();
     }
 
     /// After an entry of the mistake.
@@ -250,30 +275,40 @@ impl Loss {
 
     /// Before each use of the key. Only expiry and eviction remove a key without naming it.
     pub fn note_presence(&mut self, exists: bool) {
-        if !exists && let Some(data) = self.doomed.take() {
+        if !exists && let Some(doomed) = self.doomed.take() {
             self.elements.values_mut().for_each(|lost| lost.left = None);
             if self.key_type == Type::List && !self.elements.is_empty() {
                 // Their ranks are those of different versions of the list.
-                let kept = elements_of(&data)
+                let kept = doomed
+                    .elements()
                     .map(|it| Element { name: [&[1], &it.name[..]].concat(), ..it });
                 self.add(kept, None, self.mistake[0]);
             } else {
-                self.add(elements_of(&data), None, self.mistake[0]);
+                self.add(doomed.elements(), None, self.mistake[0]);
             }
             (self.is_whole, self.left_stay) = (true, None);
         }
     }
 
+    /// A further entry of the mistake, or the undo of one, has set the key's lifetime. So that is still
+    /// none which a client has chosen.
+    pub fn carry_lifetime(&mut self, change: &KeyChange) {
+        let stay = self.left_stay.and(change.after.as_ref()).map(|it| it.stay);
+        self.left_stay = stay.filter(|it| *it != self.stay);
+    }
+
     /// After each use of the key.
     pub fn note_lifetime(&mut self, change: &KeyChange) {
-        self.left_stay =
-            self.left_stay.filter(|it| Some(*it) == change.after.as_ref().map(|it| it.stay));
+        let stay = change.after.as_ref().map(|it| it.stay);
+        self.left_stay = self.left_stay.filter(|it| Some(*it) == stay);
+        self.has_lost_stay &= stay != Some(self.stay);
         let ends = self.left_stay.is_some_and(|it| it != Stay::FOREVER);
-        self.doomed = data_of(&change.after, self.key_type).filter(|_| ends).cloned();
+        let doomed = data_of(&change.after, self.key_type).filter(|_| ends);
+        self.doomed = doomed.cloned().map(Doomed::Shared);
     }
 
     /// A client has asked for this, which is no part of the mistake.
-    pub fn follow(&mut self, intent: &KeyIntent, change: &KeyChange) {
+    pub fn follow(&mut self, intent: &KeyIntent, change: &KeyChange, with_deleted: bool) {
         use IntentKind::*;
         let is_removed = change.is_changed && change.after.is_none();
         let after = data_of(&change.after, self.key_type).filter(|_| intent.is_for(self.key_type));
@@ -282,8 +317,10 @@ impl Loss {
             && intent.element.is_none()
             && change.after.is_some();
         match (intent.kind, intent.element.as_deref()) {
-            (Remove, None) => self.delete_all(),
-            (Expire | RemoveRange, None) if is_removed => self.delete_all(),
+            (Remove | RemoveEqual(_), _) if with_deleted => {}
+            (Expire | RemoveRange, None) if is_removed && with_deleted => {}
+            (Remove, None) => self.delete_key(change),
+            (Expire | RemoveRange, None) if is_removed => self.delete_key(change),
             (Remove, Some(name)) if intent.is_for(self.key_type) => self.delete(name),
             (RemoveEqual(count), Some(value)) if self.key_type == Type::List => {
                 let length = |stored| data_of(stored, Type::List).map_or(0, cardinality);
@@ -291,15 +328,28 @@ impl Loss {
                 let count = if count == 0 { usize::MAX } else { count as usize };
                 self.delete_equal(value, count.saturating_sub(found));
             }
-            (Expire | RemoveRange, _) => return,
+            // Writing the value that the mistake has left changes nothing, and is still a choice.
+            (Set, Some(name)) if has_written(name) && intent.command != "hsetnx" => {
+                self.mark(name, Since::Set);
+            }
             _ if !change.is_changed => return,
-            (Set, Some(name)) if has_written(name) => self.mark(name, Since::Set),
+            (Expire, None) => {
+                self.left_stay = None;
+                return;
+            }
+            (Set | Expire, Some(name)) if has_written(name) => self.mark(name, Since::Set),
+            (Expire | RemoveRange, _) => return,
             (Increment, Some(name)) if has_written(name) => self.mark(name, Since::Incremented),
             (Replace | Extend, _) if self.key_type == Type::String => {
-                // A new value comes with the lifetime that its client wants.
+                // A plain `SET` asks for no expiry time. A time that is still there was kept.
                 self.left_stay =
-                    self.left_stay.filter(|_| intent.kind == Extend || self.has_elements());
+                    self.left_stay.filter(|it| intent.kind == Extend || *it != Stay::FOREVER);
                 self.mark(b"", Since::Set);
+            }
+            // The log does not say whether this `LSET` has met the element that the mistake has set.
+            (Trim, _) if intent.command == "lset" => {
+                self.is_replaced |=
+                    self.elements.values().next().is_some_and(|it| it.left.is_some());
             }
             (Take | Trim, _) => self.is_taken_from = true,
             (Replace, _) => self.is_replaced |= change.after.is_some(),
@@ -309,21 +359,32 @@ impl Loss {
     }
 
     fn mark(&mut self, name: &[u8], since: Since) {
-        self.unpack();
+        self.unpack_name(name);
         if self.elements.contains_key(name) && self.since.get(name) != Some(&Since::Set) {
             self.since.insert(name.to_vec(), since);
         }
     }
 
-    fn delete_all(&mut self) {
-        self.deleted += self.count();
-        (self.whole, self.left_stay, self.doomed) = (None, None, None);
-        self.elements.clear();
+    /// Workers take a batch by reading a key and deleting it, and the log lacks most reads. So only the
+    /// plain deletion of a string is known to mean the lost value.
+    fn delete_key(&mut self, change: &KeyChange) {
+        let is_read = change.intents.iter().any(|it| it.kind == IntentKind::Take);
+        if self.has_elements() && (is_read || self.key_type != Type::String) {
+            self.is_cleared = true;
+            if change.is_changed && !self.is_whole {
+                self.elements.values_mut().for_each(|lost| lost.left = None);
+            }
+        } else {
+            self.deleted += self.count().max(self.has_lost_stay.into());
+            self.packed.clear();
+            self.elements.clear();
+        }
+        (self.has_lost_stay, self.left_stay, self.doomed) = (false, None, None);
         self.since.clear();
     }
 
     fn delete(&mut self, name: &[u8]) {
-        self.unpack();
+        self.unpack_name(name);
         self.deleted += usize::from(self.forget(name));
         let group = self.groups.iter().position(|(group, _)| Collection::group_key(group) == name);
         if let Some((group, _)) = group.map(|at| self.groups.remove(at)) {
@@ -354,7 +415,6 @@ impl Loss {
         if patch.key_type != self.key_type || (self.key_type == Type::List && !overlaps) {
             return;
         }
-        self.unpack();
         if overlaps && first <= self.mistake[0] {
             self.left_stay = self.left_stay.filter(|_| !patch.sets_stay);
             if patch.replaces {
@@ -363,6 +423,7 @@ impl Loss {
             }
         }
         for element in &patch.elements {
+            self.unpack_name(element.name);
             let Some(lost) = self.elements.get_mut(element.name) else { continue };
             if (first..=last).contains(&lost.lost_at) {
                 self.begun = Some(patch.place);
@@ -372,7 +433,9 @@ impl Loss {
                     Some(left) => sum_of(self.key_type, left, element.value),
                     None => Some(element.value.to_vec()),
                 };
-            } else if !self.since.contains_key(element.name) {
+            } else if !self.since.contains_key(element.name)
+                && (element.is_added || lost.left.as_deref() != Some(element.value))
+            {
                 let since = if element.is_added { Since::Incremented } else { Since::Set };
                 self.since.insert(element.name.to_vec(), since);
             }

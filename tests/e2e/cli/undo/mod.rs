@@ -1,6 +1,8 @@
 //! `cltraft undo` and `cltraft history`.
 
+mod accounts;
 mod live;
+mod memory;
 mod model;
 mod ranges;
 mod steps;

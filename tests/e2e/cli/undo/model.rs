@@ -25,8 +25,21 @@ enum Act {
     Overwrite,
 }
 
+/// How the application sends a later write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Plain,
+    /// A worker takes its batch: it reads the list and deletes it in one transaction.
+    Batch,
+    /// A script cancels a job, and counts that.
+    Script,
+    /// It sets the value that the mistake has left.
+    Equal,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Write {
+    shape: Shape,
     key: &'static str,
     act: Act,
     name: u8,
@@ -61,6 +74,27 @@ impl Write {
             (_, Act::Remove | Act::Pop) => format!("ZREM {key} {name}"),
         }
     }
+}
+
+/// Sends a write after the mistake, which has left this value. Returns whether it has succeeded.
+fn send_later(client: &mut Resp, write: &Write, unique: usize, left: &Option<Value>) -> bool {
+    let mut line = write.line(unique);
+    let left = left.iter().flat_map(|it| &it.1).find(|it| it.0 == write.name());
+    match (write.shape, write.act, left) {
+        (Shape::Batch, Act::Delete, _) if write.key == "list" => {
+            return client.pipeline(&["MULTI", "LRANGE list 0 -1", &line, "EXEC"])[3]
+                .starts_with('[');
+        }
+        (Shape::Script, Act::Delete | Act::Remove, _) => {
+            let words = line.replace(' ', "','");
+            line = format!("EVAL redis.call('{words}')return(redis.call('incr','cancelled')) 0");
+        }
+        (Shape::Equal, Act::Set, Some((_, value))) => {
+            line = line.replace(&(1000 * unique).to_string(), &value.to_string());
+        }
+        _ => {}
+    }
+    !client.ask(&line).starts_with('-')
 }
 
 fn read(client: &mut Resp, key: &str) -> Option<Value> {
@@ -106,9 +140,10 @@ impl Story<'_> {
     fn lost(&self) -> Vec<(String, i64)> {
         let (mut lost, left) = (self.elements(&self.before), self.elements(&self.after));
         lost.retain(|element| !left.contains(element));
-        for (write, _) in &self.later {
+        for (write, has_succeeded) in &self.later {
             match write.act {
-                Act::Delete => lost.clear(),
+                Act::Remove if write.shape == Shape::Script && !has_succeeded => {}
+                Act::Delete if self.key == "string" => lost.clear(),
                 Act::Pop if self.key == "list" => {}
                 Act::Remove | Act::Pop => lost.retain(|(name, _)| *name != write.name()),
                 _ => {}
@@ -124,7 +159,7 @@ impl Story<'_> {
             return Ok(self.present.clone());
         }
         let is_foreign = self.present.as_ref().is_some_and(|it| it.0 != self.key);
-        if is_foreign && self.has(&[Act::Overwrite], None) {
+        if self.has(&[Act::Delete], None) || (is_foreign && self.has(&[Act::Overwrite], None)) {
             return Err(());
         }
         let present = self.elements(&self.present);
@@ -146,6 +181,7 @@ impl Story<'_> {
                 self.has(&[Act::Set, Act::Overwrite], Some(&name)) && merged.contains_key(&name);
             match self.key {
                 "string" | "hash" if is_set => return Err(()),
+                "zset" if is_set && left.contains_key(&name) => return Err(()),
                 "zset" if is_set => {}
                 "set" => drop(merged.insert(name, 0)),
                 _ => {
@@ -180,7 +216,10 @@ fn writes(
     count: std::ops::Range<usize>,
 ) -> impl Strategy<Value = Vec<Write>> + use<> {
     let parts = (prop::sample::select(&KEYS[..]), prop::sample::select(acts.to_vec()), 1..6_u8);
-    prop::collection::vec(parts.prop_map(|(key, act, name)| Write { key, act, name }), count)
+    let shapes =
+        prop::sample::select(&[Shape::Plain, Shape::Batch, Shape::Script, Shape::Equal][..]);
+    let write = |(shape, (key, act, name))| Write { shape, key, act, name };
+    prop::collection::vec((shapes, parts).prop_map(write), count)
 }
 
 fn cases() -> impl Strategy<Value = Case> {
@@ -225,7 +264,10 @@ fn check(cluster: &Cluster, client: &mut Resp, case: &Case) {
     }
     let (after, last) = (KEYS.map(|key| read(client, key)), last_index(cluster));
     let later = case.later.iter().enumerate();
-    let later: Vec<_> = later.map(|(at, write)| (*write, ask(client, write, 200 + at))).collect();
+    let left = |write: &Write| &after[KEYS.iter().position(|it| *it == write.key).unwrap()];
+    let later: Vec<_> = later
+        .map(|(at, write)| (*write, send_later(client, write, 201 + at, left(write))))
+        .collect();
     let present = KEYS.map(|key| read(client, key));
 
     let undo = |more: &str| {
@@ -233,22 +275,33 @@ fn check(cluster: &Cluster, client: &mut Resp, case: &Case) {
     };
     undo(&format!(" --match {}", case.pattern));
     let (status, out, error) = undo("");
-    let (undone, mut has_conflict) = (KEYS.map(|key| read(client, key)), false);
+    let (undone, mut is_in_doubt) = (KEYS.map(|key| read(client, key)), false);
+    let index = last_index(cluster);
+    undo("");
+    assert_eq!(last_index(cluster), index, "a second run writes nothing");
+    undo(" --on-conflict overwrite");
     for (at, key) in KEYS.into_iter().enumerate() {
         let later = later.iter().filter(|it| it.0.key == key).collect();
         let [before, after, present] = [&before, &after, &present].map(|it| it[at].clone());
         let story = Story { key, before, after, later, present };
-        has_conflict |= story.expected().is_err();
+        let is_named = |verdict| out.contains(&format!("{verdict}: db 0, {key}\n"));
+        assert_eq!(is_named("conflict"), story.expected().is_err(), "{key}: {out}");
+        let is_created = mistakes.iter().any(|it| it.key == key && it.act == Act::Overwrite);
+        assert!(is_created || !is_named("new"), "{key}: {out}");
+        is_in_doubt |= is_named("conflict") || is_named("new");
+        let forced = story.elements(&read(client, key));
+        let is_back = |(name, _): &(String, i64)| forced.iter().any(|it| it.0 == *name);
+        assert!(
+            story.lost().iter().all(is_back),
+            "{key} after --on-conflict overwrite: {forced:?}"
+        );
         let mut both = [undone[at].clone(), story.expected().unwrap_or(story.present.clone())];
         if !story.knows_order(mistakes.len().max(1)) {
             both.iter_mut().flatten().for_each(|it| it.1.sort());
         }
         assert_eq!(both[0], both[1], "{key}: {out}{error}");
     }
-    assert_eq!(status, Some(i32::from(has_conflict)), "{out}{error}");
-    let index = last_index(cluster);
-    undo("");
-    assert_eq!(last_index(cluster), index, "a second run writes nothing");
+    assert_eq!(status, Some(i32::from(is_in_doubt)), "{out}{error}");
 }
 
 /// `UNDO_CASES` runs more of them.

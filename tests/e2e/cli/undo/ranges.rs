@@ -7,10 +7,23 @@ fn what_the_range_has_created_is_named_and_comes_back_on_request() {
     let (cluster, mut client) = single_node(&[]);
     let lines = ["HSET order:1 paid 1", "SET order:2 good", "DEL order:1", "SET order:2 bad"];
     let undo = format!("undo {} --yes", mistake(&cluster, &mut client, &lines));
-    let said = exits(0, &cluster, &undo);
+    let said = exits(1, &cluster, &undo);
     assert!(said.contains("created in the range") && said.contains("order:1, order:2"), "{said}");
     exits(0, &cluster, &format!("{undo} --with-new"));
     client.expect(&[("HGET order:1 paid", "1"), ("GET order:2", "good")]);
+}
+
+#[test]
+fn ids_of_new_jobs_do_not_return_without_their_data_in_silence() {
+    let (cluster, mut client) = single_node(&[]);
+    let enqueue = |n| [format!("HSET job:{n} data 1"), format!("RPUSH queue {n}")];
+    send(&mut client, enqueue(1));
+    let [data, id] = enqueue(2);
+    let lines = ["DEL job:1", "MULTI", &data, &id, "EXEC", "DEL job:2", "DEL queue"];
+    let undo = format!("undo {} --only-removals --yes", mistake(&cluster, &mut client, &lines));
+    assert!(exits(1, &cluster, &format!("{undo} --dry-run")).contains("new: db 0, job:2\n"));
+    exits(0, &cluster, &format!("{undo} --with-new"));
+    client.expect(&[("LRANGE queue 0 -1", "[1 2]"), ("EXISTS job:1 job:2", ":2")]);
 }
 
 #[test]
@@ -43,6 +56,6 @@ fn jobs_that_workers_have_taken_from_sorted_sets_stay_away() {
     let lines = [&migrate[..], &["ZREM reserved d", "ZADD delayed 0 c"]].concat();
     let range = mistake(&cluster, &mut client, &lines);
     client.expect(&[("ZPOPMIN delayed", "[c 0]")]);
-    exits(0, &cluster, &format!("undo {range} --yes"));
+    exits(1, &cluster, &format!("undo {range} --yes"));
     client.expect(&[("ZRANGE delayed 0 -1", "[b]"), ("EXISTS reserved", ":0")]);
 }

@@ -155,7 +155,9 @@ fn expiry_times_and_leases_come_back_unless_they_have_ended() {
     let range = mistake(&cluster, &mut client, &lines);
     send(&mut client, ["EXPIRE renewed 7000", "PEXPIRE short 1", &format!("LEASE REVOKE {lease}")]);
     await_condition("the expiry", || client.ask("EXISTS expired short") == ":0");
-    exits(0, &cluster, &format!("undo {range} --yes"));
+    assert!(
+        exits(1, &cluster, &format!("undo {range} --yes")).contains("conflict: db 0, renewed\n")
+    );
     client.expect(&[
         ("TTL shortened", ":-1"),
         ("LRANGE expired 0 -1", "[a b]"),
@@ -170,7 +172,7 @@ fn expiry_times_and_leases_come_back_unless_they_have_ended() {
         );
     }
     send(&mut client, ["RPOP expired", "RPOP expired"]);
-    exits(0, &cluster, &format!("undo {range} --yes"));
+    exits(1, &cluster, &format!("undo {range} --yes"));
     client.expect(&[("EXISTS expired", ":0")]);
 }
 
@@ -202,7 +204,7 @@ fn a_range_spares_the_work_of_the_application() {
         "SET added v",
     ];
     let range = mistake(&cluster, &mut client, &lines);
-    exits(0, &cluster, &format!("undo {range} --yes"));
+    exits(1, &cluster, &format!("undo {range} --yes"));
     client.expect(&[
         ("LRANGE jobs 0 -1", "[d c]"),
         ("EXISTS active schedule lock batch", ":0"),
