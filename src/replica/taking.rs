@@ -27,6 +27,8 @@ const SEGMENTS_PER_TURN: usize = 2;
 /// many bytes. So the log grows by half of the state meanwhile, or by more if turns are very large. But
 /// no turn becomes much longer.
 const PIECE_BYTES_MAX: usize = 1 << 20;
+/// On a disk that the log would fill meanwhile, a turn writes this many times as much as of the log.
+const CATCH_UP_TIMES: usize = 4;
 /// At least this many pieces are written per tick. A disk can do that beside the log. Without a limit,
 /// the snapshot would be written as fast as possible, and every entry would wait for it.
 const PIECES_PER_TICK: usize = 2;
@@ -67,6 +69,16 @@ impl<D: Disk> Replica<D> {
         paced.max(2 * self.turn_bytes).min(PIECE_BYTES_MAX)
     }
 
+    /// The further pieces of this turn, if turns like it would fill half of the spare disk before the
+    /// snapshot ends. One larger piece would need more memory.
+    fn extra_pieces(&self) -> usize {
+        let is_outrun = self.room.is_some_and(|Room { free, needed }| {
+            let turns = needed / PIECE_BYTES_MAX as u64;
+            turns * self.turn_bytes as u64 > free.saturating_sub(needed) / 2
+        });
+        if is_outrun { CATCH_UP_TIMES * self.turn_bytes / PIECE_BYTES_MAX } else { 0 }
+    }
+
     /// Writes more of this node's snapshot, or begins one if it is due.
     pub(super) fn take_snapshot(&mut self, ticks: u64) -> Result<(), WalError> {
         let Some(position) = self.taking else {
@@ -91,7 +103,13 @@ impl<D: Disk> Replica<D> {
         if due_bytes == 0 {
             return Ok(());
         }
-        let (mut written, is_last) = self.write_piece(due_bytes);
+        let (mut written, mut is_last) = self.write_piece(due_bytes);
+        for _ in 0..self.extra_pieces() {
+            if is_last || written.is_err() {
+                break;
+            }
+            (written, is_last) = self.write_piece(PIECE_BYTES_MAX);
+        }
         if is_last && written.is_ok() {
             let finished = self.wal.finish_snapshot(SnapshotKind::Own);
             written =

@@ -22,6 +22,22 @@ fn cache_on_tmpfs(cluster: &Cluster, size: &str) -> Command {
 
 #[test]
 #[ignore = "needs unshare with user namespaces"]
+fn snapshots_keep_up_with_pipelines_of_megabytes() {
+    if run(&mut unshare("true")).0 != Some(0) {
+        return skip_outside_ci("no mount namespace can be made");
+    }
+    let mut cluster = Cluster::stopped(1, &[]);
+    cluster.start_command(0, cache_on_tmpfs(&cluster, "64m"));
+    let (mut client, page) = (client(&cluster), "p".repeat(50_000));
+    for round in 0..40 {
+        let lines: Vec<_> = (0..60).map(|number| format!("SET {round}:{number} {page}")).collect();
+        let replies = client.pipeline(&Vec::from_iter(lines.iter().map(String::as_str)));
+        assert_eq!(replies, ["+OK"; 60], "round {round}");
+    }
+}
+
+#[test]
+#[ignore = "needs unshare with user namespaces"]
 fn a_cache_evicts_to_fit_its_disk_and_a_tiny_disk_ends_the_start() {
     if run(&mut unshare("true")).0 != Some(0) {
         return skip_outside_ci("no mount namespace can be made");
