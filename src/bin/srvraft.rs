@@ -233,7 +233,13 @@ fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     }
     raftkv::takeover::run(&config, tuning).map_err(ServerError::Files)?;
     recover_if_asked(&config);
-    let folder = open_when_there_is_room(&config).map_err(ServerError::Wal)?;
+    let folder = open_when_there_is_room(&config).map_err(|error| match error {
+        WalError::Corrupt { .. } if config.members.len() == 1 => ServerError::Files(format!(
+            "{error}. To use a backup, or to start anew, first run: mv {0} {0}.old",
+            config.data_dir.display()
+        )),
+        error => ServerError::Wal(error),
+    })?;
     let Folder { identity, replica, opened, syncs } = folder;
     if opened.torn_bytes > 0 {
         let bytes = opened.torn_bytes;
@@ -245,11 +251,11 @@ fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     for note in &opened.notes {
         log::warn!("{note}");
     }
+    // The process ends with the server. To free a million keys first would only take time.
+    let mut server = ManuallyDrop::new(Server::tuned(config, tuning, identity, replica, syncs)?);
     if let Some(damage) = opened.damaged {
         log::error!("{damage}; this node does not vote until the leader has sent it again");
     }
-    // The process ends with the server. To free a million keys first would only take time.
-    let mut server = ManuallyDrop::new(Server::tuned(config, tuning, identity, replica, syncs)?);
     // Only now is it sure that no other process runs this node, and owns the file.
     tuning.process().write_pid_file();
     let result = server.run();

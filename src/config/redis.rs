@@ -7,7 +7,9 @@ use super::parse::{parse_count, parse_limit};
 use super::ports::{BindAddress, parse_optional_port};
 use super::typed::only_value;
 use super::users::DeclaredUser;
-use crate::protocol::redis::known_settings::{Meaning, StartSetting, is_secret, memory_value};
+use crate::protocol::redis::known_settings::{
+    Meaning, StartSetting, is_secret, memory_value, save_points,
+};
 use crate::protocol::redis::{DisabledCommands, Setting};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -78,12 +80,15 @@ pub fn apply(
     meaning: Meaning,
     values: &[String],
 ) -> Result<(), String> {
-    let text = values.join(" ");
+    let mut text = values.join(" ");
     match meaning {
         Meaning::Refused { why, .. } if values.is_empty() => return Err(why.to_owned()),
         _ if values.is_empty() && name != "save" => return Err("it needs a value".to_owned()),
         Meaning::Flag(flag) => return give_flag(raw, flag, only_value(values)?),
         Meaning::Start(setting) => apply_at_start(raw, setting, values)?,
+        // Each line adds its points, and an empty one removes all.
+        _ if name == "save" && save_points(&text)?.is_empty() => text.clear(),
+        _ if name == "save" => text = format!("{} {text}", raw.redis.get(name).unwrap_or("")),
         // As a flag of srvraft, it has our units, in which 1g is 1GiB.
         _ if name == "maxmemory" && !raw.redis.has_its_defaults && memory_value(&text) != Ok(0) => {
             return parse_limit(&text).map(|max| raw.store_bytes_max = max);

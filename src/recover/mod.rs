@@ -5,6 +5,8 @@
 //! person can know that nobody will bring them back. So a person does this by hand, and names the lost
 //! members. A node that runs stops first ([`while_running`]).
 //!
+//! A sole member whose log is damaged names itself as lost. It goes on with what precedes the damage.
+//!
 //! The new cluster is one snapshot: the state, with this node as its only member, and a new id. The
 //! others count as removed. The id keeps out every folder of the old cluster, whatever its log has. The
 //! snapshot gets its name in one step, so a crash leaves the old cluster or the new one. The log begins
@@ -119,17 +121,19 @@ pub fn recover<D: Disk>(
     let config =
         WalConfig { segment_bytes: request.segment_bytes, salt_seed: identity.incarnation };
     let (mut wal, recovered) = Wal::open_within(disk, config, REREAD_BYTES)?;
-    let was_cut_short = |what: &String| what.starts_with(LOG_BEGINS_ANEW);
-    if let Some(what) = recovered.damaged.clone().filter(|what| !was_cut_short(what)) {
-        return Err(RecoverError::Damaged { what });
-    }
+    let loss = recovered.damaged.clone().filter(|what| !what.starts_with(LOG_BEGINS_ANEW));
     let (mut machine, changed_at) = replay(&mut wal, &recovered)?;
     let last = last(&recovered);
     let before = Rc::clone(machine.membership());
     let own = node_id(*number, identity.incarnation);
+    let is_sole = before.members.keys().eq([&own]);
+    let accepts_own_loss = is_sole && request.accept_loss_of.iter().eq([name]);
+    if let Some(what) = loss.clone().filter(|_| !accepts_own_loss) {
+        return Err(RecoverError::Damaged { what });
+    }
     let newest_term = recovered.hard_state.term.max(last.term);
     let is_spent = newest_term > TERM_MAX / 2 || recovered.damaged.is_some();
-    if before.members.keys().eq([&own]) {
+    if is_sole && loss.is_none() {
         // An earlier run may have been interrupted.
         let newest = recovered.snapshot.map(|file| file.position);
         if newest != Some(last) && (changed_at.is_some() || is_spent) {
@@ -140,23 +144,17 @@ pub fn recover<D: Disk>(
             wal = wal.begin_log_anew(last.term)?;
         }
     }
-    let after = Rc::new(alone(&before, own, request, cluster_id)?);
+    let after = Rc::new(match loss {
+        Some(_) => Membership { cluster_id, ..Membership::clone(&before) },
+        None => alone(&before, own, request, cluster_id)?,
+    });
 
     let term = if is_spent { FOUNDING_TERM } else { newest_term + 1 };
     let position = Position { index: machine.revision_of(last.index) + INDEX_JUMP, term };
     machine.begin_cluster(position.index, Rc::clone(&after));
     write_first_snapshot(&mut wal, &mut machine, position)?;
     wal.finish_snapshot(SnapshotKind::Own)?;
-    // The new cluster exists. Except for a term that has to go back, a start of the node would do the
-    // rest, too.
-    wal.drop_older_snapshot()?;
-    if is_spent {
-        wal.begin_log_anew(term)?;
-    } else {
-        wal.append_hard_state(HardState { term, voted_for: None });
-        wal.reset(position);
-        wal.sync()?;
-    }
+    begin_log(wal, position, is_spent)?;
     let mut notes = recovered.notes;
     if recovered.torn_bytes > 0 {
         notes.push(format!("cut {} bytes of a write that was not finished", recovered.torn_bytes));
@@ -171,6 +169,17 @@ pub fn recover<D: Disk>(
         keys: machine.store().total_keys(),
         notes,
     })
+}
+
+/// The new cluster exists. Except for a term that has to go back, a start would do this, too.
+fn begin_log<D: Disk>(mut wal: Wal<D>, position: Position, is_spent: bool) -> Result<(), WalError> {
+    wal.drop_older_snapshot()?;
+    if is_spent {
+        return wal.begin_log_anew(position.term).map(drop);
+    }
+    wal.append_hard_state(HardState { term: position.term, voted_for: None });
+    wal.reset(position);
+    wal.sync()
 }
 
 fn last(recovered: &Recovered) -> Position {
@@ -282,7 +291,11 @@ impl fmt::Display for RecoveryReport {
         if self.was_learner {
             writeln!(f, "careful: {name} was a learner, and may lack more than a voter would")?;
         }
-        writeln!(f, "lost:    what {lost} acknowledged without {name}")?;
+        if lost.is_empty() {
+            writeln!(f, "lost:    the writes after index {}", last.index)?;
+        } else {
+            writeln!(f, "lost:    what {lost} acknowledged without {name}")?;
+        }
         writeln!(
             f,
             "next:    start {name} as before; nodes with empty folders join by themselves"

@@ -241,6 +241,11 @@ impl<D: Disk> Replica<D> {
         &self.wal
     }
 
+    /// Only the next start takes notice of the mark, so the process has to exit.
+    pub(crate) fn mark_damaged(&mut self, what: &str) -> Result<(), WalError> {
+        self.wal.mark_damaged(what)
+    }
+
     /// Whether the next flush has work without further input, apart from what the last one has deferred.
     pub fn has_work(&self) -> bool {
         // Room is freed once per tick. A snapshot also waits for the ticks while there are entries to

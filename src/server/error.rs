@@ -6,7 +6,8 @@ use std::{fmt, io};
 
 #[derive(Debug)]
 pub enum ServerError {
-    /// The limit of open files is too low for a node, or Redis's files cannot be taken over.
+    /// The limit of open files is too low for a node, Redis's files cannot be taken over or saved, or
+    /// a single node lacks a part of its data.
     Files(String),
     /// `--memory-limit` leaves no room for data.
     Memory(String),

@@ -108,6 +108,7 @@ impl<D: Disk> Server<D> {
         let snapshots = Snapshots {
             newest: storage.newest_snapshot.map_or(0, |file| file.position.index),
             lack_space: storage.space != DiskSpace::Ok && !storage.is_taking_snapshot,
+            needed_bytes: storage.room.map_or(0, |room| room.needed),
         };
         resumed.extend(redis.serve_operators(
             &mut all.redis(),

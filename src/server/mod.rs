@@ -42,6 +42,7 @@ mod signals;
 mod silence;
 mod slow_leader;
 mod sockets;
+mod sole_member;
 mod stopping;
 mod surveys;
 mod syncing;
@@ -57,13 +58,14 @@ use crate::node::{Service, Ticket, TurnOutput};
 use crate::protocol::binary::message::LongTurn;
 use crate::raft::DEFAULT_PRIORITY;
 use crate::replica::{Replica, SendPoint};
-use crate::takeover::expected_dump;
+use crate::takeover::files_to_save;
 use crate::util::stamp::unix_ms;
 use crate::util::watched_files::WatchedFiles;
 use crate::wal::{Disk, Identity, PASSWORDS_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use declared_users::DeclaredUsers;
+use handlers::redis::FileSaves;
 use handlers::redis::held_pops::SETTLE_TICKET;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::requests::ReplyTo;
@@ -142,9 +144,10 @@ impl<D: Disk> Server<D> {
         config: Config,
         tuning: &Tuning,
         identity: Identity,
-        replica: Replica<D>,
+        mut replica: Replica<D>,
         syncs: Syncs,
     ) -> Result<Self, ServerError> {
+        sole_member::check_data(&config, &mut replica)?;
         let wants_page = config.http.is_some();
         let mut server =
             Self::open(config, !tuning.has_http, identity, replica, syncs, host::now())?;
@@ -241,7 +244,10 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
-        self.handlers.redis.saves.watch_dump(expected_dump(&self.config, tuning));
+        self.handlers.redis.saves.files = files_to_save(&self.config, tuning).map(|files| {
+            let data_dir = self.config.data_dir.clone();
+            Box::new(FileSaves::new(files, data_dir, self.replica.node(), host::now()))
+        });
         self.handlers.configure_at_start(tuning);
         self.begin_syncing();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
@@ -298,7 +304,11 @@ impl<D: Disk> Server<D> {
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
         self.net.stop_listening();
-        Ok(())
+        let is_member = !self.has_left();
+        match self.handlers.redis.saves.files.as_mut().filter(|_| is_member) {
+            Some(files) => files.save_at_stop(self.replica.inputs()).map_err(ServerError::Files),
+            None => Ok(()),
+        }
     }
 
     /// One turn, for a simulator that has done the waiting. Returns what [`Server::turn`] does.

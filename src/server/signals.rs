@@ -22,6 +22,9 @@ impl<D: Disk> Server<D> {
                     return false;
                 };
                 stopping.why = signal_name(signal);
+                if self.handlers.redis.saves.files.take().is_some() {
+                    log::warn!("a second signal ends {name} without saving Redis's files");
+                }
                 return true;
             }
             // Not a second one: the shell and the kernel may both send it.

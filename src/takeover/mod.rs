@@ -1,14 +1,18 @@
-//! A node that starts in the directory of a Redis takes over its data.
+//! A node that starts in the directory of a Redis takes over its data, and keeps its files current.
 //!
 //! The server only notices Redis's files. It then runs the `cltraft` beside it, which has the readers
 //! and makes all decisions (`cltraft/import/takeover/`). That happens before the node opens its data
 //! directory or any port, so no client sees a part of the data.
 
+mod known_files;
 mod plan;
 mod redis_files;
+mod saving;
 
+pub(crate) use known_files::{KnownFiles, SAVED_FILES, modified_ms};
 pub(crate) use plan::TakeoverPlan;
 pub(crate) use redis_files::RedisFiles;
+pub(crate) use saving::{FileKinds, FileSave};
 
 use crate::config::{Config, Tuning, warn_of_other_store};
 use crate::wal::{Disk, FileDisk, holds_snapshot};
@@ -16,7 +20,7 @@ use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use std::ffi::CStr;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The file in the data directory that lists what was taken over. It is written before the data.
 pub(crate) const RECEIPT_FILE: &str = "takeover";
@@ -32,10 +36,7 @@ pub(crate) const EXIT_REFUSED: u8 = 3;
 pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     let files = RedisFiles::of(config, tuning);
     warn_of_other_store(&files.dir, &config.data_dir);
-    let paths = [files.snapshot(), files.append_only_dir(), files.append_only_file()];
-    let Some(found) = paths.iter().find(|path| path.symlink_metadata().is_ok()) else {
-        return Ok(());
-    };
+    let Some(found) = files.any_existing() else { return Ok(()) };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
     let why = match execute(&plan::command_line(&program, config, &files)) {
         Ok(Some(0)) => return Ok(()),
@@ -55,11 +56,13 @@ pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     Ok(())
 }
 
-/// The file that a backup job expects `SAVE` to renew. `None`: the node has replaced no Redis.
+/// The files that backup jobs expect to be current. `None`: the node has replaced no Redis.
 #[cold]
-pub(crate) fn expected_dump(config: &Config, tuning: &Tuning) -> Option<PathBuf> {
-    (tuning.has_redis_defaults || config.data_dir.join(RECEIPT_FILE).exists())
-        .then(|| RedisFiles::of(config, tuning).snapshot())
+pub(crate) fn files_to_save(config: &Config, tuning: &Tuning) -> Option<RedisFiles> {
+    let files = RedisFiles::of(config, tuning);
+    let has_taken_over = || config.data_dir.join(RECEIPT_FILE).exists();
+    (tuning.has_redis_defaults || (has_taken_over() && files.any_existing().is_some()))
+        .then_some(files)
 }
 
 /// Returns the exit status, unless a signal has ended the program. The program gets no environment.

@@ -35,6 +35,16 @@ impl RedisFiles {
         self.dir.join(&self.appenddirname)
     }
 
+    /// A file in that directory, such as `manifest`.
+    pub fn part(&self, ending: &str) -> PathBuf {
+        self.append_only_dir().join(format!("{}.{ending}", self.appendfilename))
+    }
+
+    pub fn any_existing(&self) -> Option<PathBuf> {
+        let paths = [self.snapshot(), self.append_only_dir(), self.append_only_file()];
+        paths.into_iter().find(|path| path.symlink_metadata().is_ok())
+    }
+
     /// The single file of Redis 6.2 and older, which later versions still load.
     pub fn append_only_file(&self) -> PathBuf {
         self.dir.join(&self.appendfilename)

@@ -10,6 +10,11 @@ impl<D: Disk> Wal<D> {
         self.damaged.as_deref()
     }
 
+    /// By how many entries the newest snapshot was ahead of the log at the start.
+    pub(crate) fn skipped_entries(&self) -> u64 {
+        self.skipped_entries
+    }
+
     /// Marks the log, durably, as damaged, for losses that its owner finds. `what` is a message for
     /// operators.
     ///

@@ -254,6 +254,7 @@ pub struct Wal<D: Disk> {
     reserve: Reserve,
     /// The text of the marker, if there is one.
     damaged: Option<String>,
+    skipped_entries: u64,
     /// The error that ended the log. It accepts nothing any more.
     failed: Option<String>,
 }

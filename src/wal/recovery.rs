@@ -248,6 +248,7 @@ fn resume<D: Disk>(
 ) -> Result<(Wal<D>, Recovered), WalError> {
     let mut reserve = names.iter().find_map(|name| active::reserve_in(name));
     let Verdict { kept, base, is_void, hard_state, .. } = verdict;
+    let log_end = kept.as_ref().map_or(base.index, |run| run.shape.last().index);
     let mut torn_bytes = 0;
     let (mut entries, mut evicted, mut places) = <(Vec<_>, Evicted, Places)>::default();
     let (active, standing, shape, closed) = match kept {
@@ -287,6 +288,7 @@ fn resume<D: Disk>(
         undo: super::undo::UndoFiles::among(names),
         reserve,
         damaged: verdict.damaged.clone(),
+        skipped_entries: base.index.saturating_sub(log_end),
         failed: None,
     };
     entries.extend(write_first_batch(&mut wal, hard_state, is_void.then_some(base))?);

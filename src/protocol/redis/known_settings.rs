@@ -70,6 +70,7 @@ const TABLE: &[(&str, Meaning)] = &[
     ("notify-keyspace-events",
         Live(|it| Notifications::parse(it.as_bytes()).map(Setting::Notifications))),
     ("protected-mode", Live(|it| switch(it).map(Setting::ProtectedMode))),
+    ("save", Live(|it| save_points(it).map(Setting::SavePoints))),
     ("slowlog-log-slower-than commandlog-execution-slower-than",
         Live(|it| at_least(-1, it).map(Setting::SlowerThan))),
     ("slowlog-max-len commandlog-slow-execution-max-len",
@@ -112,7 +113,6 @@ const TABLE: &[(&str, Meaning)] = &[
     ("rdma-port", Refused { unless: "0", why: "there is no RDMA" }),
 
     ("appendonly", Constant("yes")),
-    ("save", Constant("")),
     ("hash-max-listpack-entries set-max-listpack-entries", Constant("128")),
     ("stream-node-max-bytes", Constant("4096")),
     ("stream-node-max-entries", Constant("100")),
@@ -229,10 +229,19 @@ impl Meaning {
 fn check_constant(name: &str, value: &str) -> Result<(), String> {
     match name {
         "appendonly" => switch(value).map(drop),
-        // Without a shell, the quotes of `--save ""` reach the program.
-        "save" if matches!(value, "\"\"" | "''") => Ok(()),
         _ => value.split_whitespace().try_for_each(|number| memory_value(number).map(drop)),
     }
+}
+
+pub(crate) fn save_points(text: &str) -> Result<Vec<(u64, u64)>, String> {
+    // Without a shell, the quotes of `--save ""` reach the program.
+    let mut words = text.split_whitespace().filter(|_| !matches!(text, "\"\"" | "''"));
+    let mut points = Vec::new();
+    while let Some(seconds) = words.next() {
+        let changes = words.next().ok_or("Invalid save parameters")?;
+        points.push((at_least(1, seconds)? as u64, count(changes)?));
+    }
+    Ok(points)
 }
 
 fn at_least(min: i64, text: &str) -> Result<i64, String> {

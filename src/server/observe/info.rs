@@ -335,20 +335,25 @@ impl View<'_> {
         let is_taking_snapshot = u8::from(storage.is_taking_snapshot);
         let saves = &self.handlers.redis.saves;
         let status = |is_ok| if is_ok { "ok" } else { "err" };
-        let snapshot_status = status(storage.space == DiskSpace::Ok);
+        let (files, has_space) = (saves.files.as_deref(), storage.space == DiskSpace::Ok);
+        let changes =
+            files.map_or(node.machine().applied() - snapshot_index, |it| it.changes(node));
+        let is_saving = files.map(|it| it.in_progress().rdb);
+        let is_saving = is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
+        let rdb_status = status(has_space && files.is_none_or(|it| it.rdb_error.is_none()));
+        let aof_status = status(has_space && files.is_none_or(|it| !it.has_aof_failed));
         let mut section = fields(&[
             ("loading", &u8::from(node.is_loading() || node.machine().is_loading_exclusively())),
             ("async_loading", &0),
-            ("rdb_changes_since_last_save", &(node.machine().applied() - snapshot_index)),
-            ("rdb_bgsave_in_progress", &(is_taking_snapshot | u8::from(saves.is_wanted()))),
+            ("rdb_changes_since_last_save", &changes),
+            ("rdb_bgsave_in_progress", &u8::from(is_saving)),
             ("rdb_last_save_time", &saves.last_at_s()),
-            ("rdb_last_bgsave_status", &snapshot_status),
+            ("rdb_last_bgsave_status", &rdb_status),
             ("rdb_saves", &saves.count()),
-            // The log is shortened by snapshots, and never written anew.
             ("aof_enabled", &1),
-            ("aof_rewrite_in_progress", &0),
+            ("aof_rewrite_in_progress", &u8::from(files.is_some_and(|it| it.in_progress().aof))),
             ("aof_rewrite_scheduled", &0),
-            ("aof_last_bgrewrite_status", &snapshot_status),
+            ("aof_last_bgrewrite_status", &aof_status),
             ("aof_last_write_status", &status(!self.is_out_of_space())),
             ("aof_current_size", &storage.log_bytes),
             ("appendfsync_in_force", &node.sync_policy().name()),

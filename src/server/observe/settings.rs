@@ -61,6 +61,10 @@ impl View<'_> {
             ("notify-keyspace-events", _) => &redis.notifications().to_string(),
             ("port", _) if shown == Some("0") => "0",
             ("protected-mode", _) => switch(redis.node_settings.is_protected),
+            ("save", _) => {
+                let points = redis.saves.files.iter().flat_map(|files| &files.points);
+                &points.map(|it| format!("{} {}", it.0, it.1)).collect::<Vec<_>>().join(" ")
+            }
             // Only the hash of a password is known, so the setting is left out if there is one.
             (Setting::PASSWORD, _) => {
                 self.node.users().get(DEFAULT_USER)?.needs_no_password().then_some("")?

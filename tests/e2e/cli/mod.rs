@@ -15,6 +15,7 @@ mod locks;
 mod moving;
 mod port;
 mod rdb_transfers;
+mod redis_files;
 mod redis_settings;
 mod refusals;
 mod restore_beside_clients;

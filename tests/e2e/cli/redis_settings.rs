@@ -73,7 +73,7 @@ fn a_file_with_includes_and_quotes_is_obeyed_and_the_log_names_the_rest_once() {
     assert!(client.ask("CONFIG SET dir /").contains("immutable"));
     let log = cluster.log(0);
     let named = log.lines().filter_map(|line| Some(line.split_once("no effect here: ")?.1));
-    assert_eq!(named.collect::<Vec<_>>(), ["save, hz", "appendonly"]);
+    assert_eq!(named.collect::<Vec<_>>(), ["hz", "appendonly"]);
     assert!(!log.contains("INFO"), "{log}");
     assert!(path(&cluster, "raftkv").is_dir());
 }

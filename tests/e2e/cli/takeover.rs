@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const SRVRAFT: &str = env!("CARGO_BIN_EXE_srvraft");
-const APPEND_ONLY: [&str; 2] = ["--appendonly", "yes"];
+pub(super) const APPEND_ONLY: [&str; 2] = ["--appendonly", "yes"];
 
 /// Database 0, with short strings and without a checksum.
-fn rdb<K: AsRef<str>>(pairs: &[(K, &str)]) -> Vec<u8> {
+pub(super) fn rdb<K: AsRef<str>>(pairs: &[(K, &str)]) -> Vec<u8> {
     let mut bytes = b"REDIS0010\xfa\x09redis-ver\x057.0.0\xfe\x00".to_vec();
     for (key, value) in pairs {
         bytes.push(0);
@@ -25,7 +25,7 @@ fn rdb<K: AsRef<str>>(pairs: &[(K, &str)]) -> Vec<u8> {
     [&bytes[..], b"\xff\0\0\0\0\0\0\0\0"].concat()
 }
 
-fn aof(lines: &[&str]) -> String {
+pub(super) fn aof(lines: &[&str]) -> String {
     let command = |line: &&str| {
         let words: Vec<_> =
             line.split(' ').map(|it| format!("${}\r\n{it}\r\n", it.len())).collect();
@@ -34,21 +34,21 @@ fn aof(lines: &[&str]) -> String {
     lines.iter().map(command).collect()
 }
 
-struct RedisDir {
-    cluster: Cluster,
-    path: PathBuf,
+pub(super) struct RedisDir {
+    pub cluster: Cluster,
+    pub path: PathBuf,
     program: PathBuf,
 }
 
 impl RedisDir {
-    fn with(name: &str, bytes: impl AsRef<[u8]>) -> Self {
+    pub fn with(name: &str, bytes: impl AsRef<[u8]>) -> Self {
         let cluster = Cluster::stopped(1, &[]);
         let dir = RedisDir { path: cluster.data_dir(0), cluster, program: SRVRAFT.into() };
         dir.write(name, bytes);
         dir
     }
 
-    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         let path = self.path.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
@@ -62,13 +62,14 @@ impl RedisDir {
         File::create(self.cluster.log_path(0)).unwrap();
         let mut node = Command::new(&self.program);
         node.arg0("redis-server").env_clear().current_dir(&self.path).args(flags);
+        node.env("PATH", std::env::var_os("PATH").unwrap());
         node.args(["--bind", "127.0.0.1", "--port", &self.cluster.port(0)]);
-        node.args(["--http", "127.0.0.1:0"]);
+        node.env("RAFTKV_HTTP", "127.0.0.1:0");
         self.cluster.start_command(0, node);
     }
 
     /// The first connection that the node accepts.
-    fn serve(&mut self, flags: &[&str]) -> Resp {
+    pub fn serve(&mut self, flags: &[&str]) -> Resp {
         self.start(flags);
         let mut stream = None;
         await_condition("the node to listen", || {
@@ -80,13 +81,22 @@ impl RedisDir {
         Resp::over(stream)
     }
 
-    fn refuses(&mut self, flags: &[&str], cause: &str) {
+    /// Starts another server in the node's place, and waits until it has loaded its files.
+    pub fn serve_other(&mut self, program: &Path, flags: &[&str]) -> Resp {
+        let own = std::mem::replace(&mut self.program, program.into());
+        let mut client = self.serve(flags);
+        self.program = own;
+        await_condition("the data", || client.ask("DBSIZE").starts_with(':'));
+        client
+    }
+
+    pub fn refuses(&mut self, flags: &[&str], cause: &str) {
         self.start(flags);
         assert_eq!(self.cluster.await_exit(0).code(), Some(1), "{cause}");
         assert!(self.cluster.log(0).contains(cause), "{cause}: {}", self.cluster.log(0));
     }
 
-    fn export(&self) {
+    pub fn export(&self) {
         let mut export = Command::new(env!("CARGO_BIN_EXE_cltraft"));
         export.env_clear().args(["--servers", &self.cluster.address(0), "export"]);
         let file = self.path.join("exported");
@@ -95,7 +105,7 @@ impl RedisDir {
         fs::rename(file, self.path.join("dump.rdb")).unwrap();
     }
 
-    fn remove_own_data(&mut self) {
+    pub fn remove_own_data(&mut self) {
         if !self.cluster.running().is_empty() {
             self.cluster.kill(0);
         }
@@ -212,13 +222,10 @@ fn a_stray_file_in_a_data_directory_only_gets_a_warning() {
 fn after_redis_has_written_again_a_person_chooses() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&[]).expect(&[("INCR a", ":2")]);
-    // Neither a copy of the volume nor a backup of the node is a write of Redis.
+    // A copy of the volume is no write of Redis.
     dir.write("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&APPEND_ONLY).expect(&[("INCR a", ":3")]);
-    dir.export();
     dir.serve(&[]).expect(&[("INCR a", ":4")]);
-    fs::rename(dir.path.join("dump.rdb"), dir.path.join("appendonly.aof")).unwrap();
-    dir.serve(&APPEND_ONLY).expect(&[("GET a", "4")]);
     dir.write("appendonly.aof", rdb(&[("a", "9")]));
     dir.refuses(&APPEND_ONLY, "appendonly.aof is new or has changed");
     fs::remove_file(dir.path.join("appendonly.aof")).unwrap();
@@ -266,20 +273,6 @@ fn without_cltraft_only_a_node_that_has_data_starts() {
     dir.program.clone_from(&alone);
     dir.serve(&[]).expect(&[("GET a", "2")]);
     fs::remove_file(alone).unwrap();
-}
-
-#[test]
-fn save_fails_while_a_backup_job_would_copy_the_old_file() {
-    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
-    let mut client = dir.serve(&[]);
-    for command in ["SAVE", "BGSAVE", "BGSAVE SCHEDULE"] {
-        let reply = client.ask(command);
-        assert!(reply.starts_with("-ERR") && reply.contains("redis-cli --rdb"), "{reply}");
-    }
-    assert!(client.pipeline(&["MULTI", "BGSAVE", "EXEC"])[2].contains("cltraft backup"));
-    assert_eq!(dir.cluster.log(0).matches("SAVE and BGSAVE fail").count(), 1);
-    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
-    client.expect(&[("SAVE", "+OK"), ("BGSAVE", "+Background saving started")]);
 }
 
 #[test]

@@ -2,16 +2,17 @@
 //!
 //! A new single node gets Redis's keys as the first snapshot of its cluster. That snapshot gets its
 //! name in one step, so after a crash the node has all keys or is still new. A node that has data keeps
-//! them, but does not start if Redis has written since (`receipt.rs`). Redis's files are only read.
+//! them, but does not start if Redis's files were replaced since (`restart.rs`). Those are only read.
 
 mod receipt;
+mod restart;
 mod source;
 
 use super::redis::files::read_state;
 use crate::cltraft::backup::new_directory::NewDirectory;
 use crate::cltraft::commands::CliError;
 use crate::cltraft::{Exit, complain, exit_of};
-use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, TakeoverPlan};
+use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
 use crate::wal::{Disk, FileDisk, holds_log, holds_snapshot};
 use receipt::Receipt;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -34,12 +35,15 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
         .map_err(|error| CliError::Input(format!("cannot list {}: {error}", data_dir.display())))?;
     let has_receipt = names.iter().any(|name| name == RECEIPT_FILE);
     if holds_snapshot(&names) || (holds_log(&names) && !has_receipt) {
-        let receipt = has_receipt.then(|| Receipt::read(data_dir)).transpose();
-        return receipt.and_then(|it| check_restart(plan, it)).map_err(CliError::Input);
+        return restart::check(plan).map_err(CliError::Input);
     }
     let Some(source) = source::choose(files).map_err(CliError::Input)? else { return Ok(()) };
     let name = source.display();
     if !plan.is_single {
+        // A member that has left its cluster has emptied only its data directory.
+        if names.iter().any(|name| name == SAVED_FILES) {
+            return restart::check(plan).map_err(CliError::Input);
+        }
         // The others may have a cluster already, whose data are newer than these files.
         return Err(CliError::Input(format!(
             "only a single node takes over {name}, and {} has peers. For a new cluster, start it \
@@ -57,36 +61,9 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     let Some(directory) = NewDirectory::open(disk, &plan.cluster, &plan.name)? else {
         // After an interrupted takeover, the node has run while Redis's files were elsewhere.
         let removed = Receipt::remove(data_dir);
-        return removed.and_then(|()| check_restart(plan, None)).map_err(CliError::Input);
+        return removed.and_then(|()| restart::check(plan)).map_err(CliError::Input);
     };
     directory.begin_cluster(&mut machine, &plan.address)?;
-    complain(&format!(
-        "{} keys taken over from {name}. Redis's files stay as they are, and get no later writes",
-        machine.store().total_keys()
-    ));
-    Ok(())
-}
-
-/// If both the node and Redis have written, only a person can choose between their data.
-fn check_restart(plan: &TakeoverPlan, receipt: Option<Receipt>) -> Result<(), String> {
-    let TakeoverPlan { files, data_dir, .. } = plan;
-    // Such a directory was never Redis's, and earlier releases start in it.
-    let is_own_directory = receipt.is_none() && files.dir == *data_dir;
-    let receipt = receipt.unwrap_or_default();
-    for path in source::all_files(files)? {
-        let name = path.display();
-        if !is_own_directory && receipt.covers(&path)? {
-            continue;
-        }
-        if !is_own_directory && !source::is_export(files, &path) {
-            return Err(format!(
-                "{name} is new or has changed since this node got its data, so each may have writes \
-                 that the other lacks. To take over Redis's data, move the node's files in {} away. \
-                 To keep the node's data, move Redis's files away",
-                data_dir.display()
-            ));
-        }
-        complain(&format!("warning: {name} is not loaded, because the node has data already"));
-    }
+    complain(&format!("{} keys taken over from {name}", machine.store().total_keys()));
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! Times would be cheaper to compare, but a copy of the volume changes them.
 
 use super::source::all_files;
-use crate::takeover::{RECEIPT_FILE, RedisFiles};
+use crate::takeover::{RECEIPT_FILE, RedisFiles, SAVED_FILES};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 const READ_BYTES: usize = 256 * 1024;
 
-#[derive(Default, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(super) struct Receipt(String);
 
 impl Receipt {
@@ -19,17 +19,13 @@ impl Receipt {
         all_files(files)?.iter().map(|path| line_of(path)).collect::<Result<_, _>>().map(Receipt)
     }
 
-    pub fn covers(&self, path: &Path) -> Result<bool, String> {
-        Ok(self.0.contains(&line_of(path)?))
-    }
-
-    pub fn read(data_dir: &Path) -> Result<Self, String> {
-        let path = data_dir.join(RECEIPT_FILE);
-        fs::read_to_string(&path).map(Receipt).map_err(|error| cannot("read", &path, &error))
-    }
-
     /// The receipt counts only once there is a snapshot, so a crash may tear it.
     pub fn write(&self, data_dir: &Path) -> Result<(), String> {
+        // The list of an earlier store in this directory would hide the receipt.
+        let saved = data_dir.join(SAVED_FILES);
+        if saved.exists() {
+            fs::remove_file(&saved).map_err(|error| cannot("remove", &saved, &error))?;
+        }
         let path = data_dir.join(RECEIPT_FILE);
         let written = File::create(&path).and_then(|mut file| {
             file.write_all(self.0.as_bytes())?;
@@ -45,7 +41,7 @@ impl Receipt {
     }
 }
 
-fn cannot(action: &str, path: &Path, error: &io::Error) -> String {
+pub(super) fn cannot(action: &str, path: &Path, error: &io::Error) -> String {
     format!("cannot {action} {}: {error}", path.display())
 }
 
@@ -54,7 +50,7 @@ fn line_of(path: &Path) -> Result<String, String> {
     Ok(format!("{hash:016x} {}\n", path.file_name().unwrap_or_default().display()))
 }
 
-fn hash_of(path: &Path) -> io::Result<u64> {
+pub(super) fn hash_of(path: &Path) -> io::Result<u64> {
     let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
     let mut hash = Xxh3::new();
     while !file.fill_buf()?.is_empty() {

@@ -34,7 +34,7 @@ pub(super) fn all_files(files: &RedisFiles) -> Result<Vec<PathBuf>, String> {
 /// The file or the manifest that Redis would load. Where Redis would start empty beside files of the
 /// other kind, this fails: a node takes over only once, so it could not make up for a wrong setting.
 pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
-    let manifest = files.append_only_dir().join(format!("{}.manifest", files.appendfilename));
+    let manifest = files.part("manifest");
     let has_parts = !append_only_parts(files)?.is_empty();
     let log = if has_parts { Some(manifest) } else { existing(files.append_only_file()) };
     let snapshot = existing(files.snapshot());

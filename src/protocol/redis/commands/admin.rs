@@ -20,16 +20,16 @@ const ROWS: &[Row] = &[
             is cut."),
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
-        .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
-            `dump.rdb` to copy: take a [backup](docs/guides/backup.md), or run `redis-cli --rdb`. \
-            While a replaced Redis's `dump.rdb` exists, the command fails."),
+        .differs("Other clients are served meanwhile. Writes are durable without it. A node in the \
+            place of a Redis also writes \
+            [Redis's files](docs/guides/swap-the-image.md#back-up-and-restore)."),
     command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a snapshot it is no error: another one follows if needed."),
     command("bgrewriteaof", exactly(0), NoScript, "@admin @slow @dangerous", &[], bgrewriteaof)
-        .doc("BGREWRITEAOF", "the same as BGSAVE, because snapshots shorten the log"),
+        .doc("BGREWRITEAOF", "the same as BGSAVE, but for Redis's append-only files"),
     command("lastsave", exactly(0), Anywhere, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
-        .doc("LASTSAVE", "the time of this node's last snapshot, or of its start"),
+        .doc("LASTSAVE", "the time of this node's last save, or of its start"),
     command("replconf", at_least(0), Apart, "@admin @slow @dangerous", &[], replconf)
         .doc("REPLCONF option value [option value ...]", "say what SYNC is to send")
         .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends, \
@@ -54,7 +54,8 @@ const ROWS: &[Row] = &[
             rest of a majority."),
     command("shutdown", at_least(0), TopLevel, "@admin @slow @dangerous", &[], shutdown)
         .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
-        .differs("The options change nothing, because the log has every write. It cannot be aborted."),
+        .differs("`SAVE` and `NOSAVE` concern only `dump.rdb`, because the log has every write. It \
+            cannot be aborted."),
     command("latency", at_least(1), NoScript, "@slow", &[], latency)
         .doc("LATENCY LATEST|HISTORY|HISTOGRAM|RESET|DOCTOR|HELP [name ...]",
             "when this node's turns took long, and how long commands take")
@@ -124,14 +125,17 @@ pub(crate) enum Admin {
     Save,
     /// With the text of its reply.
     BeginSave(&'static str),
-    /// The same for `BGREWRITEAOF`, from which nobody expects an RDB file.
+    /// The same for `BGREWRITEAOF`, which renews only the append-only files.
     BeginRewrite(&'static str),
     LastSave,
     /// `WAITAOF`. `None`: it waits for ever.
     WaitForDisk {
         timeout: Option<Duration>,
     },
-    Shutdown,
+    /// `None`: the save points decide whether the RDB file is written.
+    Shutdown {
+        saves: Option<bool>,
+    },
     Latency(LatencyQuery),
     MemoryStats,
     Modules,
@@ -282,7 +286,10 @@ fn shutdown(args: &mut Args<'_>) -> Parsed {
             _ => return Err(syntax_error()),
         }
     }
-    if saves && saves_nothing { Err(syntax_error()) } else { admin(Admin::Shutdown) }
+    if saves && saves_nothing {
+        return Err(syntax_error());
+    }
+    admin(Admin::Shutdown { saves: (saves || saves_nothing).then_some(saves) })
 }
 
 /// Says what replaces `LATENCY GRAPH`.

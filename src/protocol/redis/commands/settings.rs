@@ -62,6 +62,8 @@ pub(crate) enum Setting {
     LogLevel(log::LevelFilter),
     ProtectedMode(bool),
     AppendFsync(crate::node::AppendFsync),
+    /// Seconds, and the changes that make a save of Redis's files due after them.
+    SavePoints(Vec<(u64, u64)>),
     LfuLogFactor(u64),
     /// In minutes; 0: frequencies never fall.
     LfuDecayTime(u64),
@@ -101,6 +103,7 @@ impl Setting {
             | Setting::LogLevel(_)
             | Setting::ProtectedMode(_)
             | Setting::AppendFsync(_)
+            | Setting::SavePoints(_)
             | Setting::LfuLogFactor(_)
             | Setting::LfuDecayTime(_)
             | Setting::AlreadySo

@@ -178,7 +178,7 @@ impl RedisHandler {
             Action::Local(Local::Changes { from: Some(_), .. }) => {
                 node.has_state() && node.service() == Service::Starting
             }
-            Action::Local(Local::Admin(Admin::Shutdown)) => is_trusted,
+            Action::Local(Local::Admin(Admin::Shutdown { .. })) => is_trusted,
             // The cluster may have got a password meanwhile, but monitoring must go on without a leader.
             Action::Local(
                 Local::Config(_) | Local::SlowLog(_) | Local::Client(ClientCommand::List(_)),

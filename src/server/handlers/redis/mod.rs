@@ -30,7 +30,7 @@ pub(crate) mod surveys;
 pub mod tracking;
 pub mod transactions;
 
-pub use admin::Snapshots;
+pub use admin::{FileSaves, Snapshots};
 pub use state::RedisState;
 pub(crate) use subscriptions::Outbound;
 

@@ -90,6 +90,7 @@ impl Handlers {
         let mut settings = Vec::new();
         if tuning.has_redis_defaults {
             settings.push(Setting::AppendFsync(AppendFsync::EverySecond));
+            settings.push(Setting::SavePoints(vec![(3600, 1), (300, 100), (60, 10_000)]));
         }
         for (name, value) in given {
             warn_if_partly_obeyed(name, value);
@@ -255,6 +256,11 @@ impl RedisState {
                 Setting::LfuLogFactor(factor) => own.lfu.log_factor = factor,
                 Setting::LfuDecayTime(minutes) => own.lfu.decay_minutes = minutes,
                 Setting::WithoutEffect { name, shown } => own.note_without_effect(name, shown),
+                Setting::SavePoints(points) => match &mut self.saves.files {
+                    Some(files) => files.points = points,
+                    None if points.is_empty() => {}
+                    None => own.note_without_effect("save", None),
+                },
                 Setting::SlowerThan(micros) => self.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => self.slow_log.set_entries_max(entries),
                 Setting::LatencyThreshold(ms) => self.latency.threshold_ms = ms,

@@ -100,6 +100,7 @@ impl RedisState {
             || self.tracking.has_work()
             || self.blocking.has_work(node)
             || self.rdb_transfers.has_work(net)
+            || self.saves.has_work()
             || self.streamed.has_work(net)
     }
 
@@ -115,6 +116,7 @@ impl RedisState {
     ) -> Vec<ConnId> {
         let mut answered = self.streamed.send(clients, node, net, now);
         answered.extend(self.rdb_transfers.send(clients, node, net, now));
+        self.saves.go_on(node, now);
         self.pass_on_key_events(node, spare_bytes);
         self.pubsub.known_commit = node.raft().known_commit();
         self.tracking.invalidate(clients, node, net);

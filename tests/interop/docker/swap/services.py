@@ -55,12 +55,13 @@ def server_users(project: Project, service: str) -> list[str]:
 
 
 def redis_files(project: Project) -> set[str]:
-    """The hash and the path of each file in the volumes, apart from those of raftkv."""
+    """The hash and the path of each file in the volumes, apart from those of raftkv. A kept file has its first name."""
     template = '{{range .Mounts}}{{if eq .Destination "/data"}}{{or .Name .Source}}{{end}}{{end}}'
     sources = run("docker", "inspect", "--format", template, *map(project.container, SERVICES)).splitlines()
     mounts = [f"--volume={source}:/all/{service}:ro" for service, source in zip(SERVICES, sources, strict=True)]
     find = "find /all -name raftkv -prune -o -type f -exec sha256sum {} +"
-    return set(run("docker", "run", "--rm", "--network", "none", *mounts, BASE, "sh", "-c", find).splitlines())
+    lines = run("docker", "run", "--rm", "--network", "none", *mounts, BASE, "sh", "-c", find).splitlines()
+    return {line.replace(".before-raftkv", "") for line in lines}
 
 
 def swap(project: Project) -> None:
@@ -78,7 +79,7 @@ def swap(project: Project) -> None:
         assert "raft_name:raft-0" in project.shell("app", f"{remote} info everything")
         user = "1234" if service == "locked-down" else "999"
         check(f"{service}: the server is unprivileged", server_users(project, service), [user])
-    check("Redis's files are unchanged", redis_files(project), hashes)
+    check("Redis's files are kept", hashes - redis_files(project), set())
     check("the server replaces its shell", project.shell("redis-shell", "cat /proc/1/comm"), "redis-server")
     check("a password is demanded", project.shell("app", "redis-cli -h redis-shell get string")[:6], "NOAUTH")
 
@@ -86,9 +87,6 @@ def swap(project: Project) -> None:
 def go_back_and_forth(project: Project) -> None:
     """Follows the manual, with a service of each kind."""
     both = ["flags", "locked-down"]
-    export = "cltraft export --for redis-7.4 --rdb export.rdb && mv --backup export.rdb"
-    project.shell("flags", f"{export} dump.rdb")
-    project.shell("locked-down", f"{export} appendonly.aof && mv appendonlydir appendonlydir.old")
     project.up(ORIGINAL, *both)
     for service in both:
         replies = project.shell(service, "redis-cli", "INCR new\nSAVE\n")

@@ -3,6 +3,7 @@
 //! None of it may slow down other commands. So a command only tests whether [`oversight`] is active,
 //! and everything that takes time goes on once per tick ([`RedisState::serve_operators`]).
 
+mod file_saves;
 mod latency;
 mod monitor;
 pub(super) mod oversight;
@@ -10,6 +11,7 @@ mod rdb;
 mod replica;
 mod saves;
 
+pub use file_saves::FileSaves;
 pub use latency::Latency;
 pub use monitor::Monitors;
 pub(crate) use monitor::put_monitor_line;
@@ -27,6 +29,7 @@ use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::redis::RedisState;
 use crate::server::handlers::table::RedisClients;
 use crate::server::handlers::users::Access;
+use crate::takeover::FileKinds;
 use log::info;
 use std::time::Instant;
 
@@ -43,12 +46,10 @@ impl RedisHandler {
                 state.oversight.end_pause_at(context.now);
                 context.say_ok(self)
             }
-            Admin::Save | Admin::BeginSave(_) if state.saves.has_stale_dump() => {
-                context.say_error(self, saves::STALE_DUMP)
-            }
             Admin::Save => self.save(context),
             Admin::BeginSave(reply) | Admin::BeginRewrite(reply) => {
-                state.saves.begin(context.node);
+                let aof = matches!(command, Admin::BeginRewrite(_));
+                self.begin_save(context, FileKinds { rdb: !aof, aof });
                 context.say(self, |out, _| put_simple(out, reply))
             }
             Admin::LastSave => {
@@ -63,7 +64,10 @@ impl RedisHandler {
             }
             Admin::WaitForDisk { timeout } => self.wait_for_disk(context, timeout),
             // As in Redis, the only reply is the end of the connection.
-            Admin::Shutdown => {
+            Admin::Shutdown { saves } => {
+                if let Some(files) = &mut state.saves.files {
+                    files.saves_at_stop = saves;
+                }
                 info!("{} has sent SHUTDOWN, which counts as SIGTERM", context.remote);
                 (state.wants_shutdown, self.is_blocked) = (true, true);
                 Err(Pause::Stalled)

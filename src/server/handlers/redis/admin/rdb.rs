@@ -29,6 +29,14 @@ const MARK_BYTES: usize = 40;
 const INCOMPLETE: &str =
     "ERR a restore or an import has begun, so the file would lack keys; not done";
 
+pub(super) const NO_MEMORY: &str = "this node has no memory left to keep old values for it";
+pub(super) const MOMENT_IS_LOST: &str = "a database was emptied, or too many keys have changed";
+
+/// A node that is short of memory refuses writes. One that was so before may still be copied.
+pub(super) fn has_used_up_memory(node: &Node, free_bytes_before: usize) -> bool {
+    node.is_short_of_memory() && node.free_memory_bytes() <= free_bytes_before / 2
+}
+
 /// What a client has said with `REPLCONF`.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RdbOptions {
@@ -93,10 +101,8 @@ impl Transfer {
         unread: usize,
         now: Instant,
     ) -> Progress {
-        // A node that is short of memory refuses writes. One that was so before may still be copied.
-        let has_used_up_memory = node.free_memory_bytes() <= self.free_memory_bytes / 2;
-        if self.stream.is_some() && node.is_short_of_memory() && has_used_up_memory {
-            return Progress::Broken("this node has no memory left to keep old values for it");
+        if self.stream.is_some() && has_used_up_memory(node, self.free_memory_bytes) {
+            return Progress::Broken(NO_MEMORY);
         }
         if unread > RDB_UNREAD_BYTES_MAX {
             return match now > *self.moved_at.get_or_insert(now) + RDB_SILENT_TIMEOUT {
@@ -109,7 +115,7 @@ impl Transfer {
         match stream.go_on(node.machine().store(), outbox) {
             Ok(true) => Progress::Finished(self.mark.to_vec()),
             Ok(false) => Progress::Unfinished,
-            Err(_) => Progress::Broken("a database was emptied, or too many keys have changed"),
+            Err(_) => Progress::Broken(MOMENT_IS_LOST),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Snapshots on request, and the clients that wait for this node's disk in `SAVE` or `WAITAOF`.
 
+use super::FileSaves;
 use crate::net::{ConnId, Net};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
@@ -11,17 +12,13 @@ use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::pending::Pending;
 use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::table::RedisClients;
+use crate::takeover::FileKinds;
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const NO_SPACE: &str =
     "ERR the disk has no space for a snapshot; it is not done yet, and follows when there is some";
-
-pub(super) const STALE_DUMP: &str = "ERR not done: this server never updates the RDB file in its \
-    directory, so a copy of that file would be stale. Back up with redis-cli --rdb or cltraft backup. \
-    SAVE and BGSAVE work once the file is moved away";
 
 /// The snapshots on this node's disk.
 #[derive(Debug, Clone, Copy)]
@@ -30,9 +27,10 @@ pub struct Snapshots {
     pub newest: Index,
     /// The next one waits for disk space.
     pub lack_space: bool,
+    /// The disk space that the next one and the log need.
+    pub needed_bytes: u64,
 }
 
-#[derive(Debug)]
 pub struct Saves {
     /// The entry that the next snapshot has to include.
     wanted: Option<Index>,
@@ -41,8 +39,8 @@ pub struct Saves {
     last_at_s: u64,
     count: u64,
     waiters: BTreeMap<ConnId, Waiter>,
-    /// Where Redis would save.
-    dump: Option<PathBuf>,
+    /// `None`: the node has replaced no Redis, so a save is only a snapshot.
+    pub files: Option<Box<FileSaves>>,
 }
 
 #[derive(Debug)]
@@ -54,8 +52,12 @@ struct Waiter {
 
 #[derive(Debug)]
 enum Awaited {
-    Snapshot(Index),
-    Log { index: Index, until: Option<Instant> },
+    /// The entry that the snapshot includes, and the number of the save of Redis's files.
+    Snapshot(Index, u64),
+    Log {
+        index: Index,
+        until: Option<Instant>,
+    },
 }
 
 impl Default for Saves {
@@ -67,36 +69,31 @@ impl Default for Saves {
             last_at_s,
             count: 0,
             waiters: BTreeMap::new(),
-            dump: None,
+            files: None,
         }
     }
 }
 
 impl Saves {
-    pub(crate) fn watch_dump(&mut self, dump: Option<PathBuf>) {
-        if let Some(path) = dump.as_ref().filter(|path| path.exists()) {
-            log::warn!(
-                "{} gets no more writes, so SAVE and BGSAVE fail until it is moved away. Back up with \
-                 redis-cli --rdb or cltraft backup",
-                path.display()
-            );
-        }
-        self.dump = dump;
+    pub fn has_work(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.is_running())
     }
 
-    /// After a successful `SAVE`, a backup job would copy that file without noticing its age.
-    pub(super) fn has_stale_dump(&self) -> bool {
-        self.dump.as_ref().is_some_and(|path| path.exists())
+    /// Once a turn.
+    pub fn go_on(&mut self, node: &mut Node, now: Instant) {
+        if let Some(files) = &mut self.files {
+            files.go_on(node, now);
+        }
     }
 
     /// In seconds of Unix time. A request counts even if the newest snapshot lacked nothing, because
     /// scripts wait for this time to change.
     pub fn last_at_s(&self) -> u64 {
-        self.last_at_s
+        self.files.as_ref().map_or(self.last_at_s, |files| files.last_at_s)
     }
 
     pub fn count(&self) -> u64 {
-        self.count
+        self.files.as_ref().map_or(self.count, |files| files.count)
     }
 
     pub fn is_wanted(&self) -> bool {
@@ -105,11 +102,6 @@ impl Saves {
 
     pub fn forget(&mut self, conn: ConnId) {
         self.waiters.remove(&conn);
-    }
-
-    /// Returns the entry that the snapshot will include.
-    pub(super) fn begin(&mut self, node: &mut Node) -> Index {
-        *self.wanted.insert(node.want_snapshot())
     }
 
     fn look(&mut self, newest: Index) {
@@ -122,14 +114,24 @@ impl Saves {
 
 impl Awaited {
     /// `None`: the client goes on waiting.
-    fn reply(&self, node: &Node, snapshots: Snapshots, now: Instant) -> Option<Vec<u8>> {
+    fn reply(
+        &self,
+        node: &Node,
+        snapshots: Snapshots,
+        files: Option<&FileSaves>,
+        now: Instant,
+    ) -> Option<Vec<u8>> {
         let mut reply = Vec::new();
         match *self {
-            Awaited::Snapshot(index) if index <= snapshots.newest => {
-                put_simple(&mut reply, "OK");
+            Awaited::Snapshot(_, save) if files.is_some_and(|it| !it.has_ended(save)) => {
+                return None;
             }
-            Awaited::Snapshot(_) if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
-            Awaited::Snapshot(_) => return None,
+            Awaited::Snapshot(index, _) => match files.and_then(|it| it.rdb_error.as_ref()) {
+                Some(what) => put_error(&mut reply, &format!("ERR {what}")),
+                None if index <= snapshots.newest => put_simple(&mut reply, "OK"),
+                None if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
+                None => return None,
+            },
             Awaited::Log { index, until } => return log_reply(node, index, until, now),
         }
         Some(reply)
@@ -150,8 +152,18 @@ fn log_reply(node: &Node, index: Index, until: Option<Instant>, now: Instant) ->
 
 impl RedisHandler {
     pub(super) fn save(&mut self, context: &mut Context<'_>) -> Step {
-        let index = context.shared.redis.saves.begin(context.node);
-        self.wait_for(context, Awaited::Snapshot(index))
+        let (index, save) = self.begin_save(context, FileKinds { rdb: true, aof: false });
+        self.wait_for(context, Awaited::Snapshot(index, save))
+    }
+
+    /// Returns the fields of [`Awaited::Snapshot`].
+    pub(super) fn begin_save(&self, context: &mut Context<'_>, kinds: FileKinds) -> (Index, u64) {
+        let saves = &mut context.shared.redis.saves;
+        let index = *saves.wanted.insert(context.node.want_snapshot());
+        // A follower answers a write before it has applied it.
+        let written =
+            self.written.max(self.written_earlier).max(context.node.raft().known_commit());
+        (index, saves.files.as_mut().map_or(0, |files| files.want(kinds, written)))
     }
 
     pub(super) fn wait_for_disk(
@@ -192,9 +204,13 @@ impl Saves {
         now: Instant,
     ) -> Vec<ConnId> {
         self.look(snapshots.newest);
+        if let Some(files) = &mut self.files {
+            files.tick(node, snapshots.needed_bytes, now);
+        }
         let mut answered = Vec::new();
         for (conn, waiter) in std::mem::take(&mut self.waiters) {
-            let Some(reply) = waiter.awaited.reply(node, snapshots, now) else {
+            let Some(reply) = waiter.awaited.reply(node, snapshots, self.files.as_deref(), now)
+            else {
                 self.waiters.insert(conn, waiter);
                 continue;
             };

@@ -1,0 +1,77 @@
+//! What a node that has data does about a file that it has not left itself.
+//!
+//! The file may be a restore, or the work of a Redis that ran in between. Either way the node may have
+//! writes that the file lacks, so only a person can choose. The choice is one `mv`, after which the node
+//! is new, and takes over the file as at its first start.
+
+use super::receipt::{cannot, hash_of};
+use super::source;
+use crate::cltraft::backup::history::state_before;
+use crate::cltraft::complain;
+use crate::takeover::{KnownFiles, TakeoverPlan, modified_ms};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
+    let TakeoverPlan { files, data_dir, .. } = plan;
+    let known = KnownFiles::read(data_dir).map_err(|error| cannot("read", data_dir, &error))?;
+    // Such a directory was never Redis's, and earlier releases start in it.
+    let is_own_directory = known.is_none() && files.dir == *data_dir;
+    let (known, log_ms) = (known.unwrap_or_default(), log_modified_ms(data_dir));
+    let mut replaced = Vec::new();
+    for path in source::all_files(files)?.into_iter().filter(|path| !path.is_dir()) {
+        if !is_own_directory {
+            let hash = hash_of(&path).map_err(|error| cannot("read", &path, &error))?;
+            if known.has(&path, hash, data_dir, log_ms) {
+                continue;
+            }
+        }
+        // A job may write its backups to this place while the node runs.
+        if is_own_directory || (source::is_export(files, &path) && arrived_ms(&path) < log_ms) {
+            let name = path.display();
+            complain(&format!("warning: {name} is not loaded, because the node has data already"));
+        } else {
+            replaced.push(path);
+        }
+    }
+    let is_loaded = |path: &Path| (path == files.snapshot()) != files.appendonly;
+    let Some(path) = replaced.iter().find(|path| is_loaded(path)).or(replaced.first()) else {
+        return Ok(());
+    };
+    let (name, own) = (path.display(), data_dir.display());
+    if !plan.is_single || has_other_members(data_dir) {
+        complain(&format!(
+            "warning: {name} is not loaded, because {} is a member of a cluster, and a save will \
+             replace it. To load it into the cluster, use cltraft import --from-rdb",
+            plan.name
+        ));
+        return Ok(());
+    }
+    let setting = match (is_loaded(path), files.appendonly) {
+        (true, _) => "",
+        (false, true) => ", move the append-only files away, and start once with --appendonly no",
+        (false, false) => ", and start with --appendonly yes",
+    };
+    Err(format!(
+        "{name} is new or has changed since this node last ran, so each may have writes that the other \
+         lacks. To load Redis's files, run: mv {own} {own}.old{setting}. To keep the node's data, move \
+         Redis's files away"
+    ))
+}
+
+/// Tools that copy a file can keep the time of its modification, but not this one.
+fn arrived_ms(path: &Path) -> i64 {
+    path.metadata().map_or(i64::MAX, |it| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000)
+}
+
+fn log_modified_ms(data_dir: &Path) -> i64 {
+    let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
+    let log = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"wal-"));
+    log.map(|entry| modified_ms(&entry.path())).max().unwrap_or(0)
+}
+
+/// Others may have joined a node whose flags name no peers.
+fn has_other_members(data_dir: &Path) -> bool {
+    state_before(data_dir, None).is_ok_and(|(_, machine)| machine.membership().members.len() > 1)
+}

@@ -1,0 +1,260 @@
+//! The habits of Redis's operators at a node in its place: saves, copies of files, and restores.
+
+use super::takeover::{APPEND_ONLY, RedisDir, aof, rdb};
+use crate::support::processes::{Cluster, await_condition, run};
+use crate::support::redis_data::{contents, write_all_types};
+use crate::support::resp::Resp;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
+
+fn persistence(client: &mut Resp, field: &str) -> String {
+    let info = client.ask("INFO persistence");
+    let rest = info.split_once(&format!("{field}:")).expect("INFO has the field").1;
+    rest.chars().take_while(char::is_ascii_alphanumeric).collect()
+}
+
+/// What a backup job does before it copies.
+fn save_in_background(client: &mut Resp, command: &str) {
+    assert!(client.ask(command).starts_with("+Background"));
+    await_condition("the save to end", || {
+        let fields = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"];
+        fields.iter().all(|field| persistence(client, field) == "0")
+    });
+    for field in ["rdb_last_bgsave_status", "aof_last_bgrewrite_status"] {
+        assert_eq!(persistence(client, field), "ok");
+    }
+}
+
+fn shell(dir: &Path, script: &str) {
+    let (status, _, errors) = run(Command::new("sh").args(["-ec", script]).current_dir(dir));
+    assert_eq!(status, Some(0), "{script}: {errors}");
+}
+
+fn has(dir: &RedisDir, file: &str, text: &str) -> bool {
+    fs::read(dir.path.join(file)).is_ok_and(|it| String::from_utf8_lossy(&it).contains(text))
+}
+
+fn stop(dir: &mut RedisDir) {
+    assert!(dir.cluster.terminate(0).success(), "{}", dir.cluster.log(0));
+}
+
+/// The times of files advance only every few milliseconds.
+fn await_time_after(dir: &RedisDir, file: &str) {
+    let changed_ms = |name| {
+        let metadata = dir.path.join(name).metadata().unwrap();
+        metadata.ctime() * 1000 + metadata.ctime_nsec() / 1_000_000
+    };
+    await_condition("the clock to advance", || {
+        dir.write("clock", "tick");
+        changed_ms("clock") > changed_ms(file)
+    });
+}
+
+/// `other` runs before and after the node, on the same directory.
+fn swap_back_up_restore_and_go_back(other: &Path) {
+    for (flags, command, files) in [
+        ("--dbfilename my.rdb", "BGSAVE", "my.rdb"),
+        ("--appendonly yes --appenddirname logs --appendfilename ä.aof", "BGREWRITEAOF", "logs"),
+    ] {
+        let flags: Vec<_> = flags.split(' ').collect();
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve_other(other, &flags);
+        write_all_types(&mut client, "", 20, false);
+        stop(&mut dir);
+        shell(&dir.path, &format!("rm -rf raftkv*; cp -r {files} original"));
+
+        let mut client = dir.serve(&flags);
+        client.expect(&[("SET orders backup", "+OK")]);
+        let at_backup = contents(&mut client, false);
+        save_in_background(&mut client, command);
+        shell(&dir.path, &format!("cp -r {files} copy; diff -r original {files}.before-raftkv"));
+        client.expect(&[("SET orders damaged", "+OK")]);
+        stop(&mut dir);
+
+        shell(&dir.path, &format!("cp -rT copy {files}"));
+        dir.refuses(&flags, "is new or has changed");
+        let log = dir.cluster.log(0);
+        shell(&dir.path, log.split_once("run: ").unwrap().1.split_once(". To").unwrap().0);
+        let mut client = dir.serve(&flags);
+        assert_eq!(contents(&mut client, false), at_backup);
+        client.expect(&[("SET orders last", "+OK")]);
+        let at_end = contents(&mut client, false);
+        stop(&mut dir);
+        shell(&dir.path, &format!("diff -r original {files}.before-raftkv; rm -r raftkv*"));
+        assert_eq!(contents(&mut dir.serve_other(other, &flags), false), at_end);
+    }
+}
+
+#[test]
+fn a_copy_of_the_files_restores_and_a_stop_leaves_all_writes_in_them() {
+    swap_back_up_restore_and_go_back(Path::new(env!("CARGO_BIN_EXE_srvraft")));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn redis_loads_the_files_that_a_node_leaves() {
+    let redis = std::env::var("REDIS_SERVER").unwrap_or("redis-server".to_owned());
+    swap_back_up_restore_and_go_back(Path::new(&redis));
+}
+
+#[test]
+fn save_points_and_the_options_of_shutdown_are_obeyed() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&["--save 7 7", "--save", "", "--save 900 1", "--save 1 20"]);
+    client.expect(&[("CONFIG GET save", "[save 900 1 1 20]"), ("SET a first", "+OK")]);
+    let started = client.ask("LASTSAVE");
+    (0..20).for_each(|_| client.expect(&[("SET b 1", "+OK")]));
+    await_condition("the save point", || client.ask("LASTSAVE") != started);
+    assert!(has(&dir, "dump.rdb", "first"));
+    for (flags, shutdown, is_saved) in [
+        (&[][..], "SHUTDOWN NOSAVE", false),
+        (&["--save", ""], "SHUTDOWN", false),
+        (&["--save", ""], "SHUTDOWN SAVE", true),
+        (&[], "SHUTDOWN", true),
+    ] {
+        let (mut client, value) = (dir.serve(flags), format!("{:x}", fastrand::u64(1 << 60..)));
+        client.expect(&[(&format!("SET a {value}"), "+OK")]);
+        client.send_line(shutdown);
+        assert!(dir.cluster.await_exit(0).success());
+        assert_eq!(has(&dir, "dump.rdb", &value), is_saved, "{flags:?} {shutdown}");
+    }
+}
+
+#[test]
+fn the_single_file_of_redis_6_keeps_its_name() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a old"]));
+    dir.serve(&APPEND_ONLY).expect(&[("SET a new", "+OK"), ("SAVE", "+OK")]);
+    assert!(has(&dir, "appendonly.aof", "new") && has(&dir, "appendonly.aof.before-raftkv", "old"));
+    dir.remove_own_data();
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "new")]);
+}
+
+#[test]
+fn a_save_that_fails_says_so_and_harms_nothing() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "old")]));
+    let mut client = dir.serve(&[]);
+    let obstacle = dir.path.join("temp-raftkv-dump.rdb.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    assert!(client.ask("SAVE").contains("is not done"));
+    assert_eq!(persistence(&mut client, "rdb_last_bgsave_status"), "err");
+    assert_eq!(persistence(&mut client, "rdb_saves"), "0");
+    client.expect(&[("SET a new", "+OK")]);
+    assert_eq!(dir.cluster.terminate(0).code(), Some(1));
+    assert!(has(&dir, "dump.rdb", "old"));
+    fs::remove_dir(obstacle).unwrap();
+    dir.serve(&[]).expect(&[("GET a", "new"), ("SAVE", "+OK")]);
+    assert!(has(&dir, "dump.rdb", "new"));
+}
+
+#[test]
+fn a_kill_during_a_save_leaves_no_file_that_looks_like_a_restore() {
+    let mut dir = RedisDir::with("appendonlydir/appendonly.aof.1.incr.aof", aof(&["SET n 0"]));
+    dir.write(
+        "appendonlydir/appendonly.aof.manifest",
+        "file appendonly.aof.1.incr.aof seq 1 type i\n",
+    );
+    let steps = ["temp-raftkv-dump.rdb.tmp", "raftkv/saved-files", BASE, "dump.rdb"];
+    for (count, step) in (1..).zip(steps) {
+        let (mut client, path) = (dir.serve(&APPEND_ONLY), dir.path.join(step));
+        let version = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+        let (before, dump) = (version(&path), version(&dir.path.join("dump.rdb")));
+        client
+            .expect(&[("INCR n", &format!(":{count}")), ("BGSAVE", "+Background saving started")]);
+        await_condition(step, || {
+            version(&path) != before || version(&dir.path.join("dump.rdb")) != dump
+        });
+    }
+    dir.serve(&APPEND_ONLY).expect(&[("GET n", "4")]);
+}
+
+#[test]
+fn only_a_file_that_comes_while_the_node_is_stopped_is_a_restore() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "0")]));
+    dir.serve(&[]).expect(&[("INCR a", ":1"), ("SAVE", "+OK"), ("INCR a", ":2")]);
+    dir.cluster.kill(0);
+    await_time_after(&dir, "dump.rdb");
+    shell(&dir.path, "mkdir moved; cp -r raftkv dump.rdb moved; rm -r raftkv; mv moved/* .");
+    dir.serve(&[]).expect(&[("INCR a", ":3"), ("SAVE", "+OK"), ("INCR a", ":4")]);
+    dir.cluster.kill(0);
+    await_time_after(&dir, "dump.rdb");
+    for same in ["dump.rdb", "dump.rdb.before-raftkv"] {
+        shell(&dir.path, &format!("cp {same} copy; cp copy dump.rdb"));
+        dir.refuses(&[], "dump.rdb is new or has changed");
+    }
+    dir.refuses(&APPEND_ONLY, "start once with --appendonly no");
+    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
+
+    let mut client = dir.serve(&[]);
+    client.expect(&[("INCR a", ":5")]);
+    dir.export();
+    await_time_after(&dir, "dump.rdb");
+    client.expect(&[("INCR a", ":6")]);
+    dir.serve(&[]).expect(&[("GET a", "6")]);
+    dir.cluster.await_log(0, "dump.rdb is not loaded");
+}
+
+#[test]
+fn a_member_saves_but_never_loads() {
+    let mut cluster = Cluster::stopped(2, &[]);
+    let dir = cluster.data_dir(0).with_extension("redis");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("redis.conf"), format!("dir {}\n", dir.display())).unwrap();
+    let start = |cluster: &mut Cluster| {
+        let mut node = cluster.command(0);
+        node.arg(dir.join("redis.conf"));
+        cluster.start_command(0, node);
+        cluster.await_voters(&[0, 1]);
+        Resp::connect(cluster, 0)
+    };
+    cluster.start_node(1);
+    start(&mut cluster).expect(&[("SET a shared", "+OK"), ("SAVE", "+OK")]);
+    assert!(String::from_utf8_lossy(&fs::read(dir.join("dump.rdb")).unwrap()).contains("shared"));
+    cluster.kill(0);
+    fs::write(dir.join("dump.rdb"), rdb(&[("a", "restored")])).unwrap();
+    start(&mut cluster).expect(&[("GET a", "shared")]);
+    cluster.await_log(0, "is a member of a cluster");
+}
+
+/// Runs the command that the log names.
+fn recover(dir: &RedisDir) {
+    let log = dir.cluster.log(0);
+    let words = log.split_once("run: srvraft ").unwrap().1.lines().next().unwrap();
+    shell(&dir.path, &format!("{} {words}", env!("CARGO_BIN_EXE_srvraft")));
+}
+
+#[test]
+fn a_single_node_with_a_damaged_log_names_the_command_that_helps() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let (flags, long) = (["--data-dir", ".", "--save", ""], "x".repeat(30_000));
+    let mut client = dir.serve(&flags);
+    client.expect(&[("SET a early", "+OK")]);
+    assert!(client.ask("WAITAOF 1 0 0").starts_with("[:1"));
+    client.expect(&[(&format!("SET b {long}"), "+OK"), ("SET a late", "+OK")]);
+    stop(&mut dir);
+    dir.cluster.damage_log(0);
+    dir.refuses(&flags, "is damaged at byte");
+    recover(&dir);
+    dir.serve(&flags).expect(&[("GET a", "early"), ("DBSIZE", ":1"), ("SET a new", "+OK")]);
+    dir.serve(&flags).expect(&[("GET a", "new")]);
+}
+
+#[test]
+fn a_volume_that_is_unpacked_over_newer_files_is_not_served() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&[]);
+    client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
+    stop(&mut dir);
+    shell(&dir.path, "tar -cSf backup.tar raftkv dump.rdb");
+    dir.serve(&[]).expect(&[("SET a between", "+OK"), ("SAVE", "+OK"), ("SET a last", "+OK")]);
+    stop(&mut dir);
+    shell(&dir.path, "tar -xf backup.tar");
+    // A service is restarted after it has failed.
+    dir.refuses(&[], "files are of different times");
+    dir.refuses(&[], "To use a backup, run: mv ");
+    shell(&dir.path, "mv raftkv raftkv.old");
+    dir.serve(&[]).expect(&[("GET a", "backup")]);
+}
