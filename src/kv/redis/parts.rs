@@ -81,7 +81,9 @@ pub(super) fn bit(value: &Value, offset: u32) -> bool {
 }
 
 pub(super) fn ones(bytes: &[u8]) -> u64 {
-    bytes.iter().map(|byte| u64::from(byte.count_ones())).sum()
+    let (words, rest) = bytes.as_chunks();
+    let in_words = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones()));
+    in_words.sum::<u64>() + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
 /// The bytes that the range touches, and how many of their set bits are outside of it.

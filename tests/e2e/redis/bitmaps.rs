@@ -32,6 +32,50 @@ fn fields_of_bits_wrap_saturate_or_fail_and_bitmaps_combine() {
     ]);
 }
 
+/// The lengths end inside words, and before, at and after the ends of pieces.
+#[test]
+fn bitmaps_of_any_lengths_combine_as_their_single_bits_do() {
+    type Rule = fn(bool, usize) -> bool;
+    let rules: [(&str, Rule); 7] = [
+        ("AND", |first, others| first && others == 2),
+        ("OR", |first, others| first || others > 0),
+        ("XOR", |first, others| first != (others == 1)),
+        ("ONE", |first, others| usize::from(first) + others == 1),
+        ("DIFF", |first, others| first && others == 0),
+        ("DIFF1", |first, others| !first && others > 0),
+        ("ANDOR", |first, others| first && others > 0),
+    ];
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let (mut client, mut rng) = (Resp::connect(&cluster, 0), fastrand::Rng::with_seed(1));
+    let mut store = cluster.client();
+    for lengths in [[7, 8, 9], [0, 17, 3], [16_384, 33_003, 16_389], [40_001, 16_383, 32_768]] {
+        let values = lengths.map(|length| Vec::from_iter((0..length).map(|_| rng.u8(..))));
+        for (key, value) in [b"a", b"b", b"c"].iter().zip(&values) {
+            store.put(*key, value).expect("a write");
+        }
+        let has = |source: usize, at: usize, bit: u8| {
+            values[source].get(at).is_some_and(|byte| byte & (1 << bit) != 0)
+        };
+        let longest = lengths.into_iter().max().expect("there are three");
+        let mut check = |line: &str, rule: Rule, length: usize| {
+            let is_set = |at, bit| {
+                rule(has(0, at, bit), (1..3).filter(|source| has(*source, at, bit)).count())
+            };
+            let byte = |at| (0..8).filter(|bit| is_set(at, *bit)).map(|bit| 1 << bit).sum();
+            let expected: Vec<u8> = (0..length).map(byte).collect();
+            let ones: u32 = expected.iter().map(|byte| byte.count_ones()).sum();
+            client.expect(&[(line, &format!(":{length}")), ("BITCOUNT to", &format!(":{ones}"))]);
+            let found = store.get(b"to").expect("a read").unwrap_or_default();
+            assert!(found == expected, "{line} of {lengths:?}");
+        };
+        for (name, rule) in rules {
+            check(&format!("BITOP {name} to a b c"), rule, longest);
+        }
+        check("BITOP NOT to a", |first, _| !first, lengths[0]);
+    }
+}
+
 #[test]
 fn hyperloglogs_count_and_merge() {
     let cluster = Cluster::start(1, &STEADY);

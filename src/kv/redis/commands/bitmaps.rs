@@ -211,62 +211,108 @@ async fn bitfield(cx: &Context, mut args: Args<'_>, may_write: bool) -> Done {
     Ok(Replied)
 }
 
-/// What the sources of `BITOP` have at one byte. It is enough for every operator.
-#[derive(Clone, Copy, Default)]
-struct Tally {
-    first: u8,
-    /// The bits that any of the other sources has.
-    others: u8,
-    /// The bits that an odd number of sources has, and those that at least two have.
-    odd: u8,
-    several: u8,
-    all: u8,
+#[derive(Clone, Copy)]
+enum Operator {
+    And,
+    Or,
+    Xor,
+    One,
+    Not,
+    Diff,
+    Diff1,
+    AndOr,
 }
 
-/// It goes through all sources a piece at a time, so it needs no memory besides its result.
-async fn combine(cx: &Context, sources: &[Value], result: fn(&Tally) -> u8) -> Vec<u8> {
+/// Combines `other` into `bits`, a word at a time. The bytes of `bits` after the end of `other` stay.
+fn merge(bits: &mut [u8], other: &[u8], operation: impl Fn(u64, u64) -> u64) {
+    let length = bits.len().min(other.len());
+    let (words, rest) = bits[..length].as_chunks_mut();
+    let (other_words, other_rest) = other[..length].as_chunks();
+    for (word, other) in words.iter_mut().zip(other_words) {
+        *word = operation(u64::from_ne_bytes(*word), u64::from_ne_bytes(*other)).to_ne_bytes();
+    }
+    for (byte, other) in rest.iter_mut().zip(other_rest) {
+        *byte = operation((*byte).into(), (*other).into()) as u8;
+    }
+}
+
+impl Operator {
+    /// Adds a source after the first. `bits` began as the first source, and `others` as zeros.
+    fn add(self, bits: &mut [u8], others: &mut [u8], source: &[u8]) {
+        match self {
+            Operator::And => merge(bits, source, |a, b| a & b),
+            Operator::Or => merge(bits, source, |a, b| a | b),
+            Operator::Xor => merge(bits, source, |a, b| a ^ b),
+            Operator::Diff => merge(bits, source, |a, b| a & !b),
+            Operator::Diff1 | Operator::AndOr => merge(others, source, |a, b| a | b),
+            // Here `others` has the bits that several sources have, and `bits` those of an odd number.
+            Operator::One => {
+                for ((several, odd), byte) in others.iter_mut().zip(bits).zip(source) {
+                    *several |= *odd & byte;
+                    *odd ^= byte;
+                }
+            }
+            Operator::Not => unreachable!("it has one source"),
+        }
+    }
+
+    /// Makes the result out of `bits`. The shortest source has `common_bytes` in this piece.
+    fn finish(self, bits: &mut [u8], others: &[u8], common_bytes: usize) {
+        match self {
+            Operator::And => bits[common_bytes..].fill(0),
+            Operator::One => merge(bits, others, |a, b| a & !b),
+            Operator::Not => merge(bits, others, |a, _| !a),
+            Operator::Diff1 => merge(bits, others, |a, b| b & !a),
+            Operator::AndOr => merge(bits, others, |a, b| a & b),
+            Operator::Or | Operator::Xor | Operator::Diff => {}
+        }
+    }
+}
+
+/// It goes through all sources a piece at a time, so it needs no memory besides its result. The work
+/// that it counts for each byte is part of the log's format.
+async fn combine(cx: &Context, sources: &[Value], operator: Operator) -> Vec<u8> {
     let lengths = || sources.iter().map(|source| source.len());
     let (shortest, longest) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
     cx.build_value(longest).await;
-    let mut value = Vec::with_capacity(longest);
+    // A source has zeros after its end.
+    let (mut value, mut others) = (vec![0; longest], vec![0; longest.min(PIECE_BYTES)]);
     let mut unfinished: Vec<(usize, &Value)> = sources.iter().enumerate().collect();
-    for start in (0..longest).step_by(PIECE_BYTES) {
-        // A source has zeros after its end.
-        let tally = |at| Tally { all: if at < shortest { u8::MAX } else { 0 }, ..Tally::default() };
-        let mut tallies: Vec<Tally> = (start..longest).take(PIECE_BYTES).map(tally).collect();
+    for (start, bits) in (0..).step_by(PIECE_BYTES).zip(value.chunks_mut(PIECE_BYTES)) {
+        others.fill(0);
         unfinished.retain(|(_, source)| source.len() > start);
         for (place, source) in &unfinished {
-            for (tally, byte) in tallies.iter_mut().zip(&*source.part(start..start + PIECE_BYTES)) {
-                *if *place == 0 { &mut tally.first } else { &mut tally.others } |= byte;
-                tally.several |= tally.odd & byte;
-                tally.odd ^= byte;
-                tally.all &= byte;
+            let piece = source.part(start..start + PIECE_BYTES);
+            if *place == 0 {
+                bits[..piece.len()].copy_from_slice(&piece);
+            } else {
+                operator.add(bits, &mut others, &piece);
             }
-            cx.step(8 * tallies.len().min(source.len() - start)).await;
+            cx.step(8 * piece.len()).await;
         }
-        value.extend(tallies.iter().map(result));
-        cx.step(8 * tallies.len()).await;
+        operator.finish(bits, &others, shortest.saturating_sub(start).min(bits.len()));
+        cx.step(8 * bits.len()).await;
     }
     value
 }
 
 async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
     let ([operator, destination], sources) = (args.take()?, args.rest());
-    let operator = Keyword::new(operator);
-    let result: fn(&Tally) -> u8 = match &*operator {
-        b"and" => |it| it.all,
-        b"or" => |it| it.first | it.others,
-        b"xor" => |it| it.odd,
-        b"one" => |it| it.odd & !it.several,
-        b"not" if sources.len() == 1 => |it| !it.first,
+    let name = Keyword::new(operator);
+    let operator = match &*name {
+        b"and" => Operator::And,
+        b"or" => Operator::Or,
+        b"xor" => Operator::Xor,
+        b"one" => Operator::One,
+        b"not" if sources.len() == 1 => Operator::Not,
         b"not" => return Err("ERR BITOP NOT must be called with a single source key.".to_owned()),
         b"diff" | b"diff1" | b"andor" if sources.len() < 2 => {
-            let name = String::from_utf8_lossy(&operator).to_ascii_uppercase();
+            let name = String::from_utf8_lossy(&name).to_ascii_uppercase();
             return Err(format!("ERR BITOP {name} must be called with at least two source keys."));
         }
-        b"diff" => |it| it.first & !it.others,
-        b"diff1" => |it| it.others & !it.first,
-        b"andor" => |it| it.first & it.others,
+        b"diff" => Operator::Diff,
+        b"diff1" => Operator::Diff1,
+        b"andor" => Operator::AndOr,
         _ => return Err(syntax_error()),
     };
     let mut values = Vec::with_capacity(sources.len());
@@ -276,7 +322,7 @@ async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
         values.push(value);
         cx.search(key.len()).await;
     }
-    let value = combine(cx, &values, result).await;
+    let value = combine(cx, &values, operator).await;
     if value.is_empty() {
         return Ok(cx.store(destination, Collection::new(Layout::List), "set").await);
     }
