@@ -1,5 +1,6 @@
 //! Gives `ureq` our resolver, because a static program cannot call `getaddrinfo`, and our TLS.
 
+use super::early_answers::EarlyAnswers;
 use crate::net::tls::{StoreTls, StoreTrust, TlsStream, Verification};
 use crate::net::{ResolverConfig, resolve_blocking};
 use crate::util::watched_files::read_file;
@@ -19,7 +20,8 @@ use ureq::{Agent, Error};
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn agent(config: Config, tls: TlsConnector) -> Agent {
-    let connector = ConnectProxyConnector::default().chain(TcpConnector::default()).chain(tls);
+    let socket = ConnectProxyConnector::default().chain(TcpConnector::default());
+    let connector = socket.chain(EarlyAnswers).chain(tls);
     Agent::with_parts(config, connector, OwnResolver)
 }
 

@@ -13,6 +13,8 @@ use url::form_urlencoded;
 
 /// Credentials without an end are looked up again after this time, because their file may have changed.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(60);
+const NEEDS_LOGIN: &str = "the profile needs a login that only the program aws can do: use a profile \
+    with credential_process = aws configure export-credentials --profile NAME";
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Credentials {
@@ -89,18 +91,19 @@ fn look_up(http: &HttpClient, region: &str) -> Result<Credentials, String> {
         let assumed = assume_role(http, &profile, region, &role, &token_file);
         return assumed.map_err(|why| format!("cannot assume the role {role}: {why}"));
     }
-    if profile.get("role_arn").or(profile.get("sso_account_id")).is_some() {
-        return Err(
-            "the profile needs a login that only the program aws can do: use a profile with \
-            credential_process = aws configure export-credentials --profile NAME"
-                .to_owned(),
-        );
+    // The keys beside a role are not that role's.
+    if profile.get("role_arn").is_some() {
+        return Err(NEEDS_LOGIN.to_owned());
     }
     if let Some(keys) = Credentials::of_keys(|name| profile.get(name)) {
         return Ok(keys);
     }
     if let Some(command) = profile.get("credential_process") {
         return run_process(&command).map_err(|why| format!("the credential_process: {why}"));
+    }
+    // Helpers for SSO put its keys, or a process that gets them, into the same profile.
+    if profile.get("sso_account_id").is_some() {
+        return Err(NEEDS_LOGIN.to_owned());
     }
     if let Some(url) = variable(&["AWS_CONTAINER_CREDENTIALS_FULL_URI"]) {
         return ask_agent(http, &url).map_err(|why| format!("no credentials from {url}: {why}"));

@@ -15,8 +15,20 @@ pub(super) const CONCURRENCY: usize = 32;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A slow link may take any time, as long as bytes move.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Stores close idle connections, and fail now and then as a part of their normal work.
+/// Stores close idle connections, and fail now and then as a part of their normal work. A request is
+/// given up once it has failed this often and for this long, which outlasts the restart of a gateway.
 const FAILURES_MAX: u32 = 4;
+const FAILING_MAX: Duration = Duration::from_secs(10);
+/// The errors with status 400 or 409 that S3 and STS document as passing.
+const PASSING_CODES: [&str; 5] = [
+    "IDPCommunicationError",
+    "OperationAborted",
+    "RequestTimeout",
+    "Throttling",
+    "ThrottlingException",
+];
+/// A longer body waits for `100 Continue`, so that a refusal or a redirection costs no upload.
+const UNANNOUNCED_BYTES_MAX: usize = 1 << 20;
 /// How long a request is repeated while the store asks for fewer of them.
 const THROTTLED_MAX: Duration = Duration::from_secs(60);
 /// The pause before a repetition doubles between these two.
@@ -56,8 +68,11 @@ impl HttpAnswer {
     }
 
     fn is_failure(&self) -> bool {
-        let is_timeout = || xml::field(&self.body, "Code").as_deref() == Some("RequestTimeout");
-        matches!(self.status, 408 | 500 | 502 | 504) || (self.status == 400 && is_timeout())
+        let is_passing = |code: String| PASSING_CODES.contains(&code.as_str());
+        match self.status {
+            400 | 409 => xml::field(&self.body, "Code").is_some_and(is_passing),
+            status => matches!(status, 408 | 500 | 502 | 504),
+        }
     }
 }
 
@@ -130,7 +145,7 @@ fn repeat(agent: &Agent, uri: &Uri, request: &HttpRequest<'_>) -> Result<HttpAns
             Ok(answer) if !answer.is_failure() => true,
             _ => {
                 failures += 1;
-                failures >= FAILURES_MAX
+                failures >= FAILURES_MAX && begun.elapsed() >= FAILING_MAX
             }
         };
         if is_over {
@@ -154,6 +169,9 @@ fn exchange(
     let mut head = Request::builder().method(request.method).uri(uri);
     for (name, value) in request.headers {
         head = head.header(*name, *value);
+    }
+    if request.body.len() > UNANNOUNCED_BYTES_MAX {
+        head = head.header("expect", "100-continue");
     }
     let response = match request.method {
         "PUT" | "POST" => agent.run(head.body(request.body)?)?,

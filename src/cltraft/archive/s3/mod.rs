@@ -2,6 +2,7 @@
 
 mod connector;
 mod credentials;
+mod early_answers;
 mod http;
 mod no_proxy;
 mod settings;
@@ -13,9 +14,9 @@ use credentials::{CredentialCache, Credentials};
 use http::{CONCURRENCY, HttpAnswer, HttpClient, HttpRequest};
 use md5::{Digest, Md5};
 use rusty_s3::{Bucket, Method, UrlStyle, signing};
-use settings::{Profile, amazon_endpoint};
+use settings::{Profile, amazon_endpoint, variable};
 use std::sync::{Mutex, MutexGuard};
-use url::Url;
+use url::{Host, Url};
 
 /// How long a signature is valid. As for S3's signed headers, the clocks may differ by 15 minutes.
 const SIGNED_FOR_SECONDS: u64 = 15 * 60;
@@ -29,6 +30,10 @@ pub(super) struct S3Target {
     prefix: String,
     /// `None`: Amazon's, for the region.
     endpoint: Option<String>,
+    /// Whether the bucket's name is a part of the host's.
+    has_own_host: bool,
+    /// The headers with which a `PUT` asks for server-side encryption, sorted by name.
+    encryption: Vec<(&'static str, String)>,
     /// An answer may correct it.
     region: Mutex<String>,
     credentials: CredentialCache,
@@ -74,6 +79,24 @@ fn redirection(answer: &HttpAnswer, from: &Url) -> Option<Url> {
     from.join(location?).ok().filter(|to| to.scheme() == "https" || to.scheme() == from.scheme())
 }
 
+fn has_own_host(profile: &Profile, bucket: &str) -> Result<bool, String> {
+    match profile.setting(&["RAFTKV_S3_ADDRESSING_STYLE"], "s3.addressing_style").as_deref() {
+        Some("virtual") => Ok(true),
+        Some("path") => Ok(false),
+        // AWS's certificates cover no bucket whose name has a dot.
+        Some("auto") | None => Ok(profile.endpoint("s3").is_none() && !bucket.contains('.')),
+        Some(other) => Err(format!("the addressing style is {other}, not virtual, path or auto")),
+    }
+}
+
+fn encryption_headers() -> Vec<(&'static str, String)> {
+    let key = variable(&["RAFTKV_S3_SSE_KMS_KEY_ID"]);
+    let method = variable(&["RAFTKV_S3_SSE"]).or(key.as_ref().map(|_| "aws:kms".to_owned()));
+    let method = method.map(|it| ("x-amz-server-side-encryption", it));
+    let key = key.map(|it| ("x-amz-server-side-encryption-aws-kms-key-id", it));
+    method.into_iter().chain(key).collect()
+}
+
 impl S3Target {
     pub fn open(url: &str) -> Result<Self, String> {
         let place = url.strip_prefix("s3://").unwrap_or(url);
@@ -91,6 +114,8 @@ impl S3Target {
                 .flat_map(|it| [it, "/"])
                 .collect(),
             endpoint: profile.endpoint("s3"),
+            has_own_host: has_own_host(&profile, name)?,
+            encryption: encryption_headers(),
             region: Mutex::new(region.unwrap_or_else(|| DEFAULT_REGION.to_owned())),
             credentials: CredentialCache::default(),
             http: HttpClient::new(profile.setting(&["AWS_CA_BUNDLE"], "ca_bundle")),
@@ -102,14 +127,14 @@ impl S3Target {
     }
 
     fn url_of(&self, object: &str, region: &str) -> Result<Url, String> {
-        // AWS's certificates cover no bucket whose name has a dot.
-        let has_own_host = self.endpoint.is_none() && !self.name.contains('.');
-        let style = if has_own_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
         let endpoint = self.endpoint.clone().unwrap_or_else(|| amazon_endpoint("s3", region));
         let bad = |why: &dyn std::fmt::Display| {
             format!("cannot use {endpoint}: {why}; AWS_ENDPOINT_URL needs http:// or https://")
         };
-        let parsed = endpoint.parse().map_err(|why| bad(&why))?;
+        let parsed: Url = endpoint.parse().map_err(|why| bad(&why))?;
+        // No name can stand before an IP address.
+        let has_own_host = self.has_own_host && matches!(parsed.host(), Some(Host::Domain(_)));
+        let style = if has_own_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
         let bucket = Bucket::new(parsed, style, self.name.clone(), region.to_owned());
         Ok(bucket.map_err(|why| bad(&why))?.object_url(object))
     }
@@ -209,8 +234,9 @@ impl Target for S3Target {
     fn put(&self, name: &str, body: &[u8]) -> Result<(), PutError> {
         let (object, checksum) =
             (format!("{}{name}", self.prefix), base64::encode(&Md5::digest(body)));
-        let headers = &[("content-md5", checksum.as_str())];
-        let request = S3Request { headers, body, ..S3Request::new(Method::Put, &object) };
+        let mut headers = vec![("content-md5", checksum.as_str())];
+        headers.extend(self.encryption.iter().map(|(name, value)| (*name, value.as_str())));
+        let request = S3Request { headers: &headers, body, ..S3Request::new(Method::Put, &object) };
         // A quota is never "full": in a bucket with versions, a removal would free nothing.
         self.call(&request).map(drop).map_err(PutError::Other)
     }

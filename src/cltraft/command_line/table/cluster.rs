@@ -374,7 +374,9 @@ is 3. If the archiver stops, 'cltraft status' warns until it runs again, or unti
 
 S3 is configured as for AWS's tools: by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a
 profile in ~/.aws, or the role of a service account; by AWS_REGION, AWS_ENDPOINT_URL and
-AWS_CA_BUNDLE; and by HTTPS_PROXY.
+AWS_CA_BUNDLE; and by HTTPS_PROXY. RAFTKV_S3_SSE (AES256 or aws:kms) and
+RAFTKV_S3_SSE_KMS_KEY_ID ask for server-side encryption. RAFTKV_S3_ADDRESSING_STYLE
+(virtual or path) outranks the profile's addressing_style.
 ",
     examples: &["cltraft archive /archive", "cltraft archive s3://backups/raftkv --keep-for 48h"],
 };

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Bound;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
 const PAGE_KEYS: usize = 1000;
@@ -15,7 +16,7 @@ pub struct Request {
     pub method: String,
     /// As in the request's first line.
     pub target: String,
-    /// What follows the bucket `backups` in the path.
+    /// What follows the bucket `backups`, or its host `backups.store.test`.
     pub key: String,
     /// The query, and the headers with names in lower case.
     fields: BTreeMap<String, String>,
@@ -27,20 +28,19 @@ impl Request {
         self.fields.get(name).map_or("", String::as_str)
     }
 
-    fn read(stream: &mut impl BufRead) -> Option<Request> {
+    fn read_head(stream: &mut impl BufRead) -> Option<Request> {
         let lines = stream.lines().map_while(Result::ok);
         let lines: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
         let mut words = lines.first()?.split(' ').map(str::to_owned);
         let (method, target) = (words.next()?, words.next()?);
         let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-        let key = path.split_once("/backups/").unwrap_or_default().1.to_owned();
+        let key = path.split_once("/backups/").or(path.split_once("//backups.store.test/"));
+        let key = key.unwrap_or_default().1.to_owned();
         let headers = lines.iter().filter_map(|line| line.split_once(": "));
         let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned()));
         let fields: BTreeMap<_, _> =
             url::form_urlencoded::parse(query.as_bytes()).into_owned().chain(headers).collect();
-        let mut body = vec![0; fields.get("content-length").map_or(0, |it| it.parse().unwrap())];
-        stream.read_exact(&mut body).ok()?;
-        Some(Request { method, target, key, fields, body })
+        Some(Request { method, target, key, fields, body: Vec::new() })
     }
 }
 
@@ -60,6 +60,13 @@ impl Answer {
         Answer { status, ..Answer::of(format!("<Error><Code>{code}</Code></Error>")) }
     }
 
+    fn bytes(&self) -> Vec<u8> {
+        let Answer { status, headers, body } = self;
+        let head =
+            format!("HTTP/1.1 {status} -\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
+        [head.as_bytes(), body].concat()
+    }
+
     pub fn with(self, name: &str, value: &str) -> Self {
         Answer { headers: format!("{}{name}: {value}\r\n", self.headers), ..self }
     }
@@ -71,6 +78,8 @@ type Rule = Box<dyn Fn(&Request) -> Option<Answer> + Send + Sync>;
 pub struct Bucket {
     pub url: String,
     pub objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// A longer body is refused unread, and its connection is closed.
+    pub body_bytes_max: AtomicUsize,
     rule: Rule,
     /// With these, it is also a proxy whose tunnels end at itself.
     tls: Option<Arc<TlsCredentials>>,
@@ -83,7 +92,8 @@ impl Bucket {
     ) -> Arc<Bucket> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let bucket = Arc::new(Bucket { url, objects: Mutex::default(), rule: Box::new(rule), tls });
+        let (objects, body_bytes_max) = (Mutex::default(), usize::MAX.into());
+        let bucket = Arc::new(Bucket { url, objects, body_bytes_max, rule: Box::new(rule), tls });
         let served = Arc::downgrade(&bucket);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -104,7 +114,7 @@ impl Bucket {
     fn accept(&self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return self.serve(stream) };
-        let request = Request::read(&mut BufReader::new(&stream));
+        let request = Request::read_head(&mut BufReader::new(&stream));
         assert_eq!(request.map(|it| it.method).as_deref(), Some("CONNECT"));
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
         let mut stream = TlsStream::accept(stream, tls);
@@ -114,12 +124,18 @@ impl Bucket {
 
     fn serve(&self, stream: impl Read + Write) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
-        while let Some(request) = Request::read(&mut stream) {
-            let Answer { status, headers, body } =
-                (self.rule)(&request).unwrap_or_else(|| self.answer(request));
-            let head =
-                format!("HTTP/1.1 {status} -\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
-            stream.get_mut().write_all(&[head.as_bytes(), &body].concat())?;
+        while let Some(mut request) = Request::read_head(&mut stream) {
+            if request.field("expect") == "100-continue" {
+                stream.get_mut().write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
+            }
+            let length = request.field("content-length").parse().unwrap_or(0);
+            if length > self.body_bytes_max.load(SeqCst) {
+                return stream.get_mut().write_all(&Answer::error(400, "EntityTooLarge").bytes());
+            }
+            request.body.resize(length, 0);
+            stream.read_exact(&mut request.body)?;
+            let answer = (self.rule)(&request).unwrap_or_else(|| self.answer(request));
+            stream.get_mut().write_all(&answer.bytes())?;
         }
         Ok(())
     }

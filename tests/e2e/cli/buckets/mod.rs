@@ -90,6 +90,58 @@ fn a_proxy_tunnels_tls_and_is_left_out_where_the_environment_says_so() {
     }
 }
 
+#[test]
+fn a_bucket_with_its_own_host_that_demands_encryption_takes_an_archive() {
+    let bucket = Bucket::start(None, |request| {
+        let header = "x-amz-server-side-encryption";
+        let asked = [header, &format!("{header}-aws-kms-key-id")].map(|it| request.field(it));
+        let is_signed = request.field("X-Amz-SignedHeaders").contains(header);
+        let is_right = match &request.method[..] {
+            "PUT" => asked == ["aws:kms", "ours"] && is_signed,
+            _ => asked == ["", ""],
+        };
+        (!is_right || request.field("host") != "backups.store.test")
+            .then(|| Answer::error(403, "AccessDenied"))
+    });
+    let directory = Certificates::new();
+    let config = directory.file("config");
+    fs::write(&config, "[default]\ns3 =\n  addressing_style = virtual\n").unwrap();
+    // As a proxy, the bucket gets the requests for that name, which is never resolved.
+    let variables = [
+        ("AWS_ENDPOINT_URL", "http://store.test"),
+        ("HTTP_PROXY", &bucket.url),
+        ("AWS_CONFIG_FILE", config.to_str().unwrap()),
+        ("RAFTKV_S3_SSE_KMS_KEY_ID", "ours"),
+    ];
+    assert_works(&bucket.archive(&[&KEYS[..], &variables].concat()), || ());
+}
+
+#[test]
+fn the_archiver_says_why_a_store_has_broken_off_an_upload() {
+    let (cluster, _) = single_node(&[]);
+    let (mut client, mut rng) = (cluster.client(), fastrand::Rng::with_seed(1));
+    for key in 0..7 {
+        let mut value = vec![0; 1 << 20];
+        rng.fill(&mut value);
+        client.put(&[key], &value).unwrap();
+    }
+    let certificates = Certificates::new();
+    let ca = certificates.file("ca.pem");
+    let endpoint = format!("https://127.0.0.1:{}", free_ports(1)[0]);
+    for tls in [None, Some(certificates.of(Some("raft-0")))] {
+        let has_tls = tls.is_some();
+        let bucket = Bucket::start(tls, |_| None);
+        bucket.body_bytes_max.store(1 << 20, SeqCst);
+        let mut variables = KEYS.to_vec();
+        if has_tls {
+            variables.extend([("AWS_ENDPOINT_URL", &endpoint[..]), ("HTTPS_PROXY", &bucket.url)]);
+            variables.push(("AWS_CA_BUNDLE", ca.to_str().unwrap()));
+        }
+        let said = bucket.archive(&variables).first_complaint(&cluster);
+        assert!(said.contains("status 400 EntityTooLarge"), "{said}");
+    }
+}
+
 /// Its number is that of the one key and the one token that are valid.
 #[derive(Clone, Default)]
 struct Generation(Arc<AtomicUsize>);
@@ -126,7 +178,8 @@ fn keys_in_a_profile_are_read_again_when_they_are_rotated() {
 
     let (cluster, _) = single_node(&[]);
     let json = r#"{"AccessKeyId": "key2", "SecretAccessKey": "s", "SessionToken": "session"}"#;
-    let config = format!("[profile helper]\ncredential_process = echo '{json}'\n");
+    let config =
+        format!("[profile helper]\nsso_account_id = 1\ncredential_process = echo '{json}'\n");
     fs::write(directory.file(".aws/config"), config).unwrap();
     bucket.archive(&[home, ("AWS_PROFILE", "helper")]).succeeds(&cluster, "check", &[]);
     for (profile, why) in [("default", "S3 needs AWS_ACCESS_KEY_ID"), ("other", "no profile other")]
@@ -140,8 +193,15 @@ fn keys_in_a_profile_are_read_again_when_they_are_rotated() {
 #[test]
 fn the_role_of_a_service_account_is_assumed_again_with_its_newest_token() {
     let (directory, generation) = (Certificates::new(), Generation::default());
-    let valid = generation.clone();
+    let (valid, posts) = (generation.clone(), AtomicUsize::new(0));
     let bucket = Bucket::start(None, move |request| {
+        if request.method == "POST" {
+            match posts.fetch_add(1, SeqCst) {
+                0 => return Some(Answer::error(400, "IDPCommunicationError")),
+                1..5 => return Some(Answer::error(502, "BadGateway")),
+                _ => {}
+            }
+        }
         let (key, token) = (valid.name("key"), valid.name("token"));
         let end = utc(SystemTime::now() + Duration::from_secs(3600));
         let form = String::from_utf8_lossy(&request.body);
