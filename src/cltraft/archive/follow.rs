@@ -4,7 +4,7 @@
 //! has the next entry, the log goes on at the present, and a new snapshot makes that part usable.
 
 use super::catalog::{Catalog, bytes_of};
-use super::format::{LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
+use super::format::{Format, LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
 use super::keeper::Keeper;
 use super::lineage;
 use super::run::ClientSource;
@@ -190,10 +190,20 @@ impl<'a> Archiver<'a> {
         catalog.list_newest(&*keeper.target)?;
         let reach = catalog.newest_state().map(|it| catalog.reach_from(it.index));
         let newest = match reach.and_then(|index| catalog.log_with(index)) {
-            Some(log) => log.decode(&keeper.target.get(&log.to_string())?).map_err(|why| {
-                format!("{why}; remove it, and the archiver fetches its entries again")
-            })?,
-            None => Vec::new(),
+            Some(log) => {
+                let object = keeper.target.get(&log.to_string())?;
+                keeper.set_format(Format::of(&object));
+                log.decode(&object).map_err(|why| {
+                    format!("{why}; remove it, and the archiver fetches its entries again")
+                })?
+            }
+            None => {
+                if let Some(state) = catalog.newest_state() {
+                    let first = catalog.parts_of(state)[0].name;
+                    keeper.set_format(Format::of(&keeper.target.get(&first.to_string())?));
+                }
+                Vec::new()
+            }
         };
         let (next, now) = (reach.map_or(0, |index| index + 1), Instant::now());
         let newest = newest.into_iter().find(|entry| entry.index + 1 == next);
@@ -408,7 +418,7 @@ impl<'a> Archiver<'a> {
         let Unstored { first, next, ref bytes, .. } = self.unstored;
         let Some(cluster) = self.cluster.filter(|_| first < next) else { return Ok(()) };
         let name = LogName { first, last: next - 1, time_ms: self.time_ms, cluster };
-        let object = name.encode(bytes);
+        let object = name.encode(bytes, self.keeper.format());
         self.keeper.put(&name.to_string(), &object)?;
         if let Some(base) = &mut self.base {
             base.log_size.plain_bytes += bytes.len() as u64;
@@ -486,7 +496,7 @@ impl<'a> Archiver<'a> {
             None => {
                 self.keeper.drop_unfinished()?;
                 let mut put = |name: &str, object: &[u8]| Ok(self.keeper.put(name, object)?);
-                copy_state(&mut self.client, cluster, &mut put)?
+                copy_state(&mut self.client, cluster, &self.keeper, &mut put)?
             }
         };
         let index = self.copied.insert(copied).last.state.index;
@@ -547,7 +557,8 @@ impl<'a> Archiver<'a> {
                 parts.push(Stored { name: name.to_owned(), bytes: object.len() as u64 });
                 Ok(keeper.put(name, object)?)
             };
-            copy_state(&mut Client::new(config), cluster, &mut put).map(Some).inspect_err(|_| {
+            let copied = copy_state(&mut Client::new(config), cluster, &keeper, &mut put);
+            copied.map(Some).inspect_err(|_| {
                 // The log needs the space. If this fails too, a later pruning removes the parts.
                 let _ = keeper.drop_parts(&parts);
             })

@@ -5,7 +5,7 @@
 //! recovered cluster knows the ids of its survivor and of the lost members.
 
 use super::catalog::Catalog;
-use super::format::LinkName;
+use super::format::{LinkName, PartName};
 use super::holdings::{Depth, Holdings};
 use super::keeper::Keeper;
 use super::read_ahead::ReadAhead;
@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::cltraft::backup::file::BackupReader;
 use crate::kv::members_of_snapshot;
 use crate::raft::Membership;
+use std::io::Read;
 use std::sync::Arc;
 
 /// Reads a snapshot up to its members. `next` gets the number of bytes so far, and returns more.
@@ -32,14 +33,22 @@ fn read_members(
     }
 }
 
+/// `backup` need not go on after the members. `part` names it in errors.
+pub(super) fn members_of_backup(
+    backup: &mut dyn Read,
+    part: PartName,
+) -> Result<Membership, String> {
+    let bad = |bad| format!("the snapshot that ends in {part} {bad}");
+    let mut reader = BackupReader::begin(backup).map_err(bad)?;
+    read_members(|_| Ok(reader.next_piece().map_err(bad)?.unwrap_or_default()))
+}
+
 fn archived_members(keeper: &Keeper, catalogs: &[Catalog]) -> Result<Option<Membership>, String> {
     let mut states = catalogs.iter().filter_map(|it| Some((it, it.states().next_back()?)));
     let Some((catalog, last)) = states.next_back() else { return Ok(None) };
-    let bad = |bad| format!("the snapshot that ends in {last} {bad}");
     let mut objects = ReadAhead::new(Arc::clone(&keeper.target));
     let mut parts = PartReader::new(&mut objects, catalog, last);
-    let mut reader = BackupReader::begin(&mut parts).map_err(bad)?;
-    read_members(|_| Ok(reader.next_piece().map_err(bad)?.unwrap_or_default())).map(Some)
+    members_of_backup(&mut parts, last).map(Some)
 }
 
 /// Lets the client's cluster continue the archive if it was recovered from the archive's cluster.
