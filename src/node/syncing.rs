@@ -80,7 +80,7 @@ impl SyncPolicy {
             }
             SyncPolicy::AlwaysAtOlderLevel => {
                 "every write is synced before it is acknowledged, because appendfsync needs feature \
-                 level 11"
+                 level 11 (cltraft member level 11)"
             }
             SyncPolicy::AlwaysOnFullDisk => {
                 "every write is synced before it is acknowledged, because the disk is nearly full"

@@ -132,3 +132,14 @@ fn an_acl_rule_may_name_every_command_of_redis() {
 fn its_limit_of_words_is_that_of_the_code() {
     assert!(DOCUMENT.contains(&format!("up to {ARGUMENTS_MAX} words")));
 }
+
+#[test]
+fn the_notes_of_the_charts_name_the_command_for_the_newest_level() {
+    let command = format!("cltraft member level {}\n", raftkv::kv::NEWEST_LEVEL);
+    for notes in [
+        include_str!("../../kubernetes/chart/templates/NOTES.txt"),
+        include_str!("../../kubernetes/redis-chart/templates/_notes.tpl"),
+    ] {
+        assert!(notes.contains(&command), "{notes}");
+    }
+}

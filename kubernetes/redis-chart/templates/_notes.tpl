@@ -7,6 +7,10 @@ Each of its nodes takes writes, holds all data, and has a memory limit of {{ $ra
 {{- with (include "raftkvRedis.master" . | fromYaml).disableCommands }}
 These commands are disabled: {{ join ", " . }}.
 {{- end }}
+{{- if .Release.IsUpgrade }}
+
+A new release keeps the old feature level. Once you no longer want to roll back, raise it: cltraft member level 11
+{{- end }}
 {{- with include "raftkvRedis.withoutEffect" . }}
 
 These values have no effect on the nodes: {{ . }}.

@@ -87,7 +87,8 @@ pub(crate) fn abort(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliErr
             if !is_about_access(&why) && !Cause::ReadOnly.is_quoted_in(&why) =>
         {
             return Err(nothing_done(format!(
-                "--abort needs feature level 10: run the restore again, or remove all keys ({why})"
+                "--abort needs feature level 10 (cltraft member level 10): run the restore again, or \
+                 remove all keys ({why})"
             )));
         }
         Err(error) => return Err(error.into()),

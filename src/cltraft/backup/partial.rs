@@ -33,7 +33,9 @@ pub(super) fn restore(
     check_support(client, "this restores a part of a backup")?;
     let capacity = Capacity::of(client)?.with_eviction();
     if keeps && capacity.feature_level().is_some_and(|it| it < LEVEL_9) {
-        return Err(nothing_done("--keep-existing needs feature level 9".to_owned()));
+        return Err(nothing_done(
+            "--keep-existing needs feature level 9 (cltraft member level 9)".into(),
+        ));
     }
     let mut merge = Merge::new(&capacity, keeps);
     merge.survey(client, &capacity, &mut backup)?;

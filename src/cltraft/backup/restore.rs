@@ -220,7 +220,7 @@ fn begin(
             check_leases(client, &backup.leases)?;
             complain(&format!(
                 "the keys get new revisions and versions, and fencing tokens may go back. Keeping them \
-                 needs feature level 6, and {why}"
+                 needs feature level 6 (cltraft member level 6), and {why}"
             ));
         }
         Err(error) => return Err(error.into()),

@@ -192,7 +192,10 @@ fn members_that_hold_the_feature_level_back_are_a_note() {
     set(&mut leader, "feature_level_held_back_by", "raft-1 raft-2");
     let reports = [leader, node(1, "follower", 0), node(2, "follower", 0)];
     assert_eq!(warnings(&reports), Vec::<String>::new());
-    let note = "the feature level cannot rise above 2, because of older versions: raft-1, raft-2";
+    let note = format!(
+        "the feature level cannot rise above 2, because of older versions: raft-1, raft-2; upgrade \
+         them, and then run: cltraft member level {NEWEST_LEVEL}"
+    );
     assert_eq!(notes(&reports), [note]);
 }
 

@@ -90,7 +90,8 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
     replayed.check_writable().map_err(nothing_done)?;
     if replayed.machine.membership().level < LEVEL_10 {
         return Err(nothing_done(
-            "an undo needs feature level 10; `cltraft restore` does not".to_owned(),
+            "an undo needs feature level 10 (cltraft member level 10); a restore does not"
+                .to_owned(),
         ));
     }
     complain(&format!("the plan for {}:\n{}", in_words(entries), report.table().trim_end()));

@@ -1,6 +1,6 @@
 //! Commands in a cluster below the newest feature level: those with two forms, and those of level 8.
 
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits};
 use crate::support::resp::Resp;
 
 fn await_level(cluster: &Cluster, level: u16) {
@@ -120,4 +120,15 @@ fn a_command_of_level_8_needs_the_agreement_and_then_only_a_majority() {
         assert_eq!(last_of(&mut Resp::connect(&cluster, *node), lines), *reply, "{lines}");
         admin.expect(&[("HTTL h FIELDS 1 f", "[:-1]")]);
     }
+}
+
+#[test]
+fn the_status_names_the_command_that_raises_the_level() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let advice = format!("run: cltraft member level {}", raftkv::kv::NEWEST_LEVEL);
+    let advises = || cltraft_exits(&cluster, &["status"], 0).contains(&advice);
+    assert!(!advises());
+    Resp::connect(&cluster, 0).expect(&[("RAFT LEVEL 10", "+OK")]);
+    await_condition("the status has the advice", advises);
 }
