@@ -59,6 +59,7 @@ CASES = {
         MSET [k{n} x{member}]; MSETNX [new{n} {member}]; MSETEX {listed} [k{n} x{member}] EX 9000
         DELIFEQ k{n} {member}; DELEX k{n} IFEQ {member}; DEL [k{n}]; UNLINK [k{n}]
         INCR new{n}; DECR new{n}; INCRBY new{n} 7; DECRBY new{n} 7; INCRBYFLOAT new{n} 0.5
+        INCREX new{n} BYINT 7 EX 9000
         EXPIRE k{n} 9000; PEXPIRE k{n} 0; EXPIREAT k{n} 1; PEXPIREAT k{n} 9000000000000
         RENAME k{n} r{n}; RENAMENX k{n} r{n}; MOVE k{n} 2; 2x SWAPDB 0 2; 2x FLUSHDB; 2x FLUSHALL
     """,
@@ -113,6 +114,7 @@ CASES = {
     """,
     "delivered stream": """
         2x XGROUP DESTROY key g{step}; 2x XGROUP DELCONSUMER key g{step} c; XACK key g0 [{n}-1]
+        XNACK key g0 FAIL IDS {listed} [{n}-1]
         XCLAIM key g0 other 0 [{n}-1]; XAUTOCLAIM key g0 other 0 {n} COUNT {count} JUSTID
         XDELEX key DELREF IDS {listed} [{n}-1]; XACKDEL key g0 DELREF IDS {listed} [{n}-1]
         XTRIM key MINID {end} DELREF

@@ -440,6 +440,9 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Time) => TextCommand::Time,
         Action::Local(Local::Config(query)) => TextCommand::Config(query),
         Action::Local(Local::Commands(query)) => TextCommand::Commands(query),
+        Action::Local(Local::KeyFlags(_)) => {
+            TextCommand::Error("ERR unknown subcommand 'GETKEYSANDFLAGS'. Try COMMAND HELP.".into())
+        }
         Action::Local(Local::Why) => TextCommand::Why,
         Action::Local(Local::Raft(query)) => TextCommand::Raft(query),
         Action::Local(Local::Changes { prefix, from }) => TextCommand::Changes { prefix, from },

@@ -287,6 +287,7 @@ impl Commands<'_, '_> {
                 put_synced(&mut reply, self.host.syncs_commits(), self.host.sure_replicas())
             }
             Local::Subcommands(name) => redis::put_subcommands(&mut reply, name),
+            Local::KeyFlags(keys) => redis::put_flagged_keys(&mut reply, version, &keys),
             Local::Acl(AclQuery::Help) => put_lines(&mut reply, ACL_HELP),
             Local::Client(redis::ClientCommand::Help) => put_lines(&mut reply, redis::CLIENT_HELP),
             Local::Commands(query) => {

@@ -12,6 +12,7 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/COMMANDS.md");
 const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/upgrades.md");
 const DOCUMENT: &str = include_str!("../../COMMANDS.md");
 const REDIS_COMMANDS: &str = include_str!("redis_commands.txt");
+const VALKEY_COMMANDS: &str = include_str!("valkey_commands.txt");
 /// Every command is in one of them.
 const CATEGORIES: [&str; 2] = ["fast", "slow"];
 /// ACL categories. Other commands, and those with subcommands, keep rows that say what they do here.
@@ -71,12 +72,12 @@ fn tables() -> Tables {
     tables
 }
 
-/// The commands of Redis that the table lacks, and the missing subcommands of those that it has.
-fn missing_commands() -> String {
+/// The commands of a list that the table lacks, and the missing subcommands of those that it has.
+fn missing_commands(header: &str, list: &str) -> String {
     let ours: BTreeSet<String> = CATEGORIES.into_iter().flat_map(names_in).collect();
     let mut lacking: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut absent = Vec::new();
-    for name in REDIS_COMMANDS.lines().filter(|it| !it.starts_with('#') && !ours.contains(*it)) {
+    for name in list.lines().filter(|it| !it.starts_with('#') && !ours.contains(*it)) {
         match name.split_once('|') {
             None => absent.push(name),
             Some((command, word)) if ours.contains(command) => {
@@ -85,7 +86,8 @@ fn missing_commands() -> String {
             Some(_) => {}
         }
     }
-    let mut table = format!("| missing | names |\n|---|---|\n| commands | {} |\n", listed(&absent));
+    let mut table =
+        format!("| {header} | names |\n|---|---|\n| commands | {} |\n", listed(&absent));
     for (command, words) in lacking {
         table += &format!("| subcommands of {} | {} |\n", listed(&[command]), listed(&words));
     }
@@ -96,7 +98,9 @@ fn missing_commands() -> String {
 #[test]
 fn the_page_has_the_tables_of_the_code() {
     let Tables { same, different, levels } = tables();
-    check_tables(PAGE, &[same, different, missing_commands()]);
+    let of_redis = missing_commands("missing", REDIS_COMMANDS);
+    let of_valkey = missing_commands("also missing of Valkey 9.1", VALKEY_COMMANDS);
+    check_tables(PAGE, &[same, different, of_redis, of_valkey]);
     check_tables(UPGRADES, &[levels]);
 }
 
@@ -121,7 +125,9 @@ fn check_tables(path: &str, tables: &[String]) {
 
 #[test]
 fn an_acl_rule_may_name_every_command_of_redis() {
-    for name in REDIS_COMMANDS.lines().filter(|it| !it.starts_with('#')) {
+    for name in
+        REDIS_COMMANDS.lines().chain(VALKEY_COMMANDS.lines()).filter(|it| !it.starts_with('#'))
+    {
         let rule = format!("-{name}");
         let parsed = parse(&[b"ACL", b"SETUSER", b"me", rule.as_bytes()], &Limits::default());
         assert!(matches!(parsed, TextCommand::Ask { .. }), "{name}: {parsed:?}");

@@ -9,7 +9,7 @@
 //! | 4, name of the group, name of the consumer, id 16 | |
 //! | 5, id 16 | the fields and values of the entry, as an array of RESP |
 //!
-//! A pending entry that Redis's `XNACK` has given back has no element of kind 4, and an empty consumer.
+//! A pending entry that `XNACK` has given back has no element of kind 4, and an empty consumer.
 //!
 //! The first element always exists, so a stream without entries stays, as in Redis.
 

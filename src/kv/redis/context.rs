@@ -538,7 +538,10 @@ impl Context {
 
     #[inline(never)]
     pub fn double(&self, number: f64) -> Replied {
-        let text = format_double(number);
+        self.double_in_words(&format_double(number))
+    }
+
+    pub fn double_in_words(&self, text: &str) -> Replied {
         match self.version {
             Version::Resp2 => self.bulk(text.as_bytes()),
             Version::Resp3 => self.raw(&[b",", text.as_bytes(), resp::CRLF].concat()),

@@ -4,12 +4,12 @@
 /// Commands of Redis and Valkey, with any subcommand.
 const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems \
     arlen armget armset arnext arop arring arscan arseek arset cluster clusterscan commandlog \
-    debug failover hotkeys increx migrate module pfdebug pfselftest \
+    debug failover hotkeys migrate module pfdebug pfselftest \
     psync restore-asking sentinel trimslots vadd vcard vdim vemb \
-    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord";
 
-const SUBCOMMANDS: &str = "acl|load acl|save client|capa client|import-source \
-    command|getkeysandflags config|rewrite latency|graph latency|histogram memory|doctor \
+const SUBCOMMANDS: &str = "acl|load acl|save client|import-source \
+    config|rewrite latency|graph latency|histogram memory|doctor \
     memory|purge object|idletime object|refcount script|debug \
     script|show";
 

@@ -67,6 +67,8 @@ pub(crate) enum Local {
     },
     /// The usage of the subcommands of this command.
     Subcommands(&'static str),
+    /// `COMMAND GETKEYSANDFLAGS`
+    KeyFlags(super::key_flags::KeyFlags),
     Select(Db),
     Quit,
     Reset,

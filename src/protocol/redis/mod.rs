@@ -18,6 +18,7 @@ mod commands;
 mod disabled;
 mod edits;
 mod help;
+mod key_flags;
 pub(crate) mod known_settings;
 mod lcs;
 mod logged;

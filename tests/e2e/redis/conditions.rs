@@ -94,3 +94,59 @@ fn only_the_new_options_of_older_commands_need_level_8() {
         assert!(reply.contains("needs feature level 8"), "{line}: {reply}");
     }
 }
+
+#[test]
+fn a_counter_stays_within_its_bounds_and_gets_its_expiry_time_once() {
+    let (_cluster, mut client) = started();
+    client.expect(&[
+        ("INCREX n UBOUND 0 EX 10", "[:0 :0]"),
+        ("EXISTS n", ":0"),
+        ("INCREX n PXAT 9000000000000 ENX", "[:1 :1]"),
+        ("INCREX n BYINT 5 UBOUND 3", "[:1 :0]"),
+        ("INCREX n BYINT 5 UBOUND 3 SATURATE PXAT 1 ENX", "[:3 :2]"),
+        ("PEXPIRETIME n", ":9000000000000"),
+        ("INCREX n BYFLOAT -0.1 PERSIST", "[2.9 -0.1]"),
+        ("TTL n", ":-1"),
+        ("INCREX n", "-ERR value is not an integer or out of range"),
+        ("INCREX n BYFLOAT -9 LBOUND 0.5 SATURATE PXAT 1", "[0.5 -2.4]"),
+        ("EXISTS n", ":0"),
+        ("SET n 9223372036854775807", "+OK"),
+        ("INCREX n", "[:9223372036854775807 :0]"),
+        ("INCREX n UBOUND -5 SATURATE", "-ERR applied increment would overflow"),
+        ("INCREX n ENX", "-ERR ENX flag requires an expiration"),
+        ("INCREX n LBOUND 2 UBOUND 1", "-ERR LBOUND can't be greater than UBOUND"),
+        ("COMMAND GETKEYSANDFLAGS INCREX n", "[[n [+RW +access +update]]]"),
+        (
+            "COMMAND GETKEYSANDFLAGS LMOVE a b LEFT LEFT",
+            "[[a [+RW +access +delete]] [b [+RW +insert]]]",
+        ),
+    ]);
+}
+
+#[test]
+fn an_entry_that_is_given_back_can_be_claimed_at_once() {
+    let (_cluster, mut client) = started();
+    for id in 1..=4 {
+        client.expect(&[(&format!("XADD x {id} f v"), &format!("{id}-0"))]);
+    }
+    client.expect(&[("XGROUP CREATE x g 0", "+OK")]);
+    assert!(client.ask("XREADGROUP GROUP g ann COUNT 3 STREAMS x >").contains("3-0"));
+    client.expect(&[
+        ("XNACK x g SILENT IDS 1 1", ":1"),
+        ("XNACK x g FAIL IDS 2 2 4", ":1"),
+        ("XNACK x g FATAL IDS 1 3", ":1"),
+        ("XNACK x g FAIL IDS 2 4 5 FORCE RETRYCOUNT 7", ":1"),
+        ("XNACK x g FAIL IDS 2 1 x", "-ERR Invalid stream ID specified as stream command argument"),
+        (
+            "XPENDING x g - + 9",
+            "[[1-0  :-1 :0] [2-0  :-1 :1] [3-0  :-1 :9223372036854775807] [4-0  :-1 :7]]",
+        ),
+        ("XREADGROUP GROUP g ann STREAMS x 0", "[[x []]]"),
+        ("XCLAIM x g bob 3600000 3", "[[3-0 [f v]]]"),
+    ]);
+    assert!(client.ask("XPENDING x g - + 9 bob").ends_with(" :9223372036854775807]]"));
+    client.expect(&[("RAFT LEVEL 10", "+OK")]);
+    for line in ["XNACK x g FAIL IDS 1 3", "INCREX n"] {
+        assert!(client.ask(line).contains("cltraft member level 11"), "{line}");
+    }
+}

@@ -55,7 +55,8 @@ fn a_rule_may_name_a_first_argument_and_unknown_subcommands_are_no_denials() {
     client.expect(&[
         ("ACL SETUSER app on nopass skip-sanitize-payload +@all -select +select|1", "+OK"),
         ("AUTH app any", "+OK"),
-        ("CLIENT CAPA redirect", "-ERR unknown subcommand 'CAPA'. Try CLIENT HELP."),
+        ("CLIENT NEWER on", "-ERR unknown subcommand 'NEWER'. Try CLIENT HELP."),
+        ("CLIENT CAPA redirect", "+OK"),
         ("ACL LOG", "[]"),
         ("SELECT 1", "+OK"),
         ("SELECT 10", "-NOPERM User app has no permissions to run the 'select' command"),

@@ -12,6 +12,13 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .doc("XACK key group id [id ...]", "acknowledge entries: how many were pending"),
+    command("xnack", at_least(6), "write fast @write @stream @fast", &[key(0, Write)], run!(xnack))
+        .writes(LEVEL_11, Growth::Bookkeeping, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
+        .doc("XNACK key group SILENT|FAIL|FATAL IDS n id [id ...] [RETRYCOUNT n] [FORCE]",
+            "give pending entries back, for any consumer to claim: how many")
+        .differs("`XREADGROUP` with `CLAIM` takes them in the order of their ids. One that waits \
+            finds them within a second."),
     command("xpending", at_least(2), "readonly @read @stream @slow", &[key(0, Read)], run!(xpending))
         .reads(LEVEL_7)
         .returns(extent::pending)
@@ -59,6 +66,57 @@ pub async fn xack(cx: &Context, mut args: Args<'_>) -> Done {
         cx.step(4 * group.len()).await;
     }
     Ok(cx.count(acknowledged))
+}
+
+/// The number of deliveries that `XNACK` with `FATAL` gives to an entry.
+const DELIVERIES_MAX: u64 = i64::MAX as u64;
+
+/// Below level 11, the number could pass its limit, and then showed as a negative one.
+pub fn add_delivery(cx: &Context, deliveries: u64) -> u64 {
+    let deliveries = deliveries.saturating_add(1);
+    if cx.agreed_level >= LEVEL_11 { deliveries.min(DELIVERIES_MAX) } else { deliveries }
+}
+
+async fn xnack(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, group, mode] = args.take()?;
+    let mut stream = cx.edit_groups(key).await?;
+    group_of(&stream, key, group)?;
+    let recount: fn(u64) -> u64 = match &*Keyword::new(mode) {
+        b"silent" => |deliveries| deliveries.saturating_sub(1),
+        b"fail" => |deliveries| deliveries,
+        b"fatal" => |_| DELIVERIES_MAX,
+        _ => return Err("ERR mode must be SILENT, FAIL, or FATAL".to_owned()),
+    };
+    let (mut ids, mut deliveries, mut is_forced) = (None, None, false);
+    while let Some(word) = args.optional() {
+        match &*Keyword::new(word) {
+            b"force" => is_forced = true,
+            b"ids" if !args.is_empty() => {
+                let count = args.value()?;
+                let count = integer_at_least(count, 1, "ERR numids must be a positive integer")?;
+                ids = Some(args.several(count).ok_or("ERR number of IDs doesn't match numids")?);
+            }
+            b"retrycount" if !args.is_empty() => {
+                let count = u64::try_from(args.integer()?);
+                deliveries = Some(count.map_err(|_| "ERR Invalid RETRYCOUNT value, must be >= 0")?);
+            }
+            _ => {
+                let word = start_of(word, SHOWN_BYTES_MAX);
+                return Err(format!("ERR Unrecognized XNACK option '{word}'"));
+            }
+        }
+    }
+    let mut returned = 0;
+    for id in strict_ids(ids.ok_or("ERR syntax error, expected IDS keyword")?)? {
+        let before = stream.pending(group, id).map(|pending| pending.deliveries);
+        if before.is_some() || is_forced && stream.has_entry(id) {
+            stream.remove_pending(group, id);
+            stream.set_unowned(group, id, deliveries.unwrap_or(recount(before.unwrap_or(0))));
+            returned += 1;
+        }
+        stream.step(4 * group.len()).await;
+    }
+    Ok(cx.count(returned))
 }
 
 async fn put_summary(cx: &Context, stream: &Collection, group: &[u8]) -> Replied {
@@ -162,8 +220,8 @@ impl<'a> Claim<'a> {
             None if self.is_forced => 1,
             _ => return false,
         };
-        let deliveries =
-            self.deliveries.unwrap_or(before.saturating_add((!self.is_just_id).into()));
+        let counted = if self.is_just_id { before } else { add_delivery(cx, before) };
+        let deliveries = self.deliveries.unwrap_or(counted);
         cx.build(2 * (group.len() + consumer.len()));
         stream.set_pending(group, id, Pending { delivered_ms, deliveries, consumer });
         stream.set_consumer(group, consumer, Consumer { seen_ms: cx.now_ms, active_ms: cx.now_ms });

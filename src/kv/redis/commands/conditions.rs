@@ -72,17 +72,25 @@ fn expires_at(
     options: &SetOptions<'_>,
     command: &str,
 ) -> Result<Option<u64>, String> {
-    let (form, number) = match options.lifetime {
-        None | Some(Lifetime::Keep) => return Ok(None),
-        Some(Lifetime::Lease(_)) => return Err(syntax_error()),
-        Some(Lifetime::Time(form, number)) => (form, number),
-    };
-    let is_positive = integer(number)? > 0;
-    let at_ms = form.of_word(number, cx.now_ms).filter(|at| is_positive && *at <= i64::MAX as u64);
-    at_ms.map(Some).ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
+    match options.lifetime {
+        None | Some(Lifetime::Keep) => Ok(None),
+        Some(Lifetime::Lease(_)) => Err(syntax_error()),
+        Some(Lifetime::Time(form, number)) => expiry_time(cx, form, number, command).map(Some),
+    }
 }
 
-fn delete(cx: &Context, key: &[u8]) {
+pub fn expiry_time(
+    cx: &Context,
+    form: TimeForm,
+    number: &[u8],
+    command: &str,
+) -> Result<u64, String> {
+    let is_positive = integer(number)? > 0;
+    let at_ms = form.of_word(number, cx.now_ms).filter(|at| is_positive && *at <= i64::MAX as u64);
+    at_ms.ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
+}
+
+pub fn delete(cx: &Context, key: &[u8]) {
     cx.change_in(cx.db, key, Change::Delete);
     cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "del"));
 }

@@ -8,6 +8,7 @@ mod algebra;
 mod bitmaps;
 mod claims;
 mod conditions;
+mod counters;
 mod dump;
 mod geo;
 mod groups;
@@ -55,13 +56,14 @@ mod prelude {
     pub(super) use crate::kv::redis::signature::{at_least, exactly};
     pub(super) use crate::kv::redis::{Invocation, extent, waiting};
     pub(super) use crate::kv::store::{Data, Stored};
-    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_10};
+    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_10, LEVEL_11};
 }
 
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.
 pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("string", strings::ROWS),
     ("string", conditions::ROWS),
+    ("string", counters::ROWS),
     ("string", substrings::ROWS),
     ("bitmap", bitmaps::ROWS),
     ("hyperloglog", hyperloglog::ROWS),

@@ -1,5 +1,6 @@
 //! Commands that return the entries of streams.
 
+use super::claims::add_delivery;
 use super::groups::{check_names, entries_up_to, first_entry, has_deletions_from, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
@@ -268,7 +269,7 @@ async fn claim(
 ) {
     let before = stream.pending(group, id);
     put_claimed(cx, id, &stream.entry(id).unwrap_or_default(), before).await;
-    let deliveries = before.map_or(0, |it| it.deliveries).saturating_add(1);
+    let deliveries = add_delivery(cx, before.map_or(0, |it| it.deliveries));
     cx.build(2 * (group.len() + consumer.len()));
     stream.set_pending(group, id, Pending { delivered_ms: cx.now_ms, deliveries, consumer });
     cx.step(4 * (group.len() + consumer.len())).await;
@@ -423,7 +424,7 @@ async fn redeliver(
     {
         put_entry(cx, id, stream.entry(id).as_deref()).await;
         if let Some(Pending { deliveries, .. }) = stream.entry(id).and(stream.pending(group, id)) {
-            let deliveries = deliveries.saturating_add(1);
+            let deliveries = add_delivery(cx, deliveries);
             stream.set_pending(
                 group,
                 id,

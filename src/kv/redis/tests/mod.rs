@@ -54,6 +54,8 @@ const TEMPLATES: &str = "\
     geoadd Z ... 1.5 2.5 M; geoadd Z ch N 3 M; geopos Z M M; geohash Z M; geodist Z M M km; \
     geosearch Z fromlonlat 1 2 bybox N N km count N withdist; georadius Z 1 2 N km desc storedist Z; \
     geosearchstore Z Z frommember M byradius N mi count N any; georadiusbymember_ro Z M N km; \
+    increx M byint N ubound 99 saturate px N enx; increx K byfloat 0.5; \
+    xnack X g silent ids 2 I I force; \
     dump K; swapdb 0 2; SET K M; SET M M; SET M M; DEL K; PEXPIRE K N; FLUSHDB";
 
 const KEYS: [&str; 7] = ["l", "l2", "h", "s", "s2", "z", "x"];

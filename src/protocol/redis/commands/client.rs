@@ -26,6 +26,8 @@ const ROWS: &[Row] = &[
 const CLIENT: &[Row] = &[
     command("client|caching", exactly(1), NoScript, "@slow @connection", &[], caching)
         .doc("CLIENT CACHING YES|NO", "whether the keys of the next command are tracked"),
+    command("client|capa", at_least(1), NoScript, "@slow @connection", &[], |_| local(Local::Ok))
+        .doc("CLIENT CAPA capability [capability ...]", "accepted: every node takes every command"),
     command("client|getname", exactly(0), NoScript, "@slow @connection", &[],
         |_| client(ClientCommand::GetName))
         .doc("CLIENT GETNAME", "the name of this connection"),
@@ -350,6 +352,8 @@ pub const CLIENT_HELP: &[&str] = &[
     "    Close the connections for which all of this holds.",
     "LIST [TYPE NORMAL|PUBSUB] [ID <id> ...]",
     "    The connections of Redis clients to this node, or to all at the standalone port.",
+    "CAPA <capability> [<capability> ...]",
+    "    Accepted, without effect.",
     "NO-EVICT ON|OFF, NO-TOUCH ON|OFF",
     "    Accepted, without effect: no client is evicted, and reads do not count for eviction.",
     "PAUSE <milliseconds> [WRITE|ALL], UNPAUSE",

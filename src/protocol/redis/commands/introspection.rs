@@ -4,18 +4,20 @@ use super::FAMILIES;
 use super::prelude::*;
 use crate::kv::glob;
 use crate::protocol::acl::names_in;
+use crate::protocol::redis::key_flags::KeyFlags;
 use crate::protocol::redis::logged::LOGGED;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
 };
-use crate::protocol::redis::table::{CATEGORIES, find, names, rows};
+use crate::protocol::redis::table::{CATEGORIES, Call, find, names, rows};
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     command("command", at_least(0), Anywhere, "@slow @connection", &[], all_info)
-        .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|HELP] [name ...]", "the list of commands")
+        .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|GETKEYSANDFLAGS|HELP] [name ...]",
+            "the list of commands")
         .differs("`INFO` has no tips and no key specs. Docs have a summary, a version and a group.")
         .with_subcommands(COMMAND),
     command("help", at_least(0), NoScript, "@slow @connection", &[],
@@ -34,6 +36,9 @@ const COMMAND: &[Row] = &[
         .doc("COMMAND DOCS [name ...]", "the summaries and groups of commands"),
     command("command|getkeys", at_least(1), Anywhere, "@slow @connection", &[], getkeys)
         .doc("COMMAND GETKEYS command [argument ...]", "the keys among the arguments"),
+    command("command|getkeysandflags", at_least(1), Anywhere, "@slow @connection", &[],
+        |args| local(Local::KeyFlags(KeyFlags::of(&call_with_keys(args.rest())?))))
+        .doc("COMMAND GETKEYSANDFLAGS command [argument ...]", "the same, with what it does to each"),
     command("command|help", exactly(0), Anywhere, "@slow @connection", &[],
         |_| local(Local::Subcommands("command")))
         .doc("COMMAND HELP", "this list"),
@@ -101,8 +106,7 @@ fn list(args: &mut Args<'_>) -> Parsed {
     })
 }
 
-fn getkeys(args: &mut Args<'_>) -> Parsed {
-    let words = args.rest();
+fn call_with_keys<'a>(words: &'a [&'a [u8]]) -> Result<Call<'a>, String> {
     let row = find(words[0]).ok_or("ERR Invalid command specified")?;
     if !row.arity.allows(words.len() - 1) {
         return Err("ERR Invalid number of arguments specified for command".to_owned());
@@ -111,6 +115,11 @@ fn getkeys(args: &mut Args<'_>) -> Parsed {
     if call.row.keys.is_empty() {
         return Err("ERR The command has no key arguments".to_owned());
     }
+    Ok(call)
+}
+
+fn getkeys(args: &mut Args<'_>) -> Parsed {
+    let call = call_with_keys(args.rest())?;
     query(CommandQuery::Keys(call.keys().map(<[u8]>::to_vec).collect()))
 }
 

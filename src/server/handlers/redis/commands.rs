@@ -472,6 +472,7 @@ impl RedisHandler {
                 context.say(self, |out, _| put_time(out, correction_ms))
             }
             Local::Help { topics } => self.help(context, &topics),
+            Local::KeyFlags(keys) => context.say(self, |out, version| keys.put(out, version)),
             Local::Commands(query) => {
                 context.say(self, |out, version| query.put_reply(out, version))
             }

@@ -72,6 +72,7 @@ fn is_about_node(local: &Local) -> bool {
         | Local::ReadOnly(_)
         | Local::Time
         | Local::Commands(_)
+        | Local::KeyFlags(_)
         | Local::Word(_)
         | Local::Why
         | Local::Raft(_)
