@@ -293,7 +293,7 @@ impl AllowedCommands {
 
 /// Whether the user may run the command. `args` begins with its name.
 pub fn check_command(user: &User, spec: &'static Spec, args: &[&[u8]]) -> Result<(), Denial> {
-    acl::check_call(user, &spec.row.call(args))
+    acl::check_call(user, &spec.row.call(args), 0)
 }
 
 /// `None`: the command neither administrates nor writes. `args` begins with its name.
@@ -440,9 +440,6 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Time) => TextCommand::Time,
         Action::Local(Local::Config(query)) => TextCommand::Config(query),
         Action::Local(Local::Commands(query)) => TextCommand::Commands(query),
-        Action::Local(Local::KeyFlags(_)) => {
-            TextCommand::Error("ERR unknown subcommand 'GETKEYSANDFLAGS'. Try COMMAND HELP.".into())
-        }
         Action::Local(Local::Why) => TextCommand::Why,
         Action::Local(Local::Raft(query)) => TextCommand::Raft(query),
         Action::Local(Local::Changes { prefix, from }) => TextCommand::Changes { prefix, from },

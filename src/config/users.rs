@@ -33,12 +33,9 @@ impl DeclaredUser {
             rules.extend_from_slice(b" &*");
         }
         for (at, rule) in joined_selectors(&words[1..])?.iter().enumerate() {
-            // Valkey writes this rule for each user. Here every user may use all databases.
-            if rule != b"alldbs" {
-                let wrong = |why| format!("rule {} of {name}: {why}", at + 1);
-                rules.push(b' ');
-                rules.extend(checked_rule(rule).map_err(wrong)?);
-            }
+            let wrong = |why| format!("rule {} of {name}: {why}", at + 1);
+            rules.push(b' ');
+            rules.extend(checked_rule(rule).map_err(wrong)?);
         }
         let mut users = Users::default();
         let outcome = users.carry_out(UsersChange::Set { name, rules: &rules }, 1);

@@ -157,7 +157,7 @@ pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
-pub(crate) use users::{Grant, USERS_MAX, rule_words, selector_rules};
+pub(crate) use users::{Databases, Grant, USERS_MAX, rule_words, selector_rules};
 
 // Names and paths of earlier releases.
 pub use self::{EntryChanges as Batch, EntryMoment as Moment, TransactionStep as Step};

@@ -37,9 +37,9 @@ pub trait Host {
 
 /// Like [`Host`], but for a command that was looked up already.
 pub(crate) trait CallHost {
-    fn permit(&mut self, call: &Call<'_>) -> Result<(), String>;
+    fn permit(&mut self, call: &Call<'_>, db: Db) -> Result<(), String>;
     /// Only asks. A refusal is not logged.
-    fn is_permitted(&mut self, call: &Call<'_>) -> bool;
+    fn is_permitted(&mut self, call: &Call<'_>, db: Db) -> bool;
     fn listeners(&mut self, channel: &[u8]) -> usize;
     /// The script is about to execute the command in this database.
     fn observe(&mut self, _: &Call<'_>, _: Db) {}
@@ -70,11 +70,11 @@ pub(crate) trait CallHost {
 }
 
 impl CallHost for &mut dyn Host {
-    fn permit(&mut self, call: &Call<'_>) -> Result<(), String> {
+    fn permit(&mut self, call: &Call<'_>, _: Db) -> Result<(), String> {
         self.permit_words(call.words)
     }
 
-    fn is_permitted(&mut self, call: &Call<'_>) -> bool {
+    fn is_permitted(&mut self, call: &Call<'_>, _: Db) -> bool {
         self.permit_words(call.words).is_ok()
     }
 
@@ -103,7 +103,7 @@ impl Commands<'_, '_> {
     /// The result of `redis.acl_check_cmd`, as a reply.
     pub fn check(&mut self, words: &[&[u8]]) -> Vec<u8> {
         match Call::new(words) {
-            Ok(call) if self.host.is_permitted(&call) => b"#t\r\n".to_vec(),
+            Ok(call) if self.host.is_permitted(&call, self.db) => b"#t\r\n".to_vec(),
             Ok(_) => b"#f\r\n".to_vec(),
             Err(_) if redis::find(words[0]).is_none() => {
                 error_reply("ERR Invalid command passed to redis.acl_check_cmd()")
@@ -114,7 +114,7 @@ impl Commands<'_, '_> {
 
     fn try_execute(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, String> {
         let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
-        self.host.permit(&call)?;
+        self.host.permit(&call, self.db)?;
         self.host.observe(&call, self.db);
         if call.is_only_logged() && call.is_allowed_in_scripts() {
             return self.execute_logged(&call, version);
@@ -287,7 +287,7 @@ impl Commands<'_, '_> {
                 put_synced(&mut reply, self.host.syncs_commits(), self.host.sure_replicas())
             }
             Local::Subcommands(name) => redis::put_subcommands(&mut reply, name),
-            Local::KeyFlags(keys) => redis::put_flagged_keys(&mut reply, version, &keys),
+            Local::KeyFlags(keys) => keys.put(&mut reply, version),
             Local::Acl(AclQuery::Help) => put_lines(&mut reply, ACL_HELP),
             Local::Client(redis::ClientCommand::Help) => put_lines(&mut reply, redis::CLIENT_HELP),
             Local::Commands(query) => {

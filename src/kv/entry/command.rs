@@ -485,9 +485,10 @@ impl<'a> Command<'a> {
             return of_opcode.max(level_of_logged_commands(bytes));
         }
         if family == Family::Users
-            && matches!(Command::decode(bytes), Ok(Command::Users(it)) if it.has_selector())
+            && let Ok(Command::Users(change)) = Command::decode(bytes)
+            && let Some(level) = change.level_of_rules()
         {
-            return LEVEL_8;
+            return level;
         }
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;

@@ -118,6 +118,9 @@ impl Downgrade {
         if self.outline.is_none() {
             let mut reader = Reader::new(rest);
             match read_head(&mut reader).and_then(|head| self.skip_deliveries(head, &mut reader)) {
+                Ok(head) if head.users.have_database_rules() => {
+                    return Err("users with rules for databases");
+                }
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
                     let loads = &head.figures.loads;

@@ -1,11 +1,11 @@
 //! Changes of users in log entries, and their encoding. An entry has hashes in place of passwords.
 
 use super::{
-    AuthAction, AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users,
+    AuthAction, AuthChange, Databases, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users,
     rule_words, selector_rules,
 };
 use crate::kv::entry::opcode::Opcode;
-use crate::kv::{Outcome, Refusal};
+use crate::kv::{FeatureLevel, LEVEL_8, LEVEL_11, Outcome, Refusal};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob};
 
@@ -64,15 +64,19 @@ impl<'a> UsersChange<'a> {
         }
     }
 
-    /// Then it needs feature level 8.
-    pub(in crate::kv) fn has_selector(&self) -> bool {
+    /// The feature level that its rules need, if that is higher than the one of its opcode.
+    pub(in crate::kv) fn level_of_rules(&self) -> Option<FeatureLevel> {
         use AuthAction::{AddUser, ChangeUser};
+        let level_of = |word: &[u8]| {
+            let of_selector = word.starts_with(b"(").then_some(LEVEL_8);
+            Databases::in_word(word).map(|_| LEVEL_11).or(of_selector)
+        };
         match *self {
             UsersChange::Set { rules, .. }
             | UsersChange::Auth(AuthChange {
                 action: AddUser | ChangeUser, value: rules, ..
-            }) => rule_words(rules).any(|word| word.starts_with(b"(")),
-            UsersChange::Delete { .. } | UsersChange::Auth(_) => false,
+            }) => rule_words(rules).filter_map(level_of).max(),
+            UsersChange::Delete { .. } | UsersChange::Auth(_) => None,
         }
     }
 

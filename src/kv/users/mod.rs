@@ -11,6 +11,7 @@
 
 mod auth;
 mod change;
+mod databases;
 mod grant;
 mod role;
 mod rule;
@@ -18,6 +19,7 @@ mod user;
 
 pub use auth::{AuthAction, AuthChange};
 pub use change::{UsersChange, is_user_name};
+pub(crate) use databases::Databases;
 pub(crate) use grant::Grant;
 pub use role::{Permission, UserRole};
 pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
@@ -118,6 +120,11 @@ impl Users {
         self.by_name.values().any(|user| !user.selectors().is_empty())
     }
 
+    /// Only nodes of feature level 11 can read such users.
+    pub(crate) fn have_database_rules(&self) -> bool {
+        self.by_name.values().flat_map(User::rule_sets).any(|it| it.databases() != Databases::ALL)
+    }
+
     pub(super) fn digest(&self) -> u64 {
         self.digest
     }
@@ -140,7 +147,7 @@ impl Users {
 
     fn apply(&self, user: &mut User, rules: &[u8]) -> Result<(), UserError> {
         for word in rule_words(rules) {
-            user.apply_selector(word)?;
+            user.apply_word(word)?;
             let Some(rule) = Rule::parse(word) else { continue };
             match rule {
                 Rule::Role { is_granted: true, name } => {

@@ -1,7 +1,7 @@
 //! One rule of a user, in Redis's words: `on`, `~app:*`, `+get`, `#` and the hash of a password. Roles
 //! have a word of their own: `+role:reader`. A selector is several rules in parentheses.
 
-use super::is_user_name;
+use super::{Databases, is_user_name};
 
 /// SHA-256 of a password.
 pub type PasswordHash = [u8; PASSWORD_HASH_BYTES];
@@ -35,7 +35,7 @@ pub enum Rule<'a> {
     },
     /// As if the user were new.
     Reset,
-    /// A word of Redis that changes nothing here.
+    /// A word of Redis that changes nothing here, or one that no variant can express.
     Nothing,
 }
 
@@ -79,7 +79,7 @@ const WORDS: [(&str, Rule<'static>); 13] = [
     ("reset", Rule::Reset),
     // Nothing here has to be sanitized.
     ("sanitize-payload", Rule::Nothing),
-    // The released enum cannot have a variant for it, so `User::apply_selector` looks at the word.
+    // The released enum cannot have a variant for it, so `User::apply_word` looks at the word.
     (CLEAR_SELECTORS, Rule::Nothing),
 ];
 
@@ -109,9 +109,11 @@ pub(crate) fn selector_rules(word: &[u8]) -> Option<Vec<Rule<'_>>> {
         matches!(rule, Keys { .. } | ResetKeys | Channels(_) | ResetChannels | Commands { .. })
     };
     let words = inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-    words
-        .map(|word| Rule::parse(word).filter(|it| is_allowed(it) && !word.ends_with(b")")))
-        .collect()
+    let parse = |word| {
+        let is_of_databases = Databases::of_rule(word).is_some();
+        Rule::parse(word).filter(|it| (is_allowed(it) || is_of_databases) && !word.ends_with(b")"))
+    };
+    words.map(parse).collect()
 }
 
 impl<'a> Rule<'a> {
@@ -142,7 +144,8 @@ impl<'a> Rule<'a> {
                     None => Some(Rule::Commands { are_allowed: is_plus, name }),
                 }
             }
-            _ => None,
+            // As for `clearselectors`, `User::apply_word` looks at the word.
+            _ => Databases::of_rule(word).map(|_| Rule::Nothing),
         }
     }
 

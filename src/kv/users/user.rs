@@ -1,8 +1,8 @@
 //! What one user may do.
 
-use super::UserError;
 use super::role::{ROOT, UserRole, allow_range};
 use super::rule::{CLEAR_SELECTORS, KeyAccess, PasswordHash, Rule, hex, selector_rules};
+use super::{Databases, UserError};
 use crate::kv::glob;
 use crate::raft::Index;
 use crate::util::vec_map::VecMap;
@@ -33,6 +33,8 @@ pub struct User {
     passwords: Vec<PasswordHash>,
     keys: Vec<(KeyAccess, Box<[u8]>)>,
     channels: Vec<Box<[u8]>>,
+    /// They also limit what its roles allow, but not its selectors.
+    databases: Databases,
     /// Whether commands are allowed that no rule names.
     may_run_others: bool,
     /// Commands and categories, and whether each is allowed. The last rule that fits a command counts.
@@ -58,6 +60,7 @@ impl User {
             passwords: Vec::new(),
             keys: Vec::new(),
             channels: Vec::new(),
+            databases: Databases::ALL,
             may_run_others: false,
             commands: Vec::new(),
             selectors: Vec::new(),
@@ -131,11 +134,16 @@ impl User {
         &self.selectors
     }
 
-    /// Whether every command is allowed, with every key and channel.
+    pub(crate) fn databases(&self) -> Databases {
+        self.databases
+    }
+
+    /// Whether every command is allowed, with every key, channel and database.
     pub fn may_do_everything(&self) -> bool {
         self.rule_sets().any(|rules| {
             rules.may_run_others
                 && rules.commands.is_empty()
+                && rules.databases == Databases::ALL
                 && rules.may_use_all_keys()
                 && rules.may_use_all_channels()
         })
@@ -169,8 +177,8 @@ impl User {
 
     fn sum_up_roles(&mut self) {
         let rules = if self.has_role(ROOT) { OPEN } else { OF_ROLES };
-        let ranges = self.roles.values().cloned().collect();
-        let by_roles = || Box::new(User { ranges, ..User::with_rules(rules) });
+        let (ranges, databases) = (self.roles.values().cloned().collect(), self.databases);
+        let by_roles = || Box::new(User { ranges, databases, ..User::with_rules(rules) });
         self.by_roles = (!self.roles.is_empty()).then(by_roles);
     }
 
@@ -278,14 +286,18 @@ impl User {
         Ok(())
     }
 
-    /// Adds a selector, or removes all. Other words change nothing.
-    pub(super) fn apply_selector(&mut self, word: &[u8]) -> Result<(), UserError> {
+    /// Applies a word that no [`Rule`] can express: about selectors or databases.
+    pub(super) fn apply_word(&mut self, word: &[u8]) -> Result<(), UserError> {
         if word.eq_ignore_ascii_case(CLEAR_SELECTORS.as_bytes()) {
             self.selectors.clear();
         } else if let Some(rules) = selector_rules(word) {
-            let mut selector = User::new(0);
+            let databases = Databases::in_word(word).unwrap_or(Databases::ALL);
+            let mut selector = User { databases, ..User::new(0) };
             rules.into_iter().try_for_each(|rule| selector.apply(rule))?;
             self.selectors.push(selector);
+        } else if let Some(databases) = Databases::of_rule(word) {
+            self.databases = databases;
+            self.sum_up_roles();
         }
         Ok(())
     }
@@ -352,9 +364,11 @@ impl User {
         line
     }
 
-    /// The rules for keys, channels and commands.
+    /// The rules for keys, channels, databases and commands.
     fn permissions(&self) -> Vec<u8> {
-        let parts = [self.key_rules(), self.channel_rules(), self.command_rules().into_bytes()];
+        let [databases, commands] =
+            [self.databases.rule(), self.command_rules()].map(String::into_bytes);
+        let parts = [self.key_rules(), self.channel_rules(), databases, commands];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(&b' ')
     }
 

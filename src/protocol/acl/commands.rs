@@ -1,6 +1,8 @@
 //! Credentials, and the replies of `ACL`. `redis/commands/acl.rs` parses the command.
 
-use crate::kv::{Command, DEFAULT_USER, PasswordHash, Request, User, Users, UsersChange, hex};
+use crate::kv::{
+    Command, DEFAULT_USER, Databases, PasswordHash, Request, User, Users, UsersChange, hex,
+};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_map, put_set};
 
 /// The shortest password that is taken without a warning: 128 random bits in base64.
@@ -105,7 +107,7 @@ pub fn put_users(out: &mut Vec<u8>, users: &Users) {
 
 /// `ACL GETUSER`.
 pub fn put_user(out: &mut Vec<u8>, version: Version, user: &User) {
-    put_map(out, version, 6);
+    put_map(out, version, 3 + permissions(user).len());
     put_bulk(out, b"flags");
     put_set(out, version, 1 + usize::from(user.needs_no_password()));
     put_bulk(out, if user.is_on() { b"on" } else { b"off" });
@@ -115,25 +117,35 @@ pub fn put_user(out: &mut Vec<u8>, version: Version, user: &User) {
     put_bulk(out, b"passwords");
     put_array(out, user.passwords().count());
     user.passwords().for_each(|password| put_bulk(out, password.as_bytes()));
-    put_permissions(out, user);
+    put_fields(out, &permissions(user));
     put_bulk(out, b"selectors");
     put_array(out, user.selectors().len());
     for selector in user.selectors() {
-        put_map(out, version, 3);
-        put_permissions(out, selector);
+        let fields = permissions(selector);
+        put_map(out, version, fields.len());
+        put_fields(out, &fields);
     }
 }
 
-/// Three fields.
-fn put_permissions(out: &mut Vec<u8>, user: &User) {
-    let fields = [
+fn permissions(user: &User) -> Vec<(&'static str, Vec<u8>)> {
+    let mut fields = vec![
         ("commands", user.command_rules().into_bytes()),
         ("keys", user.key_rules()),
         ("channels", user.channel_patterns()),
     ];
+    // Libraries for Redis do not know Valkey's field.
+    match user.databases() {
+        Databases::ALL => {}
+        Databases::NONE => fields.push(("databases", Vec::new())),
+        some => fields.push(("databases", some.rule().into_bytes())),
+    }
+    fields
+}
+
+fn put_fields(out: &mut Vec<u8>, fields: &[(&str, Vec<u8>)]) {
     for (name, rules) in fields {
         put_bulk(out, name.as_bytes());
-        put_bulk(out, &rules);
+        put_bulk(out, rules);
     }
 }
 

@@ -3,11 +3,12 @@
 //! A typed operation does not tell which command has made it. So it counts as the command that does the
 //! same in the binary protocol, or as any of its synonyms unless a rule forbids that command by name.
 
+use super::databases::{check_databases, used_by_step};
 use super::permissions::{Denial, Subject, admit_call, check_sets};
 use super::requests::{admit_request, check_keys, check_name, check_step, name_of};
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::waiting::XREAD_OR_IDS;
-use crate::kv::redis::{Invocation, Reading};
+use crate::kv::redis::{Db, Invocation, Reading};
 use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
 use crate::node::Submission;
 use crate::protocol::binary::scripts::{self, Body, Part};
@@ -90,9 +91,10 @@ fn readmit_part(user: &User, part: &Part<'_>) -> bool {
 }
 
 fn readmit_step(user: &User, step: &Step<'_>) -> bool {
-    user.rule_sets().any(|rules| match step.op {
-        Op::Command(command) => allows_command(rules, &command),
-        Op::ReadCommand(bytes) => allows_command(rules, &Reading::invocation(bytes)),
+    let mut sets = user.rule_sets().filter(|it| check_databases(it, || used_by_step(step)).is_ok());
+    sets.any(|rules| match step.op {
+        Op::Command(command) => allows_command(rules, &command, step.db),
+        Op::ReadCommand(bytes) => allows_command(rules, &Reading::invocation(bytes), step.db),
         // `DBSIZE` makes this read, and has other categories than `DIGEST`.
         Op::Read(ReadOp::Digest, _) if check_name(rules, "dbsize").is_ok() => true,
         op => match check_step(rules, &Step { names_db: false, ..*step }) {
@@ -105,13 +107,13 @@ fn readmit_step(user: &User, step: &Step<'_>) -> bool {
     })
 }
 
-fn allows_command(rules: &User, command: &Invocation<'_>) -> bool {
+fn allows_command(rules: &User, command: &Invocation<'_>, db: Db) -> bool {
     let name = match command.row.signature.name {
         XREAD_OR_IDS => "xread",
         name => name,
     };
     let words: Vec<&[u8]> = name.split('|').map(str::as_bytes).chain(command.arguments()).collect();
-    Call::new(&words).is_ok_and(|call| admit_call(rules, &call).is_ok())
+    Call::new(&words).is_ok_and(|call| admit_call(rules, &call, db).is_ok())
 }
 
 fn allows_synonym(rules: &User, name: &str) -> bool {

@@ -10,6 +10,7 @@
 //! These rules look at a [`Request`], which every protocol produces, so they cannot differ between
 //! protocols.
 
+use super::databases::check_first_database;
 use super::permissions::Denial;
 use super::requests::{check_subcommand, name_of};
 use crate::kv::entry::op::{Op, Step};
@@ -89,9 +90,10 @@ impl LeaseUse {
         // keys under other names than `SET`, and were checked under those.
         let (name, subcommand) = self.command;
         let may_run = |rules: &&User| check_subcommand(rules, name, subcommand).is_ok();
-        let mut sets: Vec<&User> = user.rule_sets().filter(may_run).collect();
+        let in_first_database = || user.rule_sets().filter(|it| check_first_database(it).is_ok());
+        let mut sets: Vec<&User> = in_first_database().filter(may_run).collect();
         if sets.is_empty() {
-            sets.extend(user.rule_sets());
+            sets.extend(in_first_database());
         }
         if sets.iter().any(|rules| rules.may_use_range(b"", None, self.access)) {
             return Ok(());

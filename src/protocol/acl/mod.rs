@@ -12,6 +12,7 @@
 
 mod absent;
 mod commands;
+mod databases;
 pub(super) mod guards;
 mod in_flight;
 mod leases;
@@ -31,7 +32,9 @@ pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};
 pub(crate) use permissions::{admit_call, audited_call, check_call, has_first_argument};
-pub(crate) use requests::{admit_request, check_leader_change, check_lock, check_subcommand};
+pub(crate) use requests::{
+    admit_request, admit_request_in, check_leader_change, check_lock, check_subcommand,
+};
 pub use requests::{
     audited_request, check_changes, check_leased, check_request, check_status, check_users,
     check_watch,

@@ -1,11 +1,16 @@
 //! Whether a user may run a Redis command. Its row in the command table says what the rules apply to.
 
+use super::databases::{check_databases, used_by_call};
 use crate::kv::User;
+use crate::kv::redis::Db;
 use crate::protocol::redis::table::{CATEGORIES, Call, Categories, Flag, Row, rows};
 
 /// A backup has no Redis command, but rules may name it. Its categories are those of `SYNC`.
 pub(super) const BACKUP: Subject =
     Subject { name: "backup", categories: Categories::of("@admin @slow @dangerous") };
+
+/// The released [`Denial`] cannot have a variant for a database. No command's name has a space.
+const DATABASE_PREFIX: &str = "database ";
 
 /// Why a user may not do something.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,9 +22,18 @@ pub enum Denial {
 }
 
 impl Denial {
+    pub(super) fn of_database(db: Db) -> Self {
+        Denial::Command(format!("{DATABASE_PREFIX}{db}"))
+    }
+
+    fn is_of_database(&self) -> bool {
+        matches!(self, Denial::Command(name) if name.starts_with(DATABASE_PREFIX))
+    }
+
     /// As an error, in the words of Redis. It does not repeat keys.
     pub fn error(&self, user: &str) -> String {
         match self {
+            _ if self.is_of_database() => "NOPERM No permissions to access database".to_owned(),
             Denial::Command(_) => format!("NOPERM {}", self.in_words(user)),
             Denial::Key(_) => "NOPERM No permissions to access a key".to_owned(),
             Denial::Channel(_) => "NOPERM No permissions to access a channel".to_owned(),
@@ -29,6 +43,7 @@ impl Denial {
     /// The reply to `ACL DRYRUN`.
     pub fn in_words(&self, user: &str) -> String {
         let what = match self {
+            Denial::Command(database) if self.is_of_database() => format!("access {database}"),
             Denial::Command(name) => format!("run the '{name}' command"),
             Denial::Key(key) => format!("access the '{}' key", String::from_utf8_lossy(key)),
             Denial::Channel(name) => {
@@ -41,6 +56,7 @@ impl Denial {
     /// `ACL LOG` calls it so.
     pub fn reason(&self) -> &'static str {
         match self {
+            _ if self.is_of_database() => "database",
             Denial::Command(_) => "command",
             Denial::Key(_) => "key",
             Denial::Channel(_) => "channel",
@@ -50,7 +66,7 @@ impl Denial {
     /// What `ACL LOG` shows of it.
     pub fn object(&self) -> String {
         match self {
-            Denial::Command(name) => name.clone(),
+            Denial::Command(name) => name.trim_start_matches(DATABASE_PREFIX).to_owned(),
             Denial::Key(name) | Denial::Channel(name) => String::from_utf8_lossy(name).into_owned(),
         }
     }
@@ -119,14 +135,15 @@ pub fn check_sets(user: &User, check: impl Fn(&User) -> Result<(), Denial>) -> R
     denied.map_or(Ok(()), Err)
 }
 
-/// Whether the user may run the command. The caller goes on to check the keys of leases
-/// ([`super::LeaseUse`]).
-pub(crate) fn admit_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
+/// Whether the user may run the command after it has selected `db`. The caller goes on to check the keys
+/// of leases ([`super::LeaseUse`]).
+pub(crate) fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
     if !call.row.subcommands.is_empty() {
         // No subcommand has matched. Only `COMMAND` works without one, and libraries send it first.
         let is_bare = call.args.is_empty() && call.row.arity.allows(0);
         return if is_bare { Ok(()) } else { Err(Denial::Command(call.row.name.to_owned())) };
     }
+    check_databases(user, || used_by_call(call, db))?;
     Subject::of(call.row).check_with(user, call.args.first().copied())?;
     for (key, access) in call.keys_with_access() {
         if access.is_some_and(|access| !user.may_use_key(key, access)) {
@@ -135,12 +152,12 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
     }
     call.check_guard(user)?;
     // An invalid wrapped command is refused when it is parsed.
-    call.wrapped().map_or(Ok(()), |wrapped| check_call(user, &wrapped))
+    call.wrapped().map_or(Ok(()), |wrapped| check_call(user, &wrapped, db))
 }
 
 /// [`admit_call`] for a caller that does not know the keys of leases. Ending one then needs all keys.
-pub(crate) fn check_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
-    admit_call(user, call)?;
+pub(crate) fn check_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
+    admit_call(user, call, db)?;
     if call.row.has(Flag::EndsLease) { check_all_keys(user) } else { Ok(()) }
 }
 

@@ -1,13 +1,14 @@
 //! Whether a user may send a binary request. It has the same rules as the Redis command that does the
 //! same.
 
+use super::databases::{check_databases, check_first_database, used_by_request};
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::following::FollowStep;
 use crate::kv::{
-    BackupRequest, Command, EntryKind, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
-    MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
+    BackupRequest, Command, Databases, EntryKind, Key, KeyAccess, LeaseChange, LeaseRequest, Load,
+    LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 use crate::protocol::redis::shard_channels::{channel_name, shard_name};
@@ -15,6 +16,16 @@ use crate::protocol::redis::shard_channels::{channel_name, shard_name};
 /// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
 pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
+    admit_request_in(user, request, || used_by_request(request))
+}
+
+/// [`admit_request`], for a request that stands for the same one in other databases.
+pub(crate) fn admit_request_in(
+    user: &User,
+    request: &Request,
+    databases: impl FnOnce() -> Databases,
+) -> Result<(), Denial> {
+    check_databases(user, databases)?;
     match request {
         Request::Write { command } if EntryKind::of(command) != EntryKind::Command => {
             check_entry(user, command)
@@ -35,13 +46,14 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
         | Request::Digest
         | Request::Member(_)
         | Request::Backup(_)
-        | Request::Lease(_) => check_request(user, request),
+        | Request::Lease(_) => check_in_any_database(user, request),
     }
 }
 
 /// What taking the lock or entering the election `name` needs besides writing the own key: to read the
 /// queue, as clients do that queue by themselves.
 pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
+    check_first_database(user)?;
     check_name(user, "range")?;
     check_prefix(user, &[name, b"/"].concat())
 }
@@ -49,6 +61,7 @@ pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
 /// What `Proclaim` and `Resign` need. Their transaction compares one key of the queue and writes it, so
 /// whoever may campaign needs neither `EXEC` nor `GET` for it.
 pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial> {
+    check_first_database(user)?;
     check_each_touch(txn, |touch| match touch.kind {
         TouchKind::Read => {
             check_touch(user, touch).or_else(|_| check(user, "range", [touch.key], KeyAccess::READ))
@@ -93,6 +106,11 @@ fn check_entry(user: &User, command: &[u8]) -> Result<(), Denial> {
 
 /// Whether the user may send the request, whatever keys leases have.
 pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
+    check_databases(user, || used_by_request(request))?;
+    check_in_any_database(user, request)
+}
+
+fn check_in_any_database(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
         Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
         Request::Write { command } => check_entry(user, command),
@@ -214,6 +232,7 @@ pub fn check_status(user: &User) -> Result<(), Denial> {
 
 /// A user who sees a lease learns the names of its keys, and one who renews it keeps them.
 pub fn check_leased(user: &User, keys: &[Key], access: KeyAccess) -> Result<(), Denial> {
+    check_first_database(user)?;
     check_keys(user, keys.iter().map(|key| &**key), access)
 }
 
@@ -223,12 +242,14 @@ pub fn check_users(user: &User) -> Result<(), Denial> {
 }
 
 pub fn check_changes(user: &User, prefix: &[u8]) -> Result<(), Denial> {
+    check_first_database(user)?;
     check_name(user, "changes")?;
     check_prefix(user, prefix)
 }
 
 /// Whether the user may watch the keys from `start` on and before `end`.
 pub fn check_watch(user: &User, start: &[u8], end: Option<&[u8]>) -> Result<(), Denial> {
+    check_first_database(user)?;
     check_name(user, "changes")?;
     let may_read = user.may_use_range(start, end, KeyAccess::READ);
     if may_read { Ok(()) } else { Err(Denial::Key(start.to_vec())) }

@@ -66,7 +66,7 @@ fn bitmaps_of_any_lengths_combine_as_their_single_bits_do() {
             let expected: Vec<u8> = (0..length).map(byte).collect();
             let ones: u32 = expected.iter().map(|byte| byte.count_ones()).sum();
             client.expect(&[(line, &format!(":{length}")), ("BITCOUNT to", &format!(":{ones}"))]);
-            let found = store.get(b"to").expect("a read").unwrap_or_default();
+            let found = store.get(b"to").expect("a read").value.unwrap_or_default();
             assert!(found == expected, "{line} of {lengths:?}");
         };
         for (name, rule) in rules {

@@ -12,6 +12,7 @@ mod collections;
 mod commands;
 mod conditions;
 mod copies;
+mod database_rules;
 mod eviction;
 mod failover;
 mod functions;

@@ -1,5 +1,5 @@
-//! The formats of feature level 11, as they were first written: the tail of a killed node, and the entry
-//! that skips revisions.
+//! The formats of feature level 11, as they were first written: the tail of a killed node, the entry
+//! that skips revisions, and the new commands and rules.
 
 use super::packed::{pack, unpack};
 use crate::support::processes::{Cluster, STEADY, cltraft_exits};
@@ -7,6 +7,9 @@ use crate::support::resp::Resp;
 
 const FIXTURE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-11/killed");
+
+const COMMANDS_FIXTURE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-11/commands");
 
 fn started(cluster: &mut Cluster) -> Resp {
     cluster.start_node(0);
@@ -57,4 +60,39 @@ fn written_anew() {
         assert_ne!(info["raft_log_synced_index"], info["raft_last_log_index"]);
     }
     pack(&cluster.data_dir(0), fixture);
+}
+
+#[test]
+fn counters_returned_entries_and_rules_for_databases_are_read_from_a_snapshot_and_the_log() {
+    let mut cluster = Cluster::stopped(1, &STEADY);
+    unpack(COMMANDS_FIXTURE.as_ref(), &cluster.data_dir(0));
+    let mut client = started(&mut cluster);
+    client.expect(&[("GET n", "2.5"), ("PEXPIRETIME n", ":9000000000000")]);
+    client.expect(&[("XPENDING x g - + 9", "[[1-0  :-1 :1] [2-0  :-1 :2]]")]);
+    let users = client.ask("ACL LIST");
+    for id in 1..=2 {
+        let rules =
+            format!("user app{id} off resetchannels db={id} -@all (resetchannels resetdbs ");
+        assert!(users.contains(&rules), "{users}");
+    }
+}
+
+#[test]
+#[ignore = "writes a fixture of level 11"]
+fn commands_written_anew() {
+    assert!(!std::path::Path::new(COMMANDS_FIXTURE).exists(), "what was stored never changes");
+    let mut cluster = Cluster::stopped(1, &STEADY);
+    let mut client = started(&mut cluster);
+    client.expect(&[("XGROUP CREATE x g 0 MKSTREAM", "+OK")]);
+    for id in 1..=2 {
+        if id == 2 {
+            client.expect(&[("SAVE", "+OK")]);
+        }
+        client.ask("INCREX n BYFLOAT 1.5 UBOUND 2.5 SATURATE PXAT 9000000000000 ENX");
+        client.ask(&format!("XADD x {id} f v"));
+        client.ask(&format!("XNACK x g FAIL IDS 1 {id} FORCE RETRYCOUNT {id}"));
+        client.ask(&format!("ACL SETUSER app{id} db={id} (resetdbs +get)"));
+    }
+    cluster.kill(0);
+    pack(&cluster.data_dir(0), COMMANDS_FIXTURE.as_ref());
 }

@@ -225,6 +225,9 @@ pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
         _ if rule.eq_ignore_ascii_case(b"skip-sanitize-payload") => {
             Ok(b"sanitize-payload".to_vec())
         }
+        ([b'd', b'b', b'=', b'-' | b'0'..=b'9', ..], None) if !rule.ends_with(b",") => {
+            Err("The provided database ID is out of range".to_owned())
+        }
         (_, None) => Err("Syntax error".to_owned()),
     }
 }

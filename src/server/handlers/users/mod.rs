@@ -341,7 +341,10 @@ impl RedisHandler {
         if call.command.has(Flag::NoAuth) {
             return Ok(());
         }
-        self.info.login.check(context.node.users(), |user| acl::admit_call(user, call))
+        let (collected, db) = (&self.collected, self.info.db);
+        self.info.login.check(context.node.users(), |user| {
+            acl::admit_call(user, call, collected.queued_db().unwrap_or(db))
+        })
     }
 
     /// Whether a Redis client may send this command now. `allowed`: see [`RedisHandler::check_user`].

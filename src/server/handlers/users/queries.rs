@@ -2,9 +2,10 @@
 
 use crate::host;
 use crate::kv::hex;
+use crate::kv::redis::Db;
 use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
 use crate::protocol::redis::resp;
-use crate::protocol::redis::{self, Action, Call};
+use crate::protocol::redis::{self, Action, Call, Scope};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -19,11 +20,13 @@ impl RedisHandler {
                 resp::put_array(out, names.len());
                 names.iter().for_each(|name| resp::put_bulk(out, name.as_bytes()));
             }
-            AclQuery::DryRun { user, args } => match try_command(context, &user, &args) {
-                Ok(None) => resp::put_simple(out, "OK"),
-                Ok(Some(denied)) => resp::put_bulk(out, denied.as_bytes()),
-                Err(error) => resp::put_error(out, &error),
-            },
+            AclQuery::DryRun { user, args } => {
+                match try_command(context, &user, &args, self.info.db) {
+                    Ok(None) => resp::put_simple(out, "OK"),
+                    Ok(Some(denied)) => resp::put_bulk(out, denied.as_bytes()),
+                    Err(error) => resp::put_error(out, &error),
+                }
+            }
             AclQuery::GenPass { digits } => resp::put_bulk(out, new_password(digits).as_bytes()),
             AclQuery::GetUser(name) => match users.get(&name) {
                 Some(user) => acl::put_user(out, version, user),
@@ -50,6 +53,7 @@ fn try_command(
     context: &Context<'_>,
     name: &str,
     args: &[Vec<u8>],
+    db: Db,
 ) -> Result<Option<String>, String> {
     let user = context.node.users().get(name);
     let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
@@ -58,9 +62,10 @@ fn try_command(
         return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
     }
     let call = Call::new(&args)?;
-    let checked = acl::check_sets(user, |user| acl::admit_call(user, &call));
+    let checked = acl::check_sets(user, |user| acl::admit_call(user, &call, db));
     let checked = checked.and_then(|()| {
-        let action = call.action(&context.node.cluster_limits().limits);
+        let action =
+            call.action_in(Scope { db, ..Scope::default() }, &context.node.cluster_limits().limits);
         let Action::Store { request, .. } = action else { return Ok(()) };
         let store = context.node.machine().store();
         LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))

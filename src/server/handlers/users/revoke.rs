@@ -61,7 +61,9 @@ impl Handlers {
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
         let is_monitor = matches!(handler, Handler::Redis(client) if client.is_monitor);
         let may_call = |name: &[u8]| {
-            may(&|user| Call::new(&[name]).is_ok_and(|call| acl::admit_call(user, &call).is_ok()))
+            may(&|user| {
+                Call::new(&[name]).is_ok_and(|call| acl::admit_call(user, &call, 0).is_ok())
+            })
         };
         (!is_monitor || may_call(b"monitor"))
             && (!self.redis.rdb_transfers.has(conn) || may_call(b"sync"))

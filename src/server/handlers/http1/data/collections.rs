@@ -112,7 +112,7 @@ impl Viewer<'_> {
             Type::SortedSet => &[b"zrange", key, b"0", b"-1"],
             Type::Stream => &[b"xrange", key, b"-", b"+"],
         };
-        self.check_command(words)
+        self.check_command(self.db, words)
     }
 
     /// A row of `/keys.json`.

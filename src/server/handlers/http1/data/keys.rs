@@ -48,9 +48,10 @@ fn database_in(query: &Query<'_>) -> Result<Db, Refusal> {
 }
 
 impl<'a> Viewer<'a> {
-    /// The database that the query names. `None`: it was never used.
-    fn database(&self, query: &Query<'_>) -> Result<Option<&'a Store>, Refusal> {
-        Ok(self.store.database(database_in(query)?))
+    /// Selects the database that the query names. `None`: it was never used.
+    fn select(&mut self, query: &Query<'_>) -> Result<Option<&'a Store>, Refusal> {
+        self.db = database_in(query)?;
+        Ok(self.store.database(self.db))
     }
 
     pub(super) fn check_listing(&self, start: &[u8], end: Option<&[u8]>) -> Result<(), Denial> {
@@ -73,9 +74,9 @@ impl<'a> Viewer<'a> {
         if pattern.as_ref().is_some_and(|pattern| pattern.len() > PAGE_PATTERN_BYTES_MAX) {
             return Err(Refusal::Invalid("match"));
         }
+        let store = self.select(query)?;
         self.check_listing(&prefix, end.as_deref())?;
         let (mut rows, mut next) = (Vec::new(), None);
-        let store = self.database(query)?;
         let keys = store.iter().flat_map(|store| {
             store.keys_of_all_types(&start, end.as_deref()).map(move |found| (*store, found))
         });
@@ -106,13 +107,13 @@ impl<'a> Viewer<'a> {
     pub(super) fn value(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
         let key = query.base64("id")?.or(query.bytes("key")?).ok_or(Refusal::Invalid("key"))?;
         let offset = usize::try_from(query.number("offset")?.unwrap_or(0)).unwrap_or(usize::MAX);
-        let store = self.database(query)?;
+        let store = self.select(query)?;
         if let Some(slot) = store.and_then(|store| store.collection(&key))
             && self.check_elements(&key, slot.collection.key_type()).is_ok()
         {
             return match query.number("element")? {
                 Some(rank) => self.whole_element(&slot, rank, offset),
-                None => Ok(self.elements(database_in(query)?, &slot, offset)),
+                None => Ok(self.elements(self.db, &slot, offset)),
             };
         }
         self.check_value(&key)?;

@@ -11,7 +11,8 @@ mod libraries;
 mod queues;
 mod text;
 
-use crate::kv::{Machine, Request, Store, User};
+use crate::kv::redis::Db;
+use crate::kv::{Databases, Machine, Request, Store, User};
 use crate::node::WaitQueues;
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::Call;
@@ -69,6 +70,8 @@ pub(super) struct Viewer<'a> {
     machine: &'a Machine,
     store: &'a Store,
     waiting: &'a WaitQueues,
+    /// The database to which the checks apply.
+    db: Db,
     looked_keys: usize,
     looked_bytes: usize,
     /// Comparisons that the rules for leases have cost, and collections that were only passed.
@@ -78,7 +81,16 @@ pub(super) struct Viewer<'a> {
 impl<'a> Viewer<'a> {
     pub(super) fn new(user: &'a User, machine: &'a Machine, waiting: &'a WaitQueues) -> Self {
         let store = machine.store();
-        Viewer { user, machine, store, waiting, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
+        Viewer {
+            user,
+            machine,
+            store,
+            waiting,
+            db: 0,
+            looked_keys: 0,
+            looked_bytes: 0,
+            other_steps: 0,
+        }
     }
 
     #[cold]
@@ -99,12 +111,13 @@ impl<'a> Viewer<'a> {
     }
 
     fn check(&self, request: &Request) -> Result<(), Denial> {
-        acl::check_sets(self.user, |rules| acl::admit_request(rules, request))
+        let databases = || Databases::only(self.db);
+        acl::check_sets(self.user, |rules| acl::admit_request_in(rules, request, databases))
     }
 
-    fn check_command(&self, words: &[&[u8]]) -> Result<(), Denial> {
+    fn check_command(&self, db: Db, words: &[&[u8]]) -> Result<(), Denial> {
         let call = Call::new(words).expect("the page names only commands that exist");
-        acl::check_sets(self.user, |rules| acl::admit_call(rules, &call))
+        acl::check_sets(self.user, |rules| acl::admit_call(rules, &call, db))
     }
 
     fn look_at(&mut self, key: &[u8]) {

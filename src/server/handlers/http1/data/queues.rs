@@ -70,7 +70,10 @@ impl<'a> Viewer<'a> {
     /// The queues in one part of the store: those of libraries and those with waiters first, and then
     /// the longest. `next` has the beginning of a key, so the user must be allowed to list all keys.
     pub(super) fn queues(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
-        self.check_listing(&[], None)?;
+        for db in 0..DATABASES as Db {
+            self.db = db;
+            self.check_listing(&[], None)?;
+        }
         let parse = |text: Vec<u8>| Cursor::parse(&text).ok_or(Refusal::Invalid("from"));
         let from = query.bytes("from")?.map(parse).transpose()?;
         let held = self.held();
@@ -155,6 +158,7 @@ impl<'a> Viewer<'a> {
         collection: Option<KeyRecord<'a>>,
     ) -> Option<Candidate<'a>> {
         self.look_at(key);
+        self.db = db;
         self.check_elements(key, key_type).ok()?;
         let store = self.store.database(db);
         let exists = |other: &[u8]| store.is_some_and(|store| store.is_collection(other));
@@ -214,7 +218,7 @@ impl<'a> Viewer<'a> {
         key: &[u8],
         stream: &Collection,
     ) -> Object {
-        if self.check_command(&[b"xinfo", b"groups", key]).is_err() {
+        if self.check_command(db, &[b"xinfo", b"groups", key]).is_err() {
             return row;
         }
         let (count, groups) = stream.groups();

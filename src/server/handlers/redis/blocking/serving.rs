@@ -230,7 +230,8 @@ impl Serving<'_> {
         };
         let (login, command) = (&mut client.info.login, &blocking.waiters[&id].command);
         let checked = login.check(self.node.users(), |user| {
-            Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
+            Call::new(&command.words())
+                .map_or(Ok(()), |call| acl::admit_call(user, &call, command.awaited.db))
         });
         checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;
         blocking.is_paused |= what != Try::Park && self.admission.is_in_flight_full();

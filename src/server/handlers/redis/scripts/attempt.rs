@@ -126,16 +126,16 @@ impl CallHost for NodeHost<'_> {
         sure_replicas(self.node)
     }
 
-    fn is_permitted(&mut self, call: &redis::Call<'_>) -> bool {
+    fn is_permitted(&mut self, call: &redis::Call<'_>, db: Db) -> bool {
         !self.disabled_commands.contains(call.command)
-            && self.login.check(self.users, |user| acl::check_call(user, call)).is_ok()
+            && self.login.check(self.users, |user| acl::check_call(user, call, db)).is_ok()
     }
 
-    fn permit(&mut self, call: &redis::Call<'_>) -> Result<(), String> {
+    fn permit(&mut self, call: &redis::Call<'_>, db: Db) -> Result<(), String> {
         if self.disabled_commands.contains(call.command) {
             return Err(UNKNOWN_COMMAND.to_owned());
         }
-        let checked = self.login.check(self.users, |user| acl::check_call(user, call));
+        let checked = self.login.check(self.users, |user| acl::check_call(user, call, db));
         let Err(refused) = checked else { return Ok(()) };
         let error = refused.error(self.login.name());
         if let NotAllowed::Denied(denial) = refused
