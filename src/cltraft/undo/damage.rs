@@ -186,9 +186,10 @@ impl Damage {
     }
 
     /// Adds the keys that the undo does not touch. Nobody has to decide about a lock that has ended.
-    pub fn report_left_out(&self, report: &mut Report, now_ms: u64) {
+    pub fn report_left_out(&self, report: &mut Report, store: &Store, now_ms: u64) {
         for (key, (verdict, stay)) in &self.left_out {
-            report.add(if stay.is_over(now_ms) { Verdict::Expired } else { *verdict }, key, 0);
+            let has_ended = stay.is_over(now_ms) && stored(store, key).is_none();
+            report.add(if has_ended { Verdict::Expired } else { *verdict }, key, 0);
         }
     }
 

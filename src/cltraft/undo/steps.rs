@@ -56,7 +56,7 @@ impl Replayed<'_> {
             }
             false
         });
-        self.damage.report_left_out(&mut report, now_ms);
+        self.damage.report_left_out(&mut report, store, now_ms);
         self.damage.keys.check().map(|()| report)
     }
 
@@ -151,7 +151,7 @@ impl Replayed<'_> {
             })
         });
         progress.end();
-        self.damage.report_left_out(&mut report, self.history.time_ms);
+        self.damage.report_left_out(&mut report, self.machine.store(), self.history.time_ms);
         sent.map(|()| report)
     }
 

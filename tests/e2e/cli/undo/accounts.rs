@@ -64,17 +64,18 @@ fn a_wrong_lifetime_goes_unless_a_client_has_chosen_one_since() {
 #[test]
 fn a_bad_value_whose_predecessor_would_have_expired_is_a_conflict() {
     let (cluster, mut client) = single_node(&[]);
-    send(&mut client, ["MSET price good gone v clock v"]);
-    let mut lines = vec!["PEXPIRE price 2000", "PEXPIRE gone 2000", "PEXPIRE clock 2000"];
-    lines.extend(["SET price bad", "DEL gone"]);
+    send(&mut client, ["MSET price good gone v"]);
+    let mut lines = vec!["PEXPIRE price 2000", "PEXPIRE gone 2000"];
+    lines.extend(["SET price bad", "DEL gone", "SET fresh good PX 2000", "SET fresh bad"]);
+    lines.push("SET clock v PX 2000");
     send(&mut client, lines);
     let last = last_index(&cluster);
     await_condition("the expiry", || client.ask("EXISTS clock") == ":0");
     let first = exits(0, &cluster, "history price");
     let first = first.lines().last().and_then(|it| it.split(' ').next()).unwrap();
     let undo = format!("undo --from {first} --to {last} --yes");
-    names(&exits(1, &cluster, &undo), &["conflict: price", "expired: gone"]);
-    exits(0, &cluster, &format!("{undo} --on-conflict overwrite"));
+    names(&exits(1, &cluster, &undo), &["conflict: price", "expired: gone", "new: fresh"]);
+    exits(0, &cluster, &format!("{undo} --on-conflict overwrite --match price"));
     await_condition("the bad value is gone", || client.ask("EXISTS price") == ":0");
     exits(0, &cluster, &format!("{undo} --with-expired --match gone"));
     client.expect(&[("GET gone", "v"), ("TTL gone", ":-1")]);
