@@ -19,6 +19,8 @@ const SEGMENT_BYTES_MAX: u64 = 16 * MIB;
 const SEGMENT_PART: u64 = 32;
 const SNAPSHOT_LOG_PART: u64 = 8;
 const CACHE_PART: u64 = 4;
+/// The same for a cache that also keeps Redis's file, and writes its successor beside it.
+const SAVED_CACHE_PART: u64 = 6;
 
 /// The directory need not exist yet. `None`: the file system tells no size.
 fn disk_bytes(directory: &Path) -> Option<u64> {
@@ -34,6 +36,13 @@ pub(crate) fn segment_bytes_in(directory: &Path) -> u64 {
 }
 
 impl Tuning {
+    fn saves_redis_files(&self) -> bool {
+        let given = |name| self.redis_settings.iter().find(|it| it.0 == name).map(|it| &it.1);
+        let has_points = given("save").is_none_or(|it| it.contains(|c: char| c.is_ascii_digit()));
+        let appends = given("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
+        self.has_redis_defaults && (has_points || appends)
+    }
+
     /// Shrinks the defaults of the log, and sets the size from which a cache evicts for its disk.
     ///
     /// # Errors
@@ -57,14 +66,15 @@ impl Tuning {
         if !self.has_snapshot_log_bytes {
             config.snapshot_log_bytes = config.snapshot_log_bytes.min(part(SNAPSHOT_LOG_PART));
         }
-        let cache_bytes = part(CACHE_PART);
+        let times = if self.saves_redis_files() { SAVED_CACHE_PART } else { CACHE_PART };
+        let cache_bytes = part(times);
         self.disk_cache_bytes = Some(cache_bytes);
         let evicts =
             self.eviction_policy != EvictionPolicy::NoEviction || !self.evictable.is_empty();
         if evicts && config.store_bytes_max.is_some_and(|max| max > cache_bytes) {
             let cache_mib = cache_bytes as u64 / MIB;
             log::warn!(
-                "{disk}, so eviction begins at {cache_mib} MiB: a cache needs four times its size"
+                "{disk}, so eviction begins at {cache_mib} MiB: a cache needs {times} times its size"
             );
         }
         Ok(())
