@@ -70,13 +70,13 @@ the same step removes it. promote makes a voter of a learner that has caught up.
 remove removes a member. Stop it afterwards. With an empty data directory it can join again. A
 node also leaves by itself if you create the file 'leave' in its data directory, and stop it.
 
-level sets the feature level. Replacing the programs does not raise it, and a new cluster begins
-at the highest one. Nodes that do not know the level cannot join. docs/guides/upgrades.md has the
-level of each release, and the steps for going back.
+level sets the feature level. Replacing the programs does not raise it, and a new cluster
+begins at the highest one. Nodes that do not know the level cannot join.
+docs/guides/upgrades.md has the level of each release, and the steps for going back.
 
-By default (srvraft --auto-members on), the leader adds, promotes and replaces nodes by itself. A
-node with --learner on is not promoted: see docs/guides/standby.md. Only one change happens at a
-time. 'not possible' (exit status 3) means that nothing was done, and says why.
+By default (srvraft --auto-members on), the leader adds, promotes and replaces nodes by
+itself. A node with --learner on is not promoted: see docs/guides/standby.md. Only one change
+happens at a time. 'not possible' (exit status 3) means that nothing was done, and says why.
 ",
     examples: &["cltraft member list", "cltraft member remove raft-3"],
 };

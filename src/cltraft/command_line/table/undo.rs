@@ -44,8 +44,8 @@ Undoes a mistake, such as FLUSHALL, while the application runs, and keeps all th
 since: old jobs join the new ones, a counter gets its old value added, and what a client has
 deleted since stays deleted. It prints its plan, and asks. A second run adds nothing twice, so
 repeat it after an interruption. It names each key that it leaves out, and the option that
-includes it. The status is 1 if it could not know what you want: there are conflicts, or a range
-has left out new keys or the application's work.
+includes it. The status is 1 if it could not know what you want: there are conflicts, or a
+range has left out new keys or the application's work.
 
 It needs the rights of backup and restore. The nodes keep their log for --undo-time.
 ",
