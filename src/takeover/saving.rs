@@ -127,7 +127,7 @@ impl FileSave {
                 let original = path.with_added_extension(ORIGINAL_EXTENSION);
                 let is_part = path.starts_with(files.append_only_dir());
                 if !is_part && !known.is_replaced(path) && path.is_file() && !original.exists() {
-                    fs::rename(path, original)?;
+                    keep_until_replaced(path, &original)?;
                 }
                 fs::rename(temporary, path)?;
                 known.replace(line);
@@ -142,6 +142,11 @@ impl FileSave {
         known.write(&[], data_dir)?;
         renamed
     }
+}
+
+/// Where the file system has links, a crash leaves the file under its first name too.
+fn keep_until_replaced(path: &Path, kept: &Path) -> io::Result<()> {
+    fs::hard_link(path, kept).or_else(|_| fs::rename(path, kept))
 }
 
 /// Moves Redis's append-only files aside, or removes them if earlier ones are kept there already.
@@ -161,12 +166,17 @@ fn clear_parts(files: &RedisFiles, known: &KnownFiles, new: &[NewFile]) -> io::R
             parts.push(dir.join(name));
         }
     }
-    // The manifest goes last. So after a crash, Redis fails instead of starting empty.
-    parts.extend(manifest.exists().then_some(manifest));
+    // The manifest comes last, and stays until it is replaced. So after a crash, Redis fails instead of
+    // starting empty.
+    parts.extend(manifest.exists().then(|| manifest.clone()));
     for part in parts {
         if keeps && !known.is_replaced(&part) {
             fs::create_dir_all(&originals)?;
-            fs::rename(&part, kept_as(&part))?;
+            if part == manifest {
+                keep_until_replaced(&part, &kept_as(&part))?;
+            } else {
+                fs::rename(&part, kept_as(&part))?;
+            }
         } else if new.iter().all(|it| it.path != part) {
             fs::remove_file(part)?;
         }

@@ -342,7 +342,7 @@ pub(in crate::cltraft) fn load_base(
 }
 
 /// Without `before`, the newest state.
-pub(in crate::cltraft) fn state_before(
+pub(super) fn state_before(
     place: &Path,
     before: Option<Before>,
 ) -> Result<(Position, Machine), String> {

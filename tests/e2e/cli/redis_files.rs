@@ -219,6 +219,22 @@ fn a_member_saves_but_never_loads() {
     cluster.await_log(0, "is a member of a cluster");
 }
 
+#[test]
+fn a_node_that_others_have_joined_is_a_member_although_it_names_no_peers() {
+    let mut cluster = Cluster::with_joiners(2, 1, &[]);
+    let dump = cluster.data_dir(0).join("dump.rdb");
+    fs::create_dir_all(cluster.data_dir(0)).unwrap();
+    fs::write(&dump, rdb(&[("a", "first")])).unwrap();
+    cluster.start_node(0);
+    cluster.start_node(1);
+    cluster.await_voters(&[0, 1]);
+    cluster.kill(0);
+    fs::write(dump, rdb(&[("a", "restored")])).unwrap();
+    cluster.start_node(0);
+    cluster.await_log(0, "is a member of a cluster");
+    Resp::connect(&cluster, cluster.await_leader()).expect(&[("GET a", "first")]);
+}
+
 /// Runs the command that the log names.
 fn recover(dir: &RedisDir) {
     let log = dir.cluster.log(0);

@@ -6,7 +6,7 @@
 
 use super::receipt::{cannot, hash_of};
 use super::source;
-use crate::cltraft::backup::history::state_before;
+use crate::cltraft::backup::history;
 use crate::cltraft::complain;
 use crate::takeover::{KnownFiles, TakeoverPlan, modified_ms};
 use std::fs;
@@ -40,7 +40,7 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
         return Ok(());
     };
     let (name, own) = (path.display(), data_dir.display());
-    if !plan.is_single || has_other_members(data_dir) {
+    if !plan.is_single || member_count(data_dir).is_ok_and(|count| count > 1) {
         complain(&format!(
             "warning: {name} is not loaded, because {} is a member of a cluster, and a save will \
              replace it. To load it into the cluster, use cltraft import --from-rdb",
@@ -72,6 +72,12 @@ fn log_modified_ms(data_dir: &Path) -> i64 {
 }
 
 /// Others may have joined a node whose flags name no peers.
-fn has_other_members(data_dir: &Path) -> bool {
-    state_before(data_dir, None).is_ok_and(|(_, machine)| machine.membership().members.len() > 1)
+fn member_count(data_dir: &Path) -> Result<usize, String> {
+    let mut stored = history::open(data_dir)?;
+    let (newest, end) = (stored.states().pop().unwrap_or(0), stored.last_index() + 1);
+    let (_, mut machine) = stored.load(newest)?;
+    history::replay_with(&mut *stored, &mut machine, end, &mut |entry, machine| {
+        history::apply(machine, entry).map(drop)
+    })?;
+    Ok(machine.membership().members.len())
 }
