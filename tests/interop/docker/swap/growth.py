@@ -40,10 +40,11 @@ def has_three_voters(project: Project) -> bool:
 def go_back(project: Project, single_service: str) -> None:
     project.compose("start", "raft-0")
     await_condition("three voters", lambda: has_three_voters(project))
-    section = GUIDE.read_text().split("## Go back to Redis")[1].replace("$REDIS_PASSWORD", PASSWORD)
-    export, _, move, remove, _ = re.findall(r"docker compose ([^`\n]*)", section)
-    for command in export, move, remove:
-        project.compose(*shlex.split(command.replace(" redis ", " raft-0 ")))
+    first = f"{CLIENT} -h raft-0"
+    await_condition("the first node to serve", lambda: project.shell("app", f"{first} get from || true") == "redis")
+    check("the node with Redis's volume saves", project.shell("app", f"{first} save"), "OK")
+    [remove] = re.findall(r"docker compose ([^`\n]*)", GUIDE.read_text().split("## Go back to Redis")[1])
+    project.compose(*shlex.split(remove))
     project.write("compose.yaml", single_service)
     project.up(ORIGINAL)
     await_condition("Redis", lambda: project.shell("app", f"{CLIENT} ping || true") == "PONG")

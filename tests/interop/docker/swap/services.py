@@ -41,9 +41,9 @@ def client(service: str) -> str:
 
 
 def fill(project: Project, service: str) -> str:
-    # The last line keeps the server from saving again, so only append-only files have the key before it.
+    # The first line keeps the server from saving by itself, so only append-only files have the last key.
     unsaved = "SELECT 0\nSET unsaved 1\n" if service in APPEND_ONLY else ""
-    replies = project.shell(service, client(service), f'{WRITES}{unsaved}CONFIG SET save ""\n')
+    replies = project.shell(service, client(service), f'CONFIG SET save ""{WRITES}{unsaved}')
     contents = project.shell(service, client(service), READS)
     assert "ERR" not in replies + contents and "from a function" in contents, replies + contents
     return contents
