@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A short churn and every write, with the static release build: no node passes its memory limit, freed memory is
-# used again, and no removal is refused.
+# used again, and no removal is refused. With memory to spare, no load gets an error.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -21,3 +21,6 @@ tools/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --sha
 
 step "tools/writes.py"
 PYTHONDONTWRITEBYTECODE=1 tools/writes.py "$programs/srvraft" --short
+
+step "tools/mixed.py"
+PYTHONDONTWRITEBYTECODE=1 tools/mixed.py "$programs/srvraft" --short

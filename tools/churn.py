@@ -144,11 +144,13 @@ class Node:
 
 
 @contextmanager
-def cluster(arguments: argparse.Namespace, *flags: str) -> Iterator[list[Node]]:
-    """Runs three nodes with the arguments `srvraft`, `limit` and `cgroup`."""
+def cluster(
+    arguments: argparse.Namespace, *flags: str, size: int = 3, peer_port: Callable[[int], int] = int
+) -> Iterator[list[Node]]:
+    """Runs nodes with the arguments `srvraft`, `limit` and `cgroup`. They reach each other at `peer_port(port)`."""
     with ExitStack() as stack:
-        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
-    peers = ",".join(f"raft-{number}=127.0.0.1:{port}" for number, port in enumerate(ports))
+        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(size)]
+        peers = ",".join(f"raft-{number}=127.0.0.1:{peer_port(port)}" for number, port in enumerate(ports))
     with ExitStack() as stack:
         directory, nodes = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
         for number, port in enumerate(ports):

@@ -697,14 +697,15 @@ class Run:
         if not only or "pipelined" in only:
             self.run_pipelined(("EVAL", "return redis.call('zpopmin', 'key')", 0))
             self.run_pipelined(("ZPOPMIN", "key"))
-        if not only or "long" in only:
+        has_extremes = not only and not self.arguments.short
+        if has_extremes or "long" in only:
             for build, removal in LONG_REMOVALS.items():
                 self.run_long_removal(build, removal)
             self.run_long_removals_at_once()
-        if not only or "transactions" in only:
+        if has_extremes or "transactions" in only:
             self.run_transactions(2000)
             self.run_transactions(1)
-        if not only or "crowd" in only:
+        if has_extremes or "crowd" in only:
             self.run_crowd()
         if not only or "result" in only:
             self.run_large_result()
