@@ -533,7 +533,7 @@ pub const FLAGS: &[Flag] = &[
         name: "uncommitted-bytes-max",
         value: "SIZE",
         default: "64MiB",
-        help: "writes that wait for a majority; more are refused as not done",
+        help: "writes that wait for a majority; further ones wait for those",
         set: set!(uncommitted_bytes_max, parse_size),
     },
     Flag {

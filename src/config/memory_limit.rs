@@ -16,6 +16,8 @@ const SMALLEST_SIZE_BYTES: usize = 128 * 1024 * 1024;
 const DEFAULT_KEY_BYTES: u32 = 64 * 1024;
 const DEFAULT_VALUE_BYTES: usize = 128 * 1024 * 1024;
 const DEFAULT_BUFFERS_BYTES: usize = 256 * 1024 * 1024;
+/// The default of `--client-outbox-bytes-max`.
+const DEFAULT_OUTBOX_BYTES: usize = 4 * MIB;
 /// The longest value that nodes below feature level 8 can receive and load.
 const LEVEL_7_VALUE_BYTES: u32 = 31 * 1024 * 1024;
 
@@ -88,6 +90,12 @@ impl Config {
         let buffers = self.scaled(24 * MIB, DEFAULT_BUFFERS_BYTES);
         (self.buffers_bytes_max, self.unread_bytes_max, self.unserved_bytes_max)
             == (buffers, buffers / 4, buffers / 4)
+    }
+
+    /// What a subscriber may leave unread, as in Redis, unless a flag has set the size of outboxes.
+    pub(crate) fn lag_bytes_min(&self) -> usize {
+        let is_default = self.client_outbox_bytes_max == self.scaled(MIB, DEFAULT_OUTBOX_BYTES);
+        self.memory_limit.filter(|_| is_default).map_or(0, |limit| (limit / 8).min(32 * MIB))
     }
 
     /// What all clients may have in flight, with the expected answers.

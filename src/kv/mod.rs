@@ -66,7 +66,6 @@ pub(crate) use bulk_load::{following, intents, undo};
 pub(crate) use costs::limits::Counts;
 pub use costs::limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use costs::script_growth::ScriptGrowth;
-pub(crate) use costs::sources::{BuilderKeys, PendingSources};
 #[cfg(feature = "server")]
 pub(crate) use costs::units::EXPIRY_BYTES;
 pub use costs::units::{FreeBudget, ITEM_BYTES};

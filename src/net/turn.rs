@@ -651,6 +651,11 @@ impl Net {
         self.sweep_at = next.map(|next| next.max(soonest));
         for conn in overdue {
             let Some(connection) = self.get(conn) else { continue };
+            // The first request of this client waits for the node, and not the other way round.
+            if (connection.paused || connection.withheld) && connection.phase == Phase::Open {
+                self.start_silent_timeout(conn);
+                continue;
+            }
             let timeout = connection.silent_timeout(silent_timeout);
             self.lose(conn, false, &format!("said nothing for {}", seconds(timeout)));
         }

@@ -10,9 +10,6 @@ use crate::node::answers::{failure, incomplete, overloaded};
 use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, REQUESTS_MAX, Submission, Submitted};
 
-/// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
-/// comes from the keys that the write reads, and may be far too high.
-const CERTAIN_GROWTH_PER_BYTE: usize = 16;
 /// The copies of a shorter request fit into what is left beside its allowance.
 const SHORT_BYTES_MAX: usize = 512 * 1024;
 
@@ -30,8 +27,8 @@ pub(super) struct Checked {
     pub id: Option<RequestId>,
     pub needs: Needs,
     pub growth_bytes: usize,
-    /// See [`super::PendingWrite::doubtful_bytes`].
-    pub doubtful_bytes: usize,
+    /// The check has failed for lack of space, which may yet come (`leader/gate.rs`).
+    pub lacks_space: bool,
     /// A step makes a value out of whole keys.
     pub builds: bool,
     /// The most that the words of a long step take while it runs.
@@ -61,15 +58,27 @@ impl Node {
     /// The check of a request that does not count as pending yet.
     #[inline]
     pub(super) fn check_new(&self, request: &mut Submitted) -> Result<Checked, Failure> {
-        if self.requests_pending() >= REQUESTS_MAX {
+        // A server stops reading instead.
+        if !self.scripts.is_enabled && self.requests_pending() >= REQUESTS_MAX {
             return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
         }
         self.check_or_lower(request)
     }
 
-    /// The limits may have fallen since the request was made.
+    /// The check of a request that is about to take its route.
     #[inline]
     pub(super) fn check_or_lower(&self, request: &mut Submitted) -> Result<Checked, Failure> {
+        match self.check_limits(request) {
+            Err(failure) if self.may_get_space(&failure) => {
+                Ok(Checked { lacks_space: true, ..Checked::default() })
+            }
+            checked => checked,
+        }
+    }
+
+    /// The limits may have fallen since the request was made.
+    #[inline]
+    pub(super) fn check_limits(&self, request: &mut Submitted) -> Result<Checked, Failure> {
         // A peer finds an untraced write in the log by its bytes.
         let is_fixed = request.is_of_binary_client()
             || matches!(request.origin, Origin::Peer { term: None, .. });
@@ -253,23 +262,17 @@ impl Node {
             _ => Needs::default(),
         };
         let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
-        // Only a caller that runs scripts releases deferred writes.
-        let may_be_doubtful = measured_growth.is_none() && self.scripts.is_enabled;
         let heavy_work = if is_heavy { needs.work } else { 0 };
         let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
-                let doubtful_bytes = match may_be_doubtful {
-                    true => growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE),
-                    false => 0,
-                };
                 Checked {
                     answer_bytes,
                     id,
-                    doubtful_bytes,
-                    builds: builds && may_be_doubtful,
+                    // Only a caller that runs scripts tries builders.
+                    builds: builds && measured_growth.is_none() && self.scripts.is_enabled,
                     running_bytes,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),

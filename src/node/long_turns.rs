@@ -37,9 +37,6 @@ impl Node {
         if ticks > 0 && (self.machine.is_applying() || self.raft.is_leader_excused()) {
             self.excused_ticks += ticks;
         }
-        if self.is_busy_with_log() {
-            self.scripts.busy_at_ticks = self.now_ticks;
-        }
     }
 
     /// Whether committed entries take this node several turns. What waits for them is not overdue.

@@ -69,6 +69,7 @@ pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
 pub(crate) use features::Feature;
+pub(crate) use leader::gate::Next;
 pub(crate) use leader::scripts::{RequestSource, ScriptRequest, ScriptSite};
 pub use limits::ClusterLimits;
 pub(crate) use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
@@ -117,7 +118,8 @@ use waiters::Waiters;
 pub use self::NodeConfig as Config;
 pub use crate::compat::{Outgoing, PeerMessage};
 
-/// How many requests may wait for an answer. At the limit, new ones are refused as not done.
+/// How many requests may wait for an answer. At the limit, a server holds those of its peers, and a
+/// node without a server refuses new ones as not done.
 pub const REQUESTS_MAX: usize = 65_536;
 
 /// The usual [`NodeConfig::snapshot_piece_bytes`]: a piece of this size is written in a millisecond.
@@ -179,7 +181,6 @@ pub struct Node {
     ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
-    sources: crate::kv::PendingSources,
     announcing: leader::announcing::Announcing,
     checked_work: u64,
     reads: Reads,
@@ -274,7 +275,6 @@ impl Node {
             cache: Cache::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
-            sources: Default::default(),
             announcing: Default::default(),
             checked_work: 0,
             reads: Reads::default(),

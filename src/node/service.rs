@@ -88,7 +88,7 @@ impl Node {
     }
 
     #[inline]
-    pub(super) fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         self.service.service == Service::Stalled
     }
 

@@ -44,9 +44,12 @@ pub fn leader_at_level_10() -> Node {
     node
 }
 
-/// Returns how many entries it has applied.
+/// Returns how many entries it has applied. Every builder counts as large.
 pub fn turn(node: &mut Node) -> Index {
     let before = node.machine().applied();
+    while let Some(builder) = node.release_writes() {
+        node.release_builder(builder, None);
+    }
     let (ready, _) = node.take_ready(Waits::default());
     node.persisted(ready);
     node.carry_out().unwrap();
@@ -68,7 +71,7 @@ pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) 
 }
 
 pub fn finish(node: &mut Node) {
-    while node.has_work(Waits::default()) {
+    while node.has_work(Waits::default()) || node.may_release_writes() {
         turn(node);
     }
 }

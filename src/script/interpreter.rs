@@ -223,7 +223,7 @@ impl Interpreter {
         commands: Commands<'_, '_>,
         reply: &mut Vec<u8>,
     ) -> bool {
-        let Setting { now_ms, limits, memory_bytes, .. } = commands.scratch.setting;
+        let setting @ Setting { now_ms, memory_bytes, .. } = commands.scratch.setting;
         let (clock, version) = (Rc::clone(&commands.scratch.clock), inputs.version);
         let seed = now_ms << 20 ^ self.runs.replace(self.runs.get() + 1);
         self.settings.reset(fastrand::Rng::with_seed(seed).u32(..));
@@ -231,7 +231,7 @@ impl Interpreter {
         let begin = reply.len();
         let write = |value: &Value| {
             let has_booleans = self.settings.version.get() == Version::Resp3;
-            let bytes_max = limits.answer_bytes_max().max(REPLY_BYTES_MIN).min(memory_bytes);
+            let bytes_max = setting.reply_bytes_max().max(REPLY_BYTES_MIN).min(memory_bytes);
             ReplyWriter {
                 out: reply,
                 meter: &self.meter,

@@ -4,9 +4,9 @@
 //! with the entry's time and seed. It gives up long before any bound that apply could reach, and on
 //! whatever depends on more than keys.
 
-use super::keys::Written;
-use super::scratch::Scratch;
+use super::scratch::{Effects, Scratch};
 use crate::kv::entry::op::{Op, Ops, Step};
+use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Bounds, Reading};
 use crate::kv::{EntryMoment, StepOutcome, moment_of};
 
@@ -14,8 +14,9 @@ use crate::kv::{EntryMoment, StepOutcome, moment_of};
 pub(crate) const CERTAIN_BYTES: usize = Bounds::ALLOWANCE_BYTES_MIN / 4;
 
 impl Scratch<'_> {
-    /// The scratch must have the time of the entry. `None`: only applying the entry can tell.
-    pub(crate) fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Option<Vec<Written>> {
+    /// The scratch must have the time of the entry. Unless its effects are predictable, only applying
+    /// the entry can tell them.
+    pub(crate) fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Effects {
         let replayed = match ops {
             Ops::One(step) => self.replay_step(step, moment_of(at, 0)).map(drop),
             Ops::Transaction(transaction) => self.replay_transaction(transaction, at),
@@ -26,7 +27,7 @@ impl Scratch<'_> {
             && effects.is_certain
             && !effects.has_searched
             && !effects.seen.iter().any(|seen| seen.is_due);
-        is_exact.then_some(effects.written)
+        Effects { is_predictable: is_exact, ..effects }
     }
 
     fn replay_transaction(
@@ -61,6 +62,7 @@ impl Scratch<'_> {
     fn replay_step(&mut self, step: &Step<'_>, moment: (u64, u64)) -> Result<usize, String> {
         self.begin_step(0)?;
         let outcome = match step.op {
+            Op::Command(it) if it.row.signature.has(Flag::WholeStore) => return Err(String::new()),
             Op::Command(invocation) => {
                 self.keys.refusal = None;
                 let reply = self.run((step.db, invocation), moment, false)?;

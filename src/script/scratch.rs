@@ -14,6 +14,7 @@ use crate::kv::{
     Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, LEVEL_10, Limits,
     Outcome, ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
+use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
 use crate::raft::Index;
@@ -57,6 +58,17 @@ pub(crate) struct Setting {
     pub written_keys_max: usize,
     /// The bounds of their entry. A write that exceeded them here would be given up when it is applied.
     pub entry_bounds: Bounds,
+}
+
+impl Setting {
+    /// The longest reply of a command, or of all scripts together. Their memory bounds it further.
+    pub fn reply_bytes_max(&self) -> usize {
+        let usual = self.limits.answer_bytes_max();
+        // An entry has the reply beside the longest steps, and must fit into a frame between nodes.
+        let in_entry =
+            PEER_FRAME_BYTES_MAX.saturating_sub(peer_frame_bytes_max(&self.limits)) / 4 * 3;
+        if self.process.is_some() { usual.max(in_entry) } else { usual }
+    }
 }
 
 /// What scripts want to do, and what that depends on.
@@ -400,8 +412,8 @@ impl<'a> Scratch<'a> {
     }
 
     pub(super) fn read(&mut self, op: &ReadOp, (db, sees): (Db, Sees)) -> Result<Found, String> {
-        let Setting { limits, may_search, .. } = self.setting;
-        let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
+        let (may_search, (now_ms, seed)) = (self.setting.may_search, self.moment());
+        let budget = &mut Budget::of(self.setting.reply_bytes_max());
         let found = match op {
             ReadOp::Values(_) | ReadOp::Lengths(_) | ReadOp::Versions(_) | ReadOp::Expiry(_) => {
                 Op::Read(op, sees)

@@ -3,7 +3,7 @@
 use super::Server;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use crate::kv::{Answer, Failure, FailureCode};
-use crate::node::{Forward, NodeMessage};
+use crate::node::{Forward, NodeMessage, REQUESTS_MAX};
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use std::time::Instant;
@@ -53,10 +53,14 @@ impl<D: Disk> Server<D> {
     }
 
     /// Whether to execute nothing more for a peer's clients until it has taken some of their answers,
-    /// or until a large entry is applied. After that, the clients of this node have a turn first.
+    /// until this node has answered some of too many, or until a large entry is applied. After that
+    /// entry, the clients of this node have a turn first.
     fn has_enough_for(&self, peer: NodeId) -> bool {
         let node = self.replica.node();
-        if node.is_memory_promised() || self.admission.in_flight.awaits_entry() {
+        if node.is_memory_promised()
+            || self.admission.in_flight.awaits_entry()
+            || node.requests_pending() >= REQUESTS_MAX
+        {
             return true;
         }
         let bytes = node.forwarded_bytes(peer) + self.peers.forwarding_bytes(peer);

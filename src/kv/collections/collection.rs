@@ -182,11 +182,6 @@ impl Collection {
         }
     }
 
-    /// The most that so many members of a sorted set take in a tree, where each is two elements.
-    pub fn bytes_of_members(&self, count: usize) -> usize {
-        self.totals().tree_bytes_of(count.saturating_mul(2))
-    }
-
     /// The most that a command with so many arguments after its key copies of a shared tree. `adds`: it
     /// adds elements, which in a list or a stream lie together.
     pub fn bytes_to_edit(&self, arguments: usize, adds: bool) -> usize {

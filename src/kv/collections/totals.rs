@@ -98,13 +98,6 @@ impl Totals {
         TREE_BASE_BYTES + self.len * TREE_ELEMENT_BYTES + self.allocated_bytes
     }
 
-    /// The most that so many of the elements count in [`Totals::tree_bytes`].
-    pub fn tree_bytes_of(self, count: usize) -> usize {
-        let longest = if self.wide == 0 { 2 * FLAT_PART_BYTES_MAX } else { self.bytes };
-        let each = TREE_ELEMENT_BYTES + TREE_ALLOCATION_BYTES + longest;
-        count.saturating_mul(each).min(self.tree_bytes())
-    }
-
     pub fn loaded_bytes(self) -> usize {
         let flat = FLAT_BASE_BYTES + self.len * FLAT_ELEMENT_BYTES + self.bytes;
         let is_flat = self.len <= FLAT_ELEMENTS_MAX && self.wide == 0 && flat <= FLAT_BYTES_MAX;

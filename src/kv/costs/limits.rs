@@ -249,8 +249,9 @@ impl Limits {
         let Transaction { watched, answer_bytes_max, steps, reply } = transaction;
         counts.check("watched keys", watched.count(), WATCHED_KEYS_MAX)?;
         counts.check("steps of a transaction", steps.count(), STEPS_MAX)?;
-        let answer_bytes = reply.map_or(0, <[u8]>::len).max(*answer_bytes_max as usize);
-        few("bytes of answers", answer_bytes, self.answer_bytes_max())
+        // Where requests may be large, the entry's allowance bounds the answers of the steps.
+        counts.check("bytes of answers", *answer_bytes_max as usize, self.answer_bytes_max())?;
+        few("bytes of answers", reply.map_or(0, <[u8]>::len), self.answer_bytes_max())
     }
 
     /// Passes any step that is not a typed read.

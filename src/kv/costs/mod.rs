@@ -3,6 +3,5 @@
 pub(super) mod growth;
 pub(super) mod limits;
 pub(super) mod script_growth;
-pub(super) mod sources;
 pub(super) mod units;
 pub(super) mod work;

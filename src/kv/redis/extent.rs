@@ -78,14 +78,3 @@ pub(super) fn pending(command: &Invocation<'_>, _: usize) -> Option<usize> {
     let has_idle = command.arguments().nth(2).is_some_and(|it| it.eq_ignore_ascii_case(b"idle"));
     command.arguments().nth(if has_idle { 6 } else { 4 }).map_or(Some(PAGE_ELEMENTS), positive)
 }
-
-/// How many members `ZRANGESTORE` takes at most, whatever its source has by then.
-pub(super) fn stored_range(command: &Invocation<'_>) -> Option<usize> {
-    let has = |name: &[u8]| command.arguments().skip(4).any(|it| it.eq_ignore_ascii_case(name));
-    if has(b"byscore") || has(b"bylex") {
-        return limit(command, 0).filter(|_| has(b"limit"));
-    }
-    let mut ranks = command.arguments().skip(2).map_while(parse_integer);
-    let (first, last) = (ranks.next()?, ranks.next()?);
-    ((first < 0) == (last < 0)).then(|| last.abs_diff(first) as usize + 1)
-}

@@ -3,7 +3,7 @@
 //! Decoding finds its row, and fails for a name or a level that this version does not know. So such a
 //! command never gets into this node's log, and one that a newer version has left there stops the node.
 
-use super::row::{Flow, Growth, NewExpiry, Undo};
+use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Writing, commands, extent};
 use crate::kv::collections::{Collection, Type};
@@ -179,18 +179,9 @@ impl<'a> Invocation<'a> {
         matches!(self.row.growth, Growth::FirstKey | Growth::Sources)
     }
 
-    pub(in crate::kv) fn flow(&self) -> Flow {
-        // The patterns of `SORT` may repeat any value.
-        let has_patterns = || self.arguments().skip(1).any(|it| it.eq_ignore_ascii_case(b"get"));
-        self.row.flow.unwrap_or_else(|| match self.row.growth {
-            Growth::None => Flow::None,
-            Growth::Bookkeeping | Growth::Request | Growth::Estimate(_) => Flow::FromRequest,
-            // `SORT` without `STORE` is in the log only because it searches.
-            Growth::FirstKey if !self.grows => Flow::None,
-            Growth::FirstKey if self.row.may_search() && has_patterns() => Flow::FromAny,
-            Growth::FirstKey => Flow::FromFirst,
-            Growth::Sources => Flow::FromOthers,
-        })
+    /// Whether such a command makes its last key out of its first.
+    pub(crate) fn builds_from_first_key(&self) -> bool {
+        matches!(self.row.growth, Growth::FirstKey)
     }
 
     /// Whether it is a read that may make such a value in an entry, only to reply with it.

@@ -46,7 +46,6 @@ pub(crate) use read::{Reading, Sees};
 pub(crate) use recording::Recording;
 pub(super) use recording::Recordings;
 pub(crate) use results::{result_bytes_max, share_of_allowance};
-pub(super) use row::Flow;
 pub(crate) use row::Row;
 pub(crate) use run::{
     Bounds, COPIED_WORDS_BYTES_MAX, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable,

@@ -70,24 +70,6 @@ pub(super) enum Growth {
     Estimate(fn(&Invocation<'_>) -> usize),
 }
 
-/// Where the data come from that a write puts into a key.
-#[derive(Clone, Copy)]
-pub(in crate::kv) enum Flow {
-    None,
-    /// Into its first key.
-    FromRequest,
-    /// From its first key into its last.
-    FromFirst,
-    /// From its other keys into its first.
-    FromOthers,
-    /// The same, but at most what the smallest of them has.
-    FromSmallest,
-    /// From its last key into its first: at most so many members, if its arguments tell.
-    FromRange(fn(&Invocation<'_>) -> Option<usize>),
-    /// From keys that it does not name into its last key, or into all if it has none.
-    FromAny,
-}
-
 /// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key. Then
 /// it is given up, and needs a way back. This decides results, so it cannot change after a release.
 #[derive(Clone, Copy)]
@@ -125,7 +107,6 @@ pub(crate) struct Row {
     pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
     pub(super) removal: Option<Removal>,
-    pub(super) flow: Option<Flow>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -156,7 +137,6 @@ pub(super) const fn command(
         typed_read: None,
         extent: None,
         removal: None,
-        flow: None,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -232,11 +212,6 @@ impl Undocumented {
 
     pub const fn removes(self, removal: Removal) -> Self {
         Undocumented(Row { removal: Some(removal), ..self.0 })
-    }
-
-    /// For a write whose [`Growth`] does not tell that.
-    pub const fn flows(self, flow: Flow) -> Self {
-        Undocumented(Row { flow: Some(flow), ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

@@ -389,7 +389,7 @@ impl<'a> KeyRecord<'a> {
 
     /// Whether a command has borrowed its tree. Only that placeholder is both packed and shared.
     #[inline(always)]
-    pub(in crate::kv) fn is_lent(&self) -> bool {
+    pub(crate) fn is_lent(&self) -> bool {
         self.shared_collection().is_some_and(|it| !it.is_tree())
     }
 

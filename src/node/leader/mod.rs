@@ -1,11 +1,13 @@
 //! A request at the leader, from its own client or from a peer.
 //!
 //! A write becomes an entry (`proposals.rs`), and is answered when that is applied. A script goes to the
-//! caller, and the later requests of its client wait behind it (`scripts.rs`). A read waits for the
-//! proof that this node still leads (`node/reads/`).
+//! caller, and the later requests of its client wait behind it (`scripts.rs`). Both wait while the
+//! leader has too much to do (`gate.rs`). A read waits for the proof that this node still leads
+//! (`node/reads/`).
 
 pub(super) mod announcing;
 pub(super) mod fences;
+pub(super) mod gate;
 mod lowering;
 pub(super) mod pending_writes;
 mod proposals;
@@ -29,23 +31,24 @@ impl Node {
         request: Submitted,
         checked: &Checked,
     ) -> usize {
-        if self.scripts.is_behind(&request) {
-            return self.queue_in_lane(request, checked.builds);
-        }
-        if request.submission.request().is_some_and(|it| self.defers(it, checked.builds)) {
-            self.defer_writes();
-            return self.queue_in_lane(request, checked.builds);
+        if checked.builds
+            || checked.lacks_space
+            || self.scripts.is_behind(&request)
+            || self.defers(&request.submission)
+        {
+            return self.queue_in_lane(request);
         }
         self.execute_at_leader(request, checked)
     }
 
-    /// At the leader: whether the request would add an entry while the log has to be applied.
+    /// At the leader: whether the request would add an entry while it has to wait for the log.
     #[inline]
-    fn defers(&self, request: &Request, builds: bool) -> bool {
+    fn defers(&self, submission: &Submission) -> bool {
+        let Some(request) = submission.request() else { return self.is_gate_taken() };
         if !request.is_write() || matches!(request, Request::Member(_)) {
             return self.scripts.defers_writes && self.due_keys_of(request).is_some();
         }
-        self.scripts.defers_writes || self.is_space_in_doubt(builds)
+        self.scripts.defers_writes || self.is_gate_taken()
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
@@ -161,7 +164,7 @@ impl Node {
         self.reads.floor = 0;
         self.reads.client_floors.clear();
         self.announcing = Default::default();
-        self.sources = Default::default();
+        self.scripts.awaited = None;
         self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();

@@ -5,9 +5,8 @@ use crate::node::Origin;
 use crate::node::in_order::InOrder;
 use crate::raft::{Index, Term};
 
-/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, writes are
-/// refused as not done. Otherwise the last of them would be answered too late, and the log in memory
-/// would grow.
+/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, further
+/// writes wait (`gate.rs`). Otherwise the log in memory would grow, and every write would wait for it.
 pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
 
 #[derive(Debug)]
@@ -18,8 +17,6 @@ pub(in crate::node) struct PendingWrite {
     pub work: u64,
     /// The most bytes that it can add to the store.
     pub growth_bytes: usize,
-    /// The part of that which is only a bound, such as the sources of an intersection.
-    pub doubtful_bytes: usize,
     pub retry: Option<Retry>,
 }
 
@@ -30,7 +27,6 @@ pub(in crate::node) struct PendingWrites {
     /// Sums over all of them.
     work: u64,
     growth_bytes: usize,
-    doubtful_bytes: usize,
 }
 
 impl PendingWrites {
@@ -46,19 +42,14 @@ impl PendingWrites {
         self.work
     }
 
-    /// What they will add to the store, without [`PendingWrites::doubtful_bytes`].
+    /// The most that they add to the store.
     pub fn growth_bytes(&self) -> usize {
-        self.growth_bytes - self.doubtful_bytes
-    }
-
-    pub fn doubtful_bytes(&self) -> usize {
-        self.doubtful_bytes
+        self.growth_bytes
     }
 
     pub fn insert(&mut self, index: Index, write: PendingWrite) {
         self.work += write.work;
         self.growth_bytes += write.growth_bytes;
-        self.doubtful_bytes += write.doubtful_bytes;
         self.writes.insert(index, write);
     }
 
@@ -81,7 +72,6 @@ impl PendingWrites {
     fn count_out(&mut self, write: &PendingWrite) {
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
-        self.doubtful_bytes -= write.doubtful_bytes;
     }
 
     pub fn origins(&self) -> impl Iterator<Item = Origin> {

@@ -3,7 +3,6 @@
 use super::fences::Retry;
 use super::pending_writes::PENDING_WORK_MAX;
 use super::scripts::ScriptRequest;
-use crate::kv::redis::Bounds;
 use crate::kv::{
     Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
     LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
@@ -11,7 +10,7 @@ use crate::kv::{
 use crate::node::answers::{failure, overloaded};
 use crate::node::checks::Checked;
 use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
-use crate::raft::{Bytes, Index, NodeId, Payload, ProposeError};
+use crate::raft::{Bytes, NodeId, Payload, ProposeError};
 
 /// Who learns the outcome of an entry from the log if this leader cannot answer
 /// (`pipeline/recovery.rs`).
@@ -118,9 +117,8 @@ impl Node {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let (growth_bytes, doubtful_bytes) = self.growth_at(position.index, checked, stamp);
-                let write =
-                    PendingWrite { term, origin, work, growth_bytes, doubtful_bytes, retry };
+                let growth_bytes = checked.growth_bytes;
+                let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
@@ -131,21 +129,6 @@ impl Node {
             }
             Err(error) => self.fail_proposal(origin, error),
         }
-    }
-
-    /// What the new entry may add to the store, and the doubtful part of that. The check has seen the
-    /// sources of a builder only in the applied state.
-    #[inline]
-    fn growth_at(&mut self, index: Index, write: &Checked, stamp: Stamp) -> (usize, usize) {
-        if !write.builds {
-            return (write.growth_bytes, write.doubtful_bytes);
-        }
-        let state = (self.machine.store(), self.machine.applied());
-        let sources = self.sources.bytes_of(state, index, |at| self.raft.log().get(at));
-        // The allowance is half of the free memory, and no result takes more than all of it.
-        let allowance = stamp.allowance_bytes.unwrap_or(Bounds::MAX.built_bytes);
-        let doubtful = sources.unwrap_or(usize::MAX).min(allowance.saturating_mul(2));
-        (write.growth_bytes - write.doubtful_bytes + doubtful, doubtful)
     }
 
     /// Gives a command its stamp, and an envelope if it needs one. Returns the level of that envelope.
@@ -191,7 +174,9 @@ impl Node {
                            send smaller ones";
             return Err(failure(FailureCode::TooLarge, message.to_string()));
         }
-        if self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX {
+        if !self.scripts.is_enabled
+            && self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX
+        {
             let what = "the writes before this one take too long already";
             return Err(overloaded(what.to_string()));
         }

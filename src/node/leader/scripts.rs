@@ -8,15 +8,14 @@
 //! behind it in the source's *lane*, mostly within one turn. A source is a client of any node. All
 //! clients of an older peer count as one. Other sources go on.
 //!
-//! The leader defers the writes of all sources, in the same lanes, only while the log has to be applied:
-//! because a script cannot do without that, or because nothing else can tell whether the store is full.
+//! The leader defers the writes of all sources, in the same lanes, while a script needs the whole log
+//! applied, and while its gate is closed (`gate.rs`).
 
 use crate::kv::collections::Collection;
 use crate::kv::redis::Recording;
-use crate::kv::{Answer, Command, EntryKind, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
-use crate::node::answers::overloaded;
+use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
 use crate::node::leader::proposals::Caller;
-use crate::node::memory::growth::{counted_bytes, grows};
+use crate::node::memory::growth::counted_bytes;
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Position, Term};
 use std::collections::btree_map::Entry;
@@ -27,22 +26,10 @@ use std::collections::{BTreeMap, VecDeque};
 const BEYOND_LIMIT_PART: usize = 16;
 const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
-/// A result can take twice the size of its sources, as a sorted set that is made of a set does. The
-/// pending results must also leave half of the memory, which is the allowance of the next builder.
-const RESULT_FACTOR: usize = 4;
-
 /// The peer that has forwarded a request, if any, and the number of the client.
 pub(crate) type RequestSource = (Option<NodeId>, u64);
 
-/// A request in a lane.
-#[derive(Debug)]
-struct Queued {
-    request: Submitted,
-    /// When it has arrived, or the request before it has gone on in time.
-    since_ticks: u64,
-    /// It makes a value out of whole keys.
-    builds: bool,
-}
+type Lanes = BTreeMap<RequestSource, VecDeque<Submitted>>;
 
 #[derive(Debug, Default)]
 pub(in crate::node) struct ScriptRouting {
@@ -51,14 +38,17 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
-    /// The last tick at which the node was busy with its log, or the oldest deferred write went on.
-    pub busy_at_ticks: u64,
+    /// The gate is closed until this entry is applied, and the lanes go first after that.
+    pub awaited: Option<Index>,
     /// How many scripts of each source are unplaced.
     unplaced: BTreeMap<RequestSource, usize>,
     /// The requests that wait, and how many they are.
-    lanes: BTreeMap<RequestSource, VecDeque<Queued>>,
-    queued: usize,
-    /// The term in which this node has begun these two as the leader.
+    lanes: Lanes,
+    pub queued: usize,
+    /// The lanes in the order in which they go on, without those that follow an unplaced script.
+    /// A source may remain here after its lane has ended.
+    pub turns: VecDeque<RequestSource>,
+    /// The term in which this node has begun the lanes as the leader.
     term: Term,
     /// The entry that is being proposed is a script's, and a full store accepts it.
     pub is_exempt: bool,
@@ -142,15 +132,10 @@ fn source_of(origin: Origin, routing: Routing) -> RequestSource {
     }
 }
 
-fn may_grow(submission: &Submission) -> bool {
-    let Some(Request::Write { command }) = submission.request() else { return false };
-    EntryKind::of(command) == EntryKind::Load || Command::decode(command).is_ok_and(|it| grows(&it))
-}
-
 impl ScriptRouting {
     #[cfg(feature = "simulation")]
     pub fn origins(&self) -> impl Iterator<Item = Origin> {
-        let queued = self.lanes.values().flatten().map(|it| it.request.origin);
+        let queued = self.lanes.values().flatten().map(|it| it.origin);
         self.arrived.iter().map(|script| script.origin).chain(queued)
     }
 
@@ -173,29 +158,57 @@ impl ScriptRouting {
     /// Whether the request has to wait behind earlier ones of its source.
     #[inline]
     pub fn is_behind(&self, request: &Submitted) -> bool {
-        self.has_lanes() && self.follows_lane(request)
+        self.has_lanes() && self.follows(request, &self.lanes)
     }
 
-    fn follows_lane(&self, request: &Submitted) -> bool {
+    fn follows(&self, request: &Submitted, lanes: &Lanes) -> bool {
         let source = source_of(request.origin, request.routing);
         // The caller runs the scripts of a source in their order.
         let Some(request) = request.submission.request() else {
-            return self.lanes.contains_key(&source);
+            return lanes.contains_key(&source);
         };
         let sees_keys =
             !matches!(request, Request::Lease(_) | Request::Member(_)) && !request.is_barrier();
         // A peer orders its own reads.
         let follows_scripts = request.is_write() || source.0.is_none();
         sees_keys
-            && (self.lanes.contains_key(&source)
+            && (lanes.contains_key(&source)
                 || (follows_scripts && self.unplaced.contains_key(&source)))
+    }
+
+    /// The first request of the lane whose turn it is. It counts as queued until
+    /// [`ScriptRouting::end_turn`].
+    pub fn take_next(&mut self) -> Option<(RequestSource, Submitted)> {
+        loop {
+            let source = self.turns.pop_front()?;
+            let first = self.lanes.get(&source).and_then(VecDeque::front);
+            if first.is_some_and(|first| !self.follows(first, &Lanes::new())) {
+                return Some((source, self.lanes.get_mut(&source)?.pop_front()?));
+            }
+        }
+    }
+
+    /// Undoes [`ScriptRouting::take_next`].
+    pub fn put_first(&mut self, source: RequestSource, request: Submitted) {
+        self.lanes.entry(source).or_default().push_front(request);
+        self.turns.push_front(source);
+    }
+
+    pub fn end_turn(&mut self, source: RequestSource) {
+        self.queued -= 1;
+        if self.lanes.get(&source).is_some_and(VecDeque::is_empty) {
+            self.lanes.remove(&source);
+        } else {
+            self.turns.push_back(source);
+        }
     }
 
     pub fn take_waiting(&mut self) -> Vec<Submitted> {
         self.unplaced.clear();
+        self.turns.clear();
         self.queued = 0;
         self.term = 0;
-        let queued = std::mem::take(&mut self.lanes).into_values().flatten().map(|it| it.request);
+        let queued = std::mem::take(&mut self.lanes).into_values().flatten();
         self.arrived.drain(..).map(ScriptRequest::into_submitted).chain(queued).collect()
     }
 }
@@ -232,11 +245,15 @@ impl Node {
     }
 
     /// The request waits in the lane of its source. Returns the length of the requested value in bytes.
-    pub(in crate::node) fn queue_in_lane(&mut self, held: Submitted, builds: bool) -> usize {
+    pub(in crate::node) fn queue_in_lane(&mut self, held: Submitted) -> usize {
         self.lane_term();
         let value_bytes = self.value_bytes_of(&held.submission);
-        let lane = self.scripts.lanes.entry(source_of(held.origin, held.routing)).or_default();
-        lane.push_back(Queued { request: held, since_ticks: self.now_ticks, builds });
+        let source = source_of(held.origin, held.routing);
+        let lane = self.scripts.lanes.entry(source).or_default();
+        if lane.is_empty() {
+            self.scripts.turns.push_back(source);
+        }
+        lane.push_back(held);
         self.scripts.queued += 1;
         value_bytes
     }
@@ -249,6 +266,9 @@ impl Node {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
+                if self.has_queued(script.source()) {
+                    self.scripts.turns.push_back(script.source());
+                }
             }
         }
     }
@@ -307,16 +327,6 @@ impl Node {
     /// Whether the store has reached its limit, with the writes that are proposed.
     pub(crate) fn is_store_full(&self) -> bool {
         self.store_reaches(|limit| limit)
-    }
-
-    /// Whether the store is full only if the proposed writes add as much as they may at most.
-    #[inline]
-    pub(crate) fn is_space_in_doubt(&self, for_builder: bool) -> bool {
-        let factor = if for_builder { RESULT_FACTOR } else { 1 };
-        let doubtful = self.writes.doubtful_bytes().saturating_mul(factor);
-        doubtful > 0
-            && self.store_reaches(|it| it.saturating_sub(doubtful))
-            && !self.is_store_full()
     }
 
     fn store_reaches(&self, bound: impl FnOnce(usize) -> usize) -> bool {
@@ -405,81 +415,8 @@ impl Node {
         self.scripts.has_lanes()
     }
 
-    /// Whether [`Node::release_writes`] would release any request.
-    pub(crate) fn may_release_writes(&self) -> bool {
-        let ScriptRouting { lanes, unplaced, .. } = &self.scripts;
-        lanes.iter().any(|(source, lane)| {
-            let builds = lane.front().is_some_and(|it| it.builds);
-            !unplaced.contains_key(source) && !self.is_space_in_doubt(builds)
-        })
-    }
-
     /// At the leader: a script waits until the log is applied.
     pub(crate) fn defer_writes(&mut self) {
         self.scripts.defers_writes = true;
-    }
-
-    /// At the leader: stops deferring writes, and lets each lane go on up to a request that has to
-    /// follow an unplaced script.
-    pub(crate) fn release_writes(&mut self) {
-        let has_deferred = std::mem::take(&mut self.scripts.defers_writes);
-        if !self.raft.is_leader() || self.is_holding() {
-            return;
-        }
-        // Scripts that never stop coming must not keep keys and leases alive.
-        if has_deferred && !self.machine.is_applying() {
-            self.remove_expired();
-            self.end_leases();
-        }
-        let sources: Vec<RequestSource> = self.scripts.lanes.keys().copied().collect();
-        // The first lane may take all the space that has become certain, so the oldest one begins.
-        let ages = self.scripts.lanes.values().map(|lane| lane.front().map(|it| it.since_ticks));
-        let (later, first) = sources.split_at(ages.zip(0..).min().map_or(0, |(_, place)| place));
-        for &source in first.iter().chain(later) {
-            let mut lane = self.scripts.lanes.remove(&source).unwrap_or_default();
-            while let Some(queued) = lane.pop_front() {
-                // A follower gives up after twice that time, and would not know the outcome.
-                let waited_ticks =
-                    self.now_ticks - queued.since_ticks.max(self.scripts.busy_at_ticks);
-                let is_overdue = waited_ticks >= self.config.forward_timeout_ticks / 2;
-                if let Some(queued) = self.release(queued, is_overdue) {
-                    lane.push_front(queued);
-                    self.scripts.lanes.insert(source, lane);
-                    break;
-                }
-                self.scripts.queued -= 1;
-                // No older lane is deferred, so every lane will get its turn.
-                if !is_overdue && !self.scripts.defers_writes {
-                    self.scripts.busy_at_ticks = self.now_ticks;
-                }
-                if let Some(next) = lane.front_mut().filter(|_| !is_overdue) {
-                    next.since_ticks = self.now_ticks;
-                }
-            }
-        }
-    }
-
-    /// Returns the first request of a lane if it still has to wait.
-    fn release(&mut self, queued: Queued, is_overdue: bool) -> Option<Queued> {
-        if self.scripts.follows_lane(&queued.request) {
-            return Some(queued);
-        }
-        let is_in_doubt = queued.request.submission.request().is_some_and(Request::is_write)
-            && self.is_space_in_doubt(queued.builds);
-        if is_in_doubt && !is_overdue {
-            self.defer_writes();
-            return Some(queued);
-        }
-        let mut held = queued.request;
-        let checked = if is_in_doubt && may_grow(&held.submission) {
-            Err(overloaded("the writes before this one may fill the store".to_owned()))
-        } else {
-            self.check_or_lower(&mut held)
-        };
-        match checked {
-            Ok(checked) => drop(self.execute_at_leader(held, &checked)),
-            Err(failure) => self.answer(held.origin, Answer::Failed(failure)),
-        }
-        None
     }
 }

@@ -277,7 +277,6 @@ impl Node {
                     self.newer.proposed(position.index, NEWEST_LEVEL);
                 }
                 let write = PendingWrite {
-                    doubtful_bytes: 0,
                     term: position.term,
                     origin,
                     work: 0,

@@ -5,28 +5,53 @@
 //! trims or renames its result, so only the free memory bounds it.
 
 use super::ALLOWANCE_BYTES_MIN;
+use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{result_bytes_max, share_of_allowance};
-use crate::kv::{BuilderKeys, Stamp};
+use crate::kv::{Command, Stamp, Store};
 use crate::node::Node;
+
+/// The real sizes of the keys that a builder names. A large builder follows no pending write, so these
+/// are its sizes when it is applied.
+struct BuilderKeys {
+    /// The value that its result replaces.
+    replaced_bytes: usize,
+    /// For `COPY`: its source.
+    copied_bytes: Option<usize>,
+}
+
+/// `None`: the `command` is a transaction.
+fn keys_of(command: &[u8], store: &Store) -> Option<BuilderKeys> {
+    let Ok(Command::Write { op, .. }) = Command::decode(command) else { return None };
+    let Ops::One(Step { db, op: Op::Command(builder), .. }) = op.ops() else { return None };
+    let heap_bytes = |key: &[u8]| {
+        let record = store.database(db)?.record(key).filter(|it| !it.is_lent())?;
+        Some(record.heap_bytes())
+    };
+    let keys = builder.keys();
+    let (&first, &last) = keys.first().zip(keys.last())?;
+    let is_copy = builder.row.signature.name == "copy";
+    let leaves_database =
+        is_copy && builder.arguments().skip(2).any(|it| it.eq_ignore_ascii_case(b"db"));
+    let replaced = heap_bytes(if builder.builds_from_first_key() { last } else { first });
+    Some(BuilderKeys {
+        replaced_bytes: replaced.filter(|_| !leaves_database).unwrap_or(0),
+        copied_bytes: heap_bytes(first).filter(|_| is_copy),
+    })
+}
 
 impl Node {
     /// `usual_bytes` is the allowance that any other entry would get in place of this `command`.
     #[cold]
     pub(in crate::node) fn allowance_for_builder(
-        &mut self,
+        &self,
         usual_bytes: usize,
         command: &[u8],
     ) -> usize {
         let Some(memory) = &self.capacity.memory else { return usual_bytes };
-        // A pending result can take twice the size of its sources.
-        let pending_bytes = self.writes.growth_bytes() + 2 * self.writes.doubtful_bytes();
+        let (pending_bytes, store) = (self.writes.growth_bytes(), self.machine.store());
         let bytes = usual_bytes.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
-        let (is_in_place, store, log) =
-            (self.applies_in_place(), self.machine.store(), self.raft.log());
-        let state = (store, self.machine.applied());
-        let keys = self.sources.keys_of(command, state, log.last().index, |at| log.get(at));
-        let Some(BuilderKeys { replaced_bytes, copied_bytes }) = keys.filter(|_| is_in_place)
-        else {
+        let keys = keys_of(command, store).filter(|_| self.applies_in_place());
+        let Some(BuilderKeys { replaced_bytes, copied_bytes }) = keys else {
             return bytes.max(ALLOWANCE_BYTES_MIN);
         };
         let kept_bytes = store.stored_bytes().saturating_sub(replaced_bytes) + pending_bytes;
@@ -99,8 +124,6 @@ mod tests {
             node.capacity.memory.as_mut().unwrap().store_bytes_max = None;
             send(&mut node, before);
             send(&mut node, "copy ids backup");
-            finish(&mut node);
-            node.release_writes();
             finish(&mut node);
             assert_eq!(exists(&node, "backup"), is_done, "{before}");
         }

@@ -81,7 +81,7 @@ impl Node {
         let policy = self.eviction_policy();
         if self.cache.rules.is_empty() && policy == EvictionPolicy::NoEviction {
             self.cache.recency = None;
-            self.capacity.follow_eviction(false, 0);
+            self.capacity.has_cache = false;
         } else {
             self.cache.recency.get_or_insert_with(Recency::new).counts_reads =
                 matches!(policy, EvictionPolicy::VolatileLfu | EvictionPolicy::AllKeysLfu);

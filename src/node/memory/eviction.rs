@@ -4,9 +4,10 @@
 //! The leader takes the least recently or frequently used keys of a random sample. The store knows when
 //! a key was written, and the members report which keys are read (`cache.rs`).
 //!
-//! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
-//! writes and the evictions that are proposed.
+//! An eviction takes effect only when it is committed, so it begins below the limit. Writes that reach
+//! the limit meanwhile wait (`leader/gate.rs`). Their estimates never evict a key.
 
+use super::growth::counted_bytes;
 use super::recency::{Recency, key_hash};
 use crate::kv::redis::Db;
 use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
@@ -125,9 +126,15 @@ impl Node {
     pub(in crate::node) fn evict_cache(&mut self) {
         // A node that replays its log passes through settings that were replaced since.
         if self.is_eviction_on() && self.has_caught_up_once() {
-            let has_cache = self.try_to_evict();
-            self.capacity.follow_eviction(has_cache, self.machine.store().stored_bytes());
+            self.capacity.has_cache = self.try_to_evict();
         }
+    }
+
+    /// Whether an eviction of this leader is not applied yet.
+    pub(in crate::node) fn is_evicting(&self) -> bool {
+        let newest =
+            self.evictions.proposed.back().filter(|_| self.evictions.term == self.raft.term());
+        newest.is_some_and(|(index, _)| *index > self.machine.applied())
     }
 
     /// Returns false if eviction is known to be no help now.
@@ -146,8 +153,8 @@ impl Node {
         let Some(recency) = &self.cache.recency else { return false };
         let (policy, now) = (self.eviction_policy(), self.recency_time());
         let (store, evictions) = (self.machine.store(), &mut self.evictions);
-        let expected_bytes = store.stored_bytes() + self.writes.growth_bytes();
-        let excess_bytes = expected_bytes.saturating_sub(mark + evictions.chosen_bytes);
+        // A store that has reached its limit is full, and the mark may be that limit.
+        let excess_bytes = (counted_bytes(store) + 1).saturating_sub(mark + evictions.chosen_bytes);
         if excess_bytes == 0 {
             return true;
         }
@@ -194,8 +201,6 @@ impl Node {
 mod tests {
     use super::*;
     use crate::kv::{EntryMoment, Evictable, Store, WriteOp};
-    use crate::node::memory::Memory;
-    use crate::node::memory::growth::Capacity;
     use std::collections::BTreeMap;
 
     #[test]
@@ -231,36 +236,5 @@ mod tests {
             }
         }
         assert!(misses < exact_misses + READS / 100, "{misses} against {exact_misses}");
-    }
-
-    #[test]
-    fn a_falling_limit_refuses_no_write_while_eviction_follows_it() {
-        let mut capacity = Capacity::default();
-        let mut turn = |measured, has_cache, store_bytes| {
-            capacity.memory = Some(Memory::with_store_limit(measured));
-            capacity.follow_eviction(has_cache, store_bytes);
-            (capacity.eviction_mark(), capacity.store_bytes_max())
-        };
-        assert_eq!(turn(None, true, 1600), (None, None));
-        assert_eq!(turn(Some(160), true, 1600), (Some(160), Some(1700)));
-        assert_eq!(turn(Some(160), true, 1690), (Some(160), Some(1700)), "it does not creep up");
-        assert_eq!(turn(Some(160), true, 800), (Some(160), Some(850)));
-        assert_eq!(turn(Some(160), false, 800), (Some(160), Some(160)));
-    }
-
-    #[test]
-    fn a_lowered_maxmemory_refuses_no_write_until_eviction_has_reached_it() {
-        let mut capacity = Capacity::default();
-        capacity.follow_eviction(true, 1600);
-        capacity.limit_store(Some(800));
-        assert_eq!(capacity.store_bytes_max(), Some(1700));
-        let limits = [1690, 960, 700, 790].map(|store_bytes| {
-            capacity.follow_eviction(true, store_bytes);
-            capacity.store_bytes_max()
-        });
-        assert_eq!(limits, [1700, 1020, 800, 800].map(Some));
-        capacity.limit_store(Some(100));
-        capacity.follow_eviction(false, 790);
-        assert_eq!(capacity.store_bytes_max(), Some(100), "nothing is left to evict");
     }
 }

@@ -9,9 +9,6 @@ use crate::node::answers::failure;
 /// Eviction keeps this part of the configured limit free, for the writes that come until it takes
 /// effect.
 const EVICTION_MARGIN_PART: usize = 8;
-/// A limit that follows from resident memory comes without warning, and may fall quickly. So eviction
-/// begins at that limit, and meanwhile the store may exceed what eviction has reached by this part.
-const EVICTION_EXCESS_PART: usize = 16;
 
 /// The free space on a node's disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -74,12 +71,10 @@ impl NoGrowth {
 pub(in crate::node) struct Capacity {
     is_disk_low: bool,
     store_bytes_max: Option<usize>,
-    /// While there are keys to evict: how far eviction has followed the measured limit down.
-    reached_bytes: Option<usize>,
-    /// The same for the configured limit, from its change until eviction has reached it.
-    draining_bytes: Option<usize>,
     /// The size from which eviction keeps the log and the snapshots within the disk.
     pub disk_cache_bytes: Option<usize>,
+    /// Eviction can make space now.
+    pub has_cache: bool,
     /// A lower limit than the usual one, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     /// `None`: nobody measures it, as in a simulation.
@@ -97,7 +92,6 @@ impl Capacity {
 
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
         self.store_bytes_max = bytes_max.map(|bytes| bytes.min(super::STORE_BYTES_MAX));
-        self.draining_bytes = self.draining_bytes.or(self.reached_bytes);
     }
 
     pub fn own_store_bytes_max(&self) -> Option<usize> {
@@ -111,22 +105,16 @@ impl Capacity {
     /// The size that the store may have now: its configured limit, or less if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
-        let with_excess = |bytes: usize| bytes + bytes / EVICTION_EXCESS_PART;
-        let measured = self.measured_bytes_max().map(|measured| {
-            self.reached_bytes.map_or(measured, |reached| with_excess(reached.max(measured)))
-        });
-        let draining = self.draining_bytes.map_or(0, with_excess);
-        lower(self.configured_bytes_max().map(|configured| configured.max(draining)), measured)
+        // The measured limit falls quickly. A cache only gives up as much as memory is short.
+        let measured = |it: &Memory| {
+            if self.has_cache { it.eviction_mark() } else { it.store_bytes_max() }
+        };
+        lower(self.configured_bytes_max(), self.memory.as_ref().and_then(measured))
     }
 
     #[inline]
     pub(super) fn configured_bytes_max(&self) -> Option<usize> {
         lower(self.store_bytes_max, self.memory.as_ref().and_then(Memory::smaller_store_share))
-    }
-
-    #[inline]
-    fn measured_bytes_max(&self) -> Option<usize> {
-        self.memory.as_ref().and_then(Memory::store_bytes_max)
     }
 
     /// The size beyond which the leader evicts.
@@ -135,18 +123,6 @@ impl Capacity {
             self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
         let measured = self.memory.as_ref().and_then(Memory::eviction_mark);
         lower(lower(configured, measured), self.disk_cache_bytes)
-    }
-
-    /// Once per turn, if keys are marked as evictable. `has_cache`: eviction can help now.
-    pub fn follow_eviction(&mut self, has_cache: bool, store_bytes: usize) {
-        let reached = match (self.measured_bytes_max(), self.reached_bytes) {
-            (Some(measured), Some(before)) => measured.max(before.min(store_bytes)),
-            _ => store_bytes,
-        };
-        self.reached_bytes = has_cache.then_some(reached);
-        let is_beyond = has_cache && self.eviction_mark().is_some_and(|mark| store_bytes > mark);
-        self.draining_bytes =
-            self.draining_bytes.filter(|_| is_beyond).map(|it| it.min(store_bytes));
     }
 
     /// The flag that has set this limit of the store.

@@ -98,27 +98,6 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    #[cfg(test)]
-    pub fn with_store_limit(store_bytes_max: Option<usize>) -> Self {
-        Memory {
-            limit_bytes: 0,
-            lowest_limit_bytes: 0,
-            resident_bytes: Cell::new(0),
-            process_bytes: 0,
-            applied: 0,
-            store_bytes: 0,
-            largest_store_bytes: 0,
-            quiet_resident_bytes: 0,
-            settled_bytes: 0,
-            is_short: store_bytes_max.is_some(),
-            voters_pressure_bytes: 0,
-            voters_extra_bytes: 0,
-            sends_removed: false,
-            store_bytes_max,
-            defragmentation: Defragmentation::default(),
-        }
-    }
-
     /// The size beyond which the store may not grow now, if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
@@ -736,67 +715,10 @@ mod tests {
             send_many(&mut node, 29, builder);
             // Each entry takes several turns, so writes are released while some are still pending.
             node.limit_entry_work(100_000);
-            for _ in 0..2000 {
-                turn(&mut node);
-                node.release_writes();
-            }
+            finish(&mut node);
             let bytes = node.machine().store().stored_bytes();
             assert!((15 * MIB..19 * MIB).contains(&bytes), "{moves}; {}: {bytes}", builder(0));
         }
-    }
-
-    #[test]
-    fn builders_of_small_results_share_a_commit_beside_a_backlog() {
-        let mut node = leader();
-        node.enable_scripts();
-        send_many(&mut node, 1000, |it| format!("sadd large {it:01000}"));
-        send_many(&mut node, 1000, |it| format!("rpush jobs {it:01000}"));
-        send_many(&mut node, 5000, |it| format!("zadd ranking {it} user:{it}"));
-        send(&mut node, "sadd small 1 2 3");
-        finish(&mut node);
-        node.limit_store(Some(8 * MIB));
-        let before = node.raft().log().last().index;
-        for user in 0..200 {
-            send(&mut node, "rpoplpush jobs active");
-            send(&mut node, &format!("sinterstore feed{user} small large"));
-            let range = ["0 1", "-2 -1", "0 9999 byscore limit 5 2"][user % 3];
-            send(&mut node, &format!("zrangestore top{user} ranking {range}"));
-        }
-        assert_eq!(node.raft().log().last().index - before, 600);
-    }
-
-    #[test]
-    fn a_removal_is_done_however_long_it_has_waited_for_builders() {
-        let mut node = leader();
-        node.enable_scripts();
-        send_many(&mut node, 1000, |it| format!("sadd s {it:01000}"));
-        send(&mut node, "rpush jobs 1");
-        finish(&mut node);
-        node.limit_store(Some(2 * MIB));
-        for line in ["sdiffstore d s s", "lpop jobs", "rpush refused 1"] {
-            send(&mut node, line);
-        }
-        (0..60).for_each(|_| node.tick());
-        node.release_writes();
-        finish(&mut node);
-        let exists = |key: &str| node.machine().store().is_collection(key.as_bytes());
-        assert_eq!(["jobs", "refused"].map(exists), [false, false]);
-    }
-
-    #[test]
-    fn a_pipeline_of_builders_is_done_however_many_commits_it_takes() {
-        let mut node = leader();
-        node.enable_scripts();
-        send_many(&mut node, 1000, |it| format!("zadd big {it} {it:01000}"));
-        finish(&mut node);
-        node.limit_store(Some(3 * MIB));
-        send_many(&mut node, 30, |it| format!("zrangestore top{it} big 0 1"));
-        for _ in 0..30 {
-            (0..20).for_each(|_| node.tick());
-            node.release_writes();
-            assert!(turn(&mut node) <= 1);
-        }
-        assert_eq!(node.machine().store().key_count(), 31);
     }
 
     #[test]

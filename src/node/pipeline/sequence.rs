@@ -128,7 +128,7 @@ impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
         let is_at_once =
-            !self.is_holding() && !self.scripts.defers_writes && !self.is_space_in_doubt(true);
+            !self.is_holding() && !self.scripts.defers_writes && self.scripts.queued == 0;
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 

@@ -24,7 +24,8 @@ pub struct EtcdClients<'a>(&'a mut ByConnection<Handler>);
 
 impl HandlerTable {
     pub fn new(config: &Config) -> Self {
-        let pushed_bytes_max = UNREAD_OUTBOXES * config.client_outbox_bytes_max;
+        let pushed_bytes_max =
+            (UNREAD_OUTBOXES * config.client_outbox_bytes_max).max(config.lag_bytes_min());
         HandlerTable { handlers: ByConnection::default(), unwanted: Vec::new(), pushed_bytes_max }
     }
 

@@ -418,6 +418,19 @@ fn only_a_first_message_that_has_begun_must_end_in_time() {
 }
 
 #[test]
+fn a_first_message_that_waits_for_the_node_has_no_timeout() {
+    let silent_timeout = Duration::from_millis(200);
+    let mut node = Node::start(NetConfig { silent_timeout, ..config(None) });
+    let (_waiting, waiting_conn) = node.client();
+    node.net.pause_reading(waiting_conn, true);
+    let (_later, later_conn) = node.client();
+    node.closed(later_conn);
+    assert!(!node.net.is_closed(waiting_conn));
+    node.net.pause_reading(waiting_conn, false);
+    node.closed(waiting_conn);
+}
+
+#[test]
 fn a_connection_that_must_continue_is_closed_if_it_is_silent() {
     let silent_timeout = Duration::from_millis(50);
     let mut node = Node::start(NetConfig { silent_timeout, ..config(None) });

@@ -353,18 +353,6 @@ fn waiting_scripts_run_in_order_and_a_slow_one_ends_the_turn() {
 }
 
 #[test]
-fn a_script_that_waits_for_too_long_is_not_done() {
-    let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "200ms"]);
-    let leader = cluster.await_leader();
-    let (mut writer, followers) = stall_the_log(&cluster, leader);
-    let said = ask(&mut Resp::connect(&cluster, leader), &["EVAL", ADD, "1", "a"]);
-    assert!(said.starts_with("-TRYAGAIN the script has waited too long"), "{said}");
-    followers.iter().for_each(|node| cluster.resume(*node));
-    assert_eq!(writer.hear(), "+OK");
-    writer.expect(&[("GET a", "5")]);
-}
-
-#[test]
 fn scripts_and_deferred_writes_survive_transfers_of_leadership() {
     let cluster = Cluster::start(3, &STEADY);
     let leader = cluster.await_leader();

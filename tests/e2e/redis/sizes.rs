@@ -688,3 +688,30 @@ fn a_range_that_leaves_a_sorted_set_needs_memory_for_the_old_version_only_below_
     assert_eq!(transaction(&mut client, steps), format!("[+OK :{}]", members / 4 + 1));
     assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
 }
+
+#[test]
+fn a_transaction_and_a_script_reply_with_more_than_the_longest_value() {
+    let flags = ["--memory-limit", "512MiB", "--value-bytes-max", "2MiB"];
+    let cluster = Cluster::start(3, &[&STEADY[..], &flags].concat());
+    let mut client = Resp::connect(&cluster, (cluster.await_voters(&[0, 1, 2]) + 1) % 3);
+    let value = "v".repeat(MIB);
+    client.send(&["SET", "k", &value]);
+    assert_eq!(client.hear(), "+OK");
+    let expected = format!("[{}]", [&*value; 12].join(" "));
+    assert!(transaction(&mut client, vec!["GET k".to_owned(); 12]) == expected);
+    let script = format!("EVAL return(redis.call('mget',unpack(KEYS))) 12{}", " k".repeat(12));
+    assert!(client.ask(&script) == expected);
+}
+
+#[test]
+fn a_subscriber_may_lag_as_far_as_in_redis() {
+    let (cluster, mut publisher) = single(&["--memory-limit", "256MiB"]);
+    let mut subscriber = Resp::connect(&cluster, 0);
+    subscriber.expect(&[("SUBSCRIBE news", "[subscribe news :1]")]);
+    let message = "m".repeat(MIB / 4);
+    for _ in 0..100 {
+        publisher.send(&["PUBLISH", "news", &message]);
+        assert_eq!(publisher.hear(), ":1");
+    }
+    assert!((0..100).all(|_| subscriber.hear().len() > message.len()));
+}

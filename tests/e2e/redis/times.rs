@@ -327,13 +327,15 @@ fn counting_with_watches_loses_nothing() {
 
 #[test]
 fn a_transaction_that_would_answer_too_much_is_not_done() {
-    let cluster = Cluster::start(1, &["--key-bytes-max", "4KiB", "--value-bytes-max", "1536KiB"]);
+    let flags = ["--key-bytes-max", "4KiB", "--value-bytes-max", "1536KiB"];
+    let cluster = Cluster::start(1, &[&flags[..], &["--memory-limit", "128MiB"]].concat());
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     let large = "v".repeat(900_000);
     client.ask(&format!("SET x {large}"));
     client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
-    client.expect(&[("GET x", "+QUEUED"), ("GET x", "+QUEUED"), ("FLUSHALL", "+QUEUED")]);
+    client.expect(&[("GET x", "+QUEUED"); 100]);
+    client.expect(&[("FLUSHALL", "+QUEUED")]);
     let error = "-ERR the transaction is too much work, or its answers would be longer than allowed \
                      (--memory-limit, --value-bytes-max); nothing was done";
     assert_eq!(client.ask("EXEC"), error);

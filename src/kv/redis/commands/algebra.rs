@@ -33,7 +33,6 @@ pub const SET_ROWS: &[Row] = &[
     command("sinterstore", at_least(2), "write denyoom @write @set @slow",
         &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Intersection, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromSmallest)
         .returns(extent::nothing)
         .doc("SINTERSTORE destination key [key ...]", "store the intersection"),
     command("sdiffstore", at_least(2), "write denyoom @write @set @slow",
@@ -75,7 +74,6 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         &[key(0, Write), counted(1, Read)],
         run!(of_sorted_sets, Operation::Intersection, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromSmallest)
         .returns(extent::nothing)
         .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZINTERSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",

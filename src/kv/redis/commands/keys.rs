@@ -23,14 +23,12 @@ pub const ROWS: &[Row] = &[
     command("rename", exactly(2), "write fast @keyspace @write @slow",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, false))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
-        .flows(Flow::FromFirst)
         .returns(extent::nothing)
         .supplies(|args| waiting::as_key(args.get(1), None))
         .doc("RENAME key new", "give a key another name"),
     command("renamenx", exactly(2), "write fast @keyspace @write @fast",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, true))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
-        .flows(Flow::FromFirst)
         .returns(extent::nothing)
         .supplies(|args| waiting::as_key(args.get(1), None))
         .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
@@ -43,7 +41,6 @@ pub const ROWS: &[Row] = &[
     command("move", exactly(2), "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
         run!(move_key))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .returns(extent::nothing)
         .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
     command("touch", at_least(1), "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],

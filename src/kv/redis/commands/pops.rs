@@ -21,13 +21,11 @@ pub const LIST_ROWS: &[Row] = &[
     command("lmove", exactly(4), "write denyoom @write @list @slow", &[key(0, ReadWrite), key(1, Write)],
         run!(lmove, None))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .supplies(|args| waiting::to_key(args.get(1), Type::List, 1))
         .doc("LMOVE source destination LEFT|RIGHT LEFT|RIGHT", "move an element between lists"),
     command("rpoplpush", exactly(2), "write denyoom @write @list @slow",
         &[key(0, ReadWrite), key(1, Write)], run!(lmove, Some((End::Back, End::Front))))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .supplies(|args| waiting::to_key(args.get(1), Type::List, 1))
         .doc("RPOPLPUSH source destination", "the same from the tail to the head"),
     command("blpop", at_least(2), "write blocking @write @list @slow @blocking",
@@ -50,14 +48,12 @@ pub const LIST_ROWS: &[Row] = &[
     command("blmove", exactly(5), "write denyoom blocking @write @list @slow @blocking",
         &[key(0, ReadWrite), key(1, Write)], run!(lmove, None))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .waits(|args| waiting::first_key(Source::List, args))
         .supplies(|args| waiting::to_key(args.get(1), Type::List, 1))
         .doc("BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout", "LMOVE, or wait"),
     command("brpoplpush", exactly(3), "write denyoom blocking @write @list @slow @blocking",
         &[key(0, ReadWrite), key(1, Write)], run!(lmove, Some((End::Back, End::Front))))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .waits(|args| waiting::first_key(Source::List, args))
         .supplies(|args| waiting::to_key(args.get(1), Type::List, 1))
         .doc("BRPOPLPUSH source destination timeout", "RPOPLPUSH, or wait"),

@@ -26,7 +26,6 @@ pub const ROWS: &[Row] = &[
     command("zrangestore", at_least(4), "write denyoom @write @sortedset @slow",
         &[key(0, Write), key(1, Read)], run!(range, None, true))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromRange(extent::stored_range))
         .returns(extent::nothing)
         .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZRANGESTORE destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",

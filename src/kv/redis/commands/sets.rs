@@ -34,7 +34,6 @@ pub const ROWS: &[Row] = &[
     command("smove", exactly(3), "write fast @write @set @fast", &[key(0, ReadWrite), key(1, Write)],
         run!(smove))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromFirst)
         .returns(extent::nothing)
         .doc("SMOVE source destination member", "move a member between sets"),
     command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],

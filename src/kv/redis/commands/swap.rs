@@ -14,7 +14,6 @@ pub const ROWS: &[Row] = &[
     command("swapdb", exactly(2), "write whole_store @keyspace @write @admin @slow @dangerous", &[],
         run!(swapdb))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
-        .flows(Flow::FromAny)
         .nesting(Nesting::NoScript)
         .doc("SWAPDB db db", "exchange the keys of two databases")
         .differs("With over 1,024 keys, a swap of database 0 ends etcd's watches and change streams as \

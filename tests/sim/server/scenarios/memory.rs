@@ -130,8 +130,8 @@ fn builders_take_turns_for_longer_than_the_timeout() {
     }
     cluster.set_latency(Duration::from_millis(20));
     let began = unix_time();
-    clients.iter_mut().for_each(|it| it.send_line("ZRANGESTORE top big 0 1 BYSCORE"));
-    clients.iter_mut().for_each(|it| assert_eq!(it.hear(), ":2"));
+    clients.iter_mut().for_each(|it| it.send_line("ZRANGESTORE top big 0 -1"));
+    clients.iter_mut().for_each(|it| assert_eq!(it.hear(), ":100"));
     assert!(unix_time() - began > Duration::from_secs(3));
 }
 
@@ -145,16 +145,16 @@ fn reads_and_timeouts_at_a_follower_pass_the_writes_that_wait_at_the_leader() {
     for job in 0..300 {
         reader.ask(&format!("RPUSH jobs {job:050000}"));
     }
-    reader.expect(&[("RPUSH ids 1 2", ":2"), ("SET due 1 PX 500", "+OK")]);
+    reader.expect(&[("SETBIT bits 7999999 1", ":0"), ("SET due 1 PX 500", "+OK")]);
     cluster.set_latency(Duration::from_millis(20));
     let began = unix_time();
     waiter.send_line("BLPOP empty 0.5");
-    workers.iter_mut().for_each(|it| it.send_at_once(&["SORT ids GET v* STORE top", "LPOP jobs"]));
+    workers.iter_mut().for_each(|it| it.send_at_once(&["BITOP NOT other bits", "LPOP jobs"]));
     await_condition("the key to expire", || reader.ask("EXISTS due") == ":0");
     assert!(!waiter.hear().starts_with('-'));
     assert!(unix_time() - began < Duration::from_secs(1));
     for worker in &mut workers {
-        assert_eq!((worker.hear().as_str(), worker.hear().len()), (":2", 50_000));
+        assert_eq!((worker.hear().as_str(), worker.hear().len()), (":1000000", 50_000));
     }
 }
 

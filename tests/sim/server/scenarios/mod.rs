@@ -11,6 +11,7 @@ mod expiry;
 mod held_pops;
 mod leases;
 mod levels;
+mod load;
 mod maintenance;
 mod memory;
 mod messages;

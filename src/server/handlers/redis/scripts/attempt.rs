@@ -277,7 +277,7 @@ impl Attempt {
                 let found = transaction::find_scripts(parts, scripts)?;
                 let run = transaction::Run {
                     version: call.version,
-                    limits: setting.limits,
+                    reply_bytes_max: setting.reply_bytes_max(),
                     found,
                     scripts,
                 };

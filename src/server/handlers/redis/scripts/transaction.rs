@@ -3,7 +3,7 @@
 
 use super::attempt::{find_script, run_script};
 use crate::kv::redis::Db;
-use crate::kv::{Found, Limits, Outcome, StepOutcome, TransactionStep};
+use crate::kv::{Found, Outcome, StepOutcome, TransactionStep};
 use crate::protocol::binary::scripts::Part;
 use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
@@ -20,7 +20,7 @@ type FoundScripts<'a> = VecMap<&'a str, Rc<Script>>;
 
 pub struct Run<'a> {
     pub version: Version,
-    pub limits: Limits,
+    pub reply_bytes_max: usize,
     pub found: FoundScripts<'a>,
     pub scripts: &'a mut Scripts,
 }
@@ -83,7 +83,7 @@ impl Run<'_> {
             };
             // The outcome has to fit into a frame between nodes.
             bytes += outcome.bytes();
-            if bytes > self.limits.answer_bytes_max() {
+            if bytes > self.reply_bytes_max {
                 return Err(TOO_LONG.to_owned());
             }
             outcomes.push(outcome);

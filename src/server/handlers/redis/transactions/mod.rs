@@ -20,7 +20,7 @@ use crate::kv::{
     Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
     Transaction, TransactionStep, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
 };
-use crate::node::RequestKind;
+use crate::node::{Feature, RequestKind};
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
@@ -37,6 +37,8 @@ use queue::{
 use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
+/// The replies of one transaction, if the node has the memory. Redis's longest string has as much.
+const REPLY_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Space in an entry for what is neither a watched key nor a step, in bytes.
 const HEAD_BYTES: usize = 1024;
 
@@ -265,10 +267,13 @@ impl RedisHandler {
                 }
             });
         }
-        // The leader checks it against its own limits.
-        let limits = context.node.cluster_limits().limits;
-        let affordable = context.node.allowance_bytes().unwrap_or(usize::MAX);
-        let answer_bytes_max = limits.answer_bytes_max().min(affordable) as u32;
+        let mut longest = context.node.cluster_limits().limits.answer_bytes_max();
+        // This node then makes a long outcome itself, so no frame between nodes has to hold it.
+        if context.node.has(Feature::LoggedReplies) {
+            longest = longest.max(REPLY_BYTES_MAX);
+        }
+        let answer_bytes_max =
+            longest.min(context.node.allowance_bytes().unwrap_or(longest)) as u32;
         let watched = watched.watched();
         let transaction = Transaction { watched, answer_bytes_max, steps, reply: None };
         let op = WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) };

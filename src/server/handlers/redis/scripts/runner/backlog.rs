@@ -1,10 +1,8 @@
 //! The scripts that wait to run. If they take longer than a heartbeat, their nodes take turns, and so do
-//! the clients of each node. The time of a script counts from its node's last turn. So a backlog may
-//! take any time, and one pipeline keeps no other client waiting.
+//! the clients of each node. So one pipeline keeps no other client waiting.
 
-use super::{Job, ScriptRunner, refuse};
-use crate::node::{Node, RequestSource, ScriptSite};
-use crate::raft::NodeId;
+use super::{Job, ScriptRunner};
+use crate::node::{RequestSource, ScriptSite};
 use crate::util::sorting;
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -13,40 +11,21 @@ use std::time::Instant;
 pub(super) struct Backlog {
     /// When the queue was last empty, or interleaved.
     since: Option<Instant>,
-    /// The nodes whose scripts have run since. `None` is this one.
-    served: Vec<Option<NodeId>>,
     /// The queue may not be in the order of arrival.
     is_interleaved: bool,
-}
-
-impl Backlog {
-    #[inline]
-    pub fn note_run(&mut self, peer: Option<NodeId>) {
-        if !self.served.contains(&peer) {
-            self.served.push(peer);
-        }
-    }
 }
 
 impl ScriptRunner {
     /// Once per turn, before new scripts are queued.
     pub(super) fn take_turns(&mut self, now: Instant) {
         if !self.queue.is_empty() && matches!(self.site, ScriptSite::Leader(_)) {
-            if self.backlog.since.is_some_and(|it| now < it + self.heartbeat.min(self.wait_max / 2))
-            {
+            if self.backlog.since.is_some_and(|it| now < it + self.heartbeat) {
                 return;
             }
             self.interleave(|job| job.request.source());
             self.interleave(|job| (job.request.peer(), 0));
-            for job in &mut self.queue {
-                if self.backlog.served.contains(&job.request.peer()) {
-                    job.waits_since = now;
-                    job.excused_before = self.excused;
-                }
-            }
         }
         self.backlog.since = Some(now);
-        self.backlog.served.clear();
     }
 
     /// The first script of each group comes before the second of any.
@@ -69,17 +48,5 @@ impl ScriptRunner {
         }
         let at = self.queue.partition_point(|other| other.request.id() < job.request.id());
         self.queue.insert(at, job);
-    }
-
-    pub(super) fn expire(&mut self, node: &mut Node, now: Instant) {
-        let (wait_max, excused) = (self.wait_max, self.excused);
-        let is_late = |job: &Job| {
-            job.waits_since + wait_max + (excused - job.excused_before) <= now
-                && !self.backlog.served.contains(&job.request.peer())
-        };
-        while self.queue.front().is_some_and(is_late) {
-            let job = self.queue.pop_front().expect("it was just seen");
-            refuse(node, job, "the script has waited too long for those before it");
-        }
     }
 }

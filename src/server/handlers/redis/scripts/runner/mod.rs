@@ -17,6 +17,7 @@
 //! time of the removal, so that no further key becomes due meanwhile.
 
 mod backlog;
+mod builders;
 mod older_leader;
 mod replay;
 
@@ -76,9 +77,7 @@ pub struct RunnerContext<'a> {
 #[derive(Debug)]
 struct Job {
     request: ScriptRequest,
-    waits_since: Instant,
-    /// [`ScriptRunner::excused`] at that time.
-    excused_before: Duration,
+    arrived: Instant,
     /// Its place among the waiting scripts of its group, while the queue is being interleaved.
     round: usize,
     runs: u32,
@@ -130,14 +129,8 @@ pub struct ScriptRunner {
     paused_until: Option<Instant>,
     tick: Duration,
     heartbeat: Duration,
-    /// Half of the time after which a follower gives up. So its client hears "not done", and not
-    /// "outcome unknown".
-    wait_max: Duration,
-    /// All time that long scripts, large entries and pauses of the process have taken. It does not count
-    /// as waiting.
+    /// The time that long scripts have taken.
     excused: Duration,
-    /// When the last turn with scripts has ended.
-    ran_until: Instant,
     time_max: Duration,
     pub(crate) disabled_commands: DisabledCommands,
     /// The first script in the queue waits for the answer.
@@ -161,9 +154,7 @@ impl ScriptRunner {
             paused_until: None,
             tick: config.tick(),
             heartbeat: config.heartbeat,
-            wait_max: config.request_timeout / 2,
             excused: Duration::ZERO,
-            ran_until: host::now(),
             time_max: Tuning::default().script_timeout,
             disabled_commands: DisabledCommands::default(),
             question: None,
@@ -225,7 +216,8 @@ impl ScriptRunner {
         match node.script_site() {
             ScriptSite::Leader(_) if may_run && !self.knows_log(node) => false,
             ScriptSite::Leader(_) => {
-                (may_run && self.has_capacity() && self.next(is_backlogged).is_some())
+                let has_capacity = self.has_capacity() && !node.is_gate_closed();
+                (may_run && has_capacity && self.next(is_backlogged).is_some())
                     || node.may_release_writes()
                     || self.reads.keys().any(|source| node.has_queued(*source))
             }
@@ -237,16 +229,14 @@ impl ScriptRunner {
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (host::now(), Vec::new());
-        let waited = began - std::mem::replace(&mut self.ran_until, began);
-        // A node that runs has a turn in every tick.
-        let was_paused = waited > self.wait_max / 4;
-        if (was_paused || context.node.is_busy_with_log()) && !self.queue.is_empty() {
-            self.excused += waited;
-        }
         self.take_turns(began);
         self.take_arrived(context.node, began);
         self.follow(context.node);
-        self.expire(context.node, began);
+        if context.node.is_stalled() && context.node.raft().is_leader() {
+            for job in std::mem::take(&mut self.queue) {
+                refuse(context.node, job, "the leader cannot write its log");
+            }
+        }
         self.paused_until = self.paused_until.filter(|until| began < *until);
         let (until, node) = (began + self.tick / 2, &mut *context.node);
         let is_elsewhere = self.site == ScriptSite::Elsewhere && !node.raft().is_leader();
@@ -269,14 +259,13 @@ impl ScriptRunner {
             }
             // During a leadership transfer, scripts wait for its outcome.
             _ => {
-                self.release_lanes(node);
+                self.release_lanes(until, context);
                 return published;
             }
         }
         // Without a pause, a series of slow scripts would leave other clients one turn between two of
         // them, and a request needs several.
         let ended = host::now();
-        self.ran_until = ended;
         if ended - began >= PULSE_EVERY.max(self.tick) {
             self.excused += ended - began;
             // The waiting writes must not get expiry times that have passed meanwhile.
@@ -287,17 +276,15 @@ impl ScriptRunner {
         // Writes advance the log's time, which must not keep a script from ever running.
         match self.queue.front() {
             Some(Job { met_due_key_at: Some(_), runs: 2.., .. }) => context.node.defer_writes(),
-            _ => self.release_lanes(context.node),
+            _ => self.release_lanes(until, context),
         }
         published
     }
 
     fn take_arrived(&mut self, node: &mut Node, arrived: Instant) {
-        let excused_before = self.excused;
         self.queue.extend(node.take_scripts().map(|request| Job {
             request,
-            waits_since: arrived,
-            excused_before,
+            arrived,
             round: 0,
             runs: 0,
             met_due_key_at: None,
@@ -314,28 +301,34 @@ impl ScriptRunner {
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
     ) {
-        self.unapplied.revision_offset = context.node.machine().revision_of(0);
         loop {
             let has_time = self.run_batch(term, until, context, published);
             if !has_time || !self.queue.is_empty() {
                 return;
             }
-            self.release_lanes(context.node);
+            self.release_lanes(until, context);
             if !context.node.has_scripts() {
                 return;
             }
-            self.take_arrived(context.node, self.ran_until);
+            self.take_arrived(context.node, until);
         }
     }
 
-    fn release_lanes(&mut self, node: &mut Node) {
+    fn release_lanes(&mut self, until: Instant, context: &mut RunnerContext<'_>) {
+        let node = &mut *context.node;
         if matches!(self.site, ScriptSite::Leader(_)) {
             let followed = self.reads.keys().filter(|source| node.has_queued(**source));
             for source in followed.copied().collect::<Vec<_>>() {
                 self.log_reads_of(source, node);
             }
         }
-        node.release_writes();
+        // Builders take the leader's time, so those of one pipeline leave turns to other clients.
+        while let Some(builder) = node.release_writes() {
+            self.try_builder(builder, node, context.pulse);
+            if host::now() >= until {
+                return;
+            }
+        }
     }
 
     /// Gives an entry to each script of this source that has written nothing.
@@ -396,6 +389,8 @@ impl ScriptRunner {
     ) -> bool {
         while self.has_capacity()
             && self.question.is_none()
+            && !self.queue.is_empty()
+            && context.node.admit_script()
             && self.follow_log(context.node)
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))
         {
@@ -622,7 +617,6 @@ impl ScriptRunner {
             return None;
         }
         job.runs += 1;
-        self.backlog.note_run(job.request.peer());
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let time_max = self.time_max(node);
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);

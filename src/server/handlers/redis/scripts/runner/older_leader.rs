@@ -61,7 +61,7 @@ impl ScriptRunner {
             if job.request.peer().is_some() {
                 // It came while this node led.
                 context.node.reroute_script(job.request);
-            } else if has_time && job.waits_since <= asked_at && !job.uses_any(&written) {
+            } else if has_time && job.arrived <= asked_at && !job.uses_any(&written) {
                 published.extend(self.run_at_follower(job, &mut written, context));
                 has_time = self.has_capacity() && host::now() < until;
             } else {

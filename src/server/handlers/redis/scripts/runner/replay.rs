@@ -7,7 +7,7 @@ use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
 use crate::node::Node;
 use crate::protocol::redis::Support;
 use crate::raft::Index;
-use crate::script::{CERTAIN_BYTES, KnownKeys, Pulse, Scratch, Seen, Setting};
+use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting};
 
 /// The overlay's copies of trees may take this part of the free memory, and at least so many bytes.
 const COPIES_PART: usize = 8;
@@ -21,6 +21,7 @@ impl ScriptRunner {
     }
 
     pub(super) fn forget_applied(&mut self, node: &mut Node) {
+        self.unapplied.revision_offset = node.machine().revision_of(0);
         self.unapplied.look(node.raft().term(), node.machine().applied());
         self.unapplied.discarded.drain(..).for_each(|it| node.discard_collection(it));
     }
@@ -42,10 +43,7 @@ impl ScriptRunner {
 
     /// Executes the entries that were only noted. If that fails, scripts wait until the log is applied.
     pub(super) fn replay_entries(&mut self, node: &Node, pulse: Pulse<'_>) {
-        // A write on top of a doubtful result gets the expected version in any case, so no watch of a
-        // later script would notice the difference.
-        let is_possible =
-            !self.in_flight.contains_key(&self.barrier) && !node.machine().has_one_writer();
+        let is_possible = self.may_replay(node);
         let indexes = self.unapplied.unexecuted.take();
         if !is_possible
             || !indexes.into_iter().all(|index| self.replay(index, node, pulse).is_some())
@@ -54,19 +52,37 @@ impl ScriptRunner {
         }
     }
 
+    /// A write on top of a doubtful result gets the expected version in any case, so no watch of a later
+    /// script would notice the difference.
+    pub(super) fn may_replay(&self, node: &Node) -> bool {
+        !self.in_flight.contains_key(&self.barrier) && !node.machine().has_one_writer()
+    }
+
     fn replay(&mut self, index: Index, node: &Node, pulse: Pulse<'_>) -> Option<()> {
-        let (machine, entry) = (node.machine(), node.raft().log().get(index)?);
-        let Ok(Command::Write { request: None, op }) =
-            Command::decode(Envelope::command_in(&entry.payload))
-        else {
+        let command = Envelope::command_in(&node.raft().log().get(index)?.payload);
+        let Ok(Command::Write { request: None, op }) = Command::decode(command) else {
             return None;
         };
         let now_ms = match op {
             WriteOp::Timed { stamp, .. } => {
-                Stamp::decode(stamp, machine.store().agreed_level()).now_ms
+                Stamp::decode(stamp, node.machine().store().agreed_level()).now_ms
             }
             _ => node.now_ms(),
         };
+        let effects = self.execute(&op, EntryMoment { index, now_ms }, node, pulse)?;
+        self.unapplied.add_written(index, effects.is_predictable.then_some(effects.written)?);
+        Some(())
+    }
+
+    /// The write has this index and this time, and the overlay has all entries before it.
+    pub(super) fn execute(
+        &mut self,
+        op: &WriteOp<'_>,
+        EntryMoment { index, now_ms }: EntryMoment,
+        node: &Node,
+        pulse: Pulse<'_>,
+    ) -> Option<Effects> {
+        let machine = node.machine();
         if now_ms < machine.clock_ms() {
             return None;
         }
@@ -85,10 +101,7 @@ impl ScriptRunner {
         };
         let known = KnownKeys::All { store: machine.store(), unapplied: Some(&self.unapplied) };
         let at = EntryMoment { index: machine.revision_of(index), now_ms };
-        let written =
-            Scratch::new(setting, known, &mut self.scratch, pulse).replay(&op.ops(), at)?;
-        self.unapplied.add_written(index, written);
-        Some(())
+        Some(Scratch::new(setting, known, &mut self.scratch, pulse).replay(&op.ops(), at))
     }
 
     /// The log removes the due keys among these. Unless all are gone then, the log has to be applied.

@@ -1,0 +1,224 @@
+//! The gate before the leader's log. Load closes it, and requests then wait in the lanes of their
+//! sources (`scripts.rs`) instead of being refused. They stay in flight at their clients' nodes, which
+//! therefore stop reading.
+//!
+//! The gate is closed only for entries that are in the log, so it opens as long as the cluster commits:
+//!
+//! - while the pending writes have too much work or too many bytes;
+//! - while the pending writes or evictions decide whether a request has space;
+//! - before and after a large *builder*, which is a command that makes a value out of whole keys.
+//!
+//! Nothing bounds the result of a builder, so the caller tries it on the state at the end of the log. A
+//! small builder then has a known growth, and shares its commit. A large one runs alone.
+//!
+//! Only a caller that runs scripts releases lanes. Without it, the same limits refuse a request.
+
+use super::pending_writes::PENDING_WORK_MAX;
+use super::scripts::RequestSource;
+use crate::kv::{Answer, Failure, Request};
+use crate::node::checks::Checked;
+use crate::node::{NoGrowth, Node, Submitted};
+use crate::raft::{Bytes, Index};
+
+/// The first request of the lane whose turn it is.
+#[derive(Debug)]
+pub(crate) struct Next {
+    source: RequestSource,
+    request: Submitted,
+    checked: Checked,
+}
+
+impl Next {
+    pub fn command(&self) -> Option<&Bytes> {
+        if let Request::Write { command } = self.request.submission.request()? {
+            Some(command)
+        } else {
+            None
+        }
+    }
+}
+
+impl Node {
+    #[inline]
+    pub(crate) fn is_gate_closed(&self) -> bool {
+        // The other half is for the last write, and for the leader's own entries.
+        let is_busy = self.scripts.awaited > Some(self.machine.applied())
+            || self.writes.work() >= PENDING_WORK_MAX
+            || self.raft.uncommitted_bytes() >= self.config.raft.uncommitted_bytes_max.div_ceil(2);
+        is_busy && self.scripts.is_enabled && !self.is_stalled()
+    }
+
+    /// Whether a new write or script gets a lane. It must not take the place of those that wait.
+    #[inline]
+    pub(super) fn is_gate_taken(&self) -> bool {
+        self.scripts.awaited.is_some() || self.is_gate_closed()
+    }
+
+    /// Closes the gate until the present log is applied. Returns false if that may never happen.
+    fn await_log(&mut self) -> bool {
+        self.scripts.awaited = Some(self.raft.log().last().index);
+        self.is_gate_closed()
+    }
+
+    /// Whether pending writes, and not the store itself, may be the cause of a lack of space.
+    fn is_space_in_doubt(&self) -> bool {
+        self.writes.growth_bytes() > 0 && self.no_growth() != Some(NoGrowth::Store)
+    }
+
+    /// Whether a new request with this failure gets a lane, where it is checked again.
+    pub(in crate::node) fn may_get_space(&self, failure: &Failure) -> bool {
+        failure.is_store_full()
+            && self.scripts.is_enabled
+            && self.raft.is_leader()
+            && (self.is_eviction_on() || self.is_space_in_doubt())
+    }
+
+    /// Space is lacking. Closes the gate, and returns true, if the log may change that.
+    #[cold]
+    fn await_space(&mut self) -> bool {
+        let is_applying = self.machine.is_applying();
+        if !is_applying {
+            self.evict_cache();
+        }
+        (is_applying || self.is_evicting() || self.is_space_in_doubt()) && self.await_log()
+    }
+
+    /// Whether the next script may run. It gets Redis's `OOM` only from a store that stays full.
+    #[inline]
+    pub(crate) fn admit_script(&mut self) -> bool {
+        !(self.is_gate_closed() || (self.is_store_full() && self.await_space()))
+    }
+
+    /// Whether [`Node::release_writes`] would release any request.
+    pub(crate) fn may_release_writes(&self) -> bool {
+        !self.scripts.turns.is_empty() && !self.is_gate_closed()
+    }
+
+    /// Stops deferring writes. The lanes take turns with one request each, up to a request that has to
+    /// follow an unplaced script. Returns a builder, which the caller must give to
+    /// [`Node::release_builder`] before it calls this again.
+    pub(crate) fn release_writes(&mut self) -> Option<Next> {
+        let has_deferred = std::mem::take(&mut self.scripts.defers_writes);
+        if !self.raft.is_leader() || self.is_holding() {
+            return None;
+        }
+        // Scripts that never stop coming must not keep keys and leases alive.
+        if has_deferred && !self.machine.is_applying() {
+            self.remove_expired();
+            self.end_leases();
+        }
+        while !self.is_gate_closed() {
+            self.scripts.awaited = None;
+            let (source, mut request) = self.scripts.take_next()?;
+            let checked = match self.check_limits(&mut request) {
+                Ok(checked) => checked,
+                Err(failure) if failure.is_store_full() && self.await_space() => {
+                    self.scripts.put_first(source, request);
+                    break;
+                }
+                Err(failure) => {
+                    self.answer(request.origin, Answer::Failed(failure));
+                    self.scripts.end_turn(source);
+                    continue;
+                }
+            };
+            if checked.builds {
+                return Some(Next { source, request, checked });
+            }
+            self.execute_at_leader(request, &checked);
+            self.scripts.end_turn(source);
+        }
+        self.scripts.awaited.get_or_insert(0);
+        None
+    }
+
+    /// `growth_bytes` is `None` unless the builder has proved small. Returns the index of its entry, if
+    /// that is the only new one.
+    pub(crate) fn release_builder(
+        &mut self,
+        next: Next,
+        growth_bytes: Option<usize>,
+    ) -> Option<Index> {
+        let Next { source, request, checked } = next;
+        let is_first = self.writes.len() == 0
+            && self.raft.first_own_index() <= Some(self.machine.applied() + 1);
+        if growth_bytes.is_none() && !is_first && self.await_log() {
+            self.scripts.put_first(source, request);
+            return None;
+        }
+        let index = self.raft.log().last().index + 1;
+        let checked = Checked { growth_bytes: growth_bytes.unwrap_or(0), ..checked };
+        self.execute_at_leader(request, &checked);
+        self.scripts.end_turn(source);
+        if growth_bytes.is_none() {
+            self.await_log();
+        }
+        (self.raft.log().last().index == index && self.writes.contains(index)).then_some(index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::kv::{Evictable, EvictionPolicy};
+    use crate::node::Node;
+    use crate::node::testing::*;
+
+    fn server() -> Node {
+        let mut node = leader_at_level_10();
+        node.enable_scripts();
+        node
+    }
+
+    fn exists(node: &Node, key: &str) -> bool {
+        node.machine().store().is_collection(key.as_bytes())
+    }
+
+    #[test]
+    fn writes_beyond_the_uncommitted_bytes_wait_however_long() {
+        let mut node = server();
+        send_many(&mut node, 80, |it| format!("rpush l{it} {}", "x".repeat(MIB)));
+        assert!(node.is_gate_closed() && !node.may_release_writes());
+        (0..1000).for_each(|_| node.tick());
+        finish(&mut node);
+        assert_eq!(node.machine().store().key_count(), 80);
+    }
+
+    #[test]
+    fn a_large_builder_runs_alone() {
+        let mut node = server();
+        for line in ["sadd s 1", "sadd s 2", "sdiffstore d s", "sadd s 3", "sadd s 4"] {
+            send(&mut node, line);
+        }
+        assert_eq!([(); 3].map(|()| turn(&mut node)), [2, 1, 2]);
+    }
+
+    #[test]
+    fn an_estimate_delays_a_write_and_only_a_full_store_refuses_it() {
+        let mut node = server();
+        node.limit_store(Some(2 * MIB));
+        // Each counts as a new string of a megabyte, until the first is applied.
+        send_many(&mut node, 50, |it| format!("setbit bits {} 1", 8_000_000 - it));
+        send(&mut node, "rpush done 1");
+        send_many(&mut node, 3, |it| format!("rpush l{it} {}", "x".repeat(600_000)));
+        send(&mut node, "lpop l0");
+        finish(&mut node);
+        assert_eq!(
+            ["done", "l0", "l1", "l2"].map(|key| exists(&node, key)),
+            [true, false, true, false]
+        );
+    }
+
+    #[test]
+    fn a_write_to_a_cache_waits_for_eviction_also_after_its_limit_has_fallen() {
+        let mut node = server();
+        node.allow_eviction(Evictable::default(), EvictionPolicy::AllKeysLru);
+        for limit in [8 * MIB, MIB] {
+            node.limit_store(Some(limit));
+            let before = node.tally().proposals;
+            send_many(&mut node, 100, |it| format!("rpush l{it} {}", "x".repeat(200_000)));
+            finish(&mut node);
+            assert_eq!(node.tally().proposals - before, 100);
+            assert!(node.machine().store().stored_bytes() < limit + 300_000);
+        }
+    }
+}
