@@ -4,11 +4,19 @@
 
 # The owner of the files in Bitnami's volumes, which stay readable for that image.
 BITNAMI_USER=1001
+# This file in /data says that the node there has run with Bitnami's variables.
+BITNAMI_MARK=.bitnami
+
+say() { printf '%s: %s\n' "${0##*/}" "$1" >&2; }
 
 refuse() {
-    printf '%s: %s\n' "${0##*/}" "$1" >&2
+    say "$1"
     exit 1
 }
+
+has_node() { [[ -d $1/raftkv ]] || compgen -G "$1/raftkv[-.]*/" >/dev/null; }
+
+has_redis_files() { [[ -e $1/dump.rdb || -e $1/appendonly.aof || -e $1/appendonlydir ]]; }
 
 is_yes() { [[ ${1,,} =~ ^(yes|true|1)$ ]]; }
 
@@ -22,11 +30,17 @@ read_variables() {
 }
 
 # is_for_bitnami ARGUMENT...: Redis's own image ignores the variables, and a command of its services may
-# use them as it likes. So they count only without arguments, or beside Bitnami's paths.
+# use them as it likes. So they count only beside Bitnami's paths, or without arguments unless the node
+# has run without them: its clients know no password.
 is_for_bitnami() {
     read_variables
-    [[ $0 == */run.sh || -e /bitnami || -e /opt/bitnami/redis || -e /opt/bitnami/valkey ]] ||
-        [[ $# == 0 && -n ${given[PASSWORD]-}${given[PASSWORD_FILE]-}${ALLOW_EMPTY_PASSWORD-} ]]
+    [[ $0 == */run.sh || -e /bitnami || -e /opt/bitnami/redis || -e /opt/bitnami/valkey ]] && return
+    [[ $# == 0 && -n ${given[PASSWORD]-}${given[PASSWORD_FILE]-}${ALLOW_EMPTY_PASSWORD-} ]] || return
+    if has_node . && [[ ! -e $BITNAMI_MARK ]]; then
+        say "warning: as at this node's earlier starts, REDIS_PASSWORD and Bitnami's other variables have \
+no effect. To obey them, create the file $PWD/$BITNAMI_MARK"
+        return 1
+    fi
 }
 
 refuse_replication() {
@@ -45,17 +59,46 @@ export_password() {
         password=$(<"$file")
         [[ -n $password ]] || is_yes "${ALLOW_EMPTY_PASSWORD-}" || refuse "$file has no password"
     fi
-    [[ -n $password && -z ${RAFTKV_REQUIREPASS-}${RAFTKV_REQUIREPASS_FILE-} ]] || return 0
-    export RAFTKV_REQUIREPASS=$password
-    printf "%s: as in Bitnami's image, clients need the password of REDIS_PASSWORD or its like\n" "${0##*/}" >&2
+    [[ -z ${RAFTKV_REQUIREPASS-}${RAFTKV_REQUIREPASS_FILE-} ]] || return 0
+    if [[ -n $password ]]; then
+        export RAFTKV_REQUIREPASS=$password
+        say "as in Bitnami's image, clients need the password of REDIS_PASSWORD or its like"
+    elif [[ ($# == 0 || $0 == */run.sh) && (-v REDIS_PASSWORD || -v VALKEY_PASSWORD) ]]; then
+        is_yes "${ALLOW_EMPTY_PASSWORD-}" || refuse "the password is empty: set one, or ALLOW_EMPTY_PASSWORD=yes"
+    fi
+}
+
+# find_data DIRECTORY...: sets `dir` to the first one with a node, else to the only one with Redis's
+# files, else to the first one.
+find_data() {
+    local path found=
+    for dir; do
+        ! has_node "$dir" || return 0
+    done
+    for path; do
+        has_redis_files "$path" || continue
+        [[ -z $found || $found -ef $path ]] || refuse "both $found and $path have Redis's files: move the older ones away"
+        found=$path
+    done
+    dir=${found:-$1}
 }
 
 # enter_volume ARGUMENT...: it may be mounted at /bitnami or below. Without one, the data stay in /data.
 enter_volume() {
-    local dir=/bitnami/redis/data
-    [[ -e /bitnami/redis ]] || [[ ! -e /bitnami/valkey && $0 != */valkey* ]] || dir=/bitnami/valkey/data
-    [[ -e /bitnami || -n ${given[DATA_DIR]-} ]] || return 0
-    dir=${given[DATA_DIR]-$dir}
+    local dir places=(/bitnami/{redis,valkey}/data)
+    [[ -e /bitnami/redis ]] || [[ ! -e /bitnami/valkey && $0 != */valkey* ]] || places=(/bitnami/valkey/data)
+    [[ -z ${given[DATA_DIR]-} ]] || places=("${given[DATA_DIR]}")
+    if [[ ! -e /bitnami && -z ${given[DATA_DIR]-} ]]; then
+        : 2>/dev/null >>"$BITNAMI_MARK" || true
+        return 0
+    fi
+    # Redis's own image and release 0.6.0 have used /data, whatever else was mounted.
+    find_data "${places[@]}" "$PWD"
+    if [[ $dir == "$PWD" && ! $dir -ef ${places[0]} ]]; then
+        say "warning: the data are in $dir, so ${places[0]} is not used. To use it, move the files of $dir away"
+        kept_dir=$dir
+        return 0
+    fi
     { mkdir -p "$dir" && cd "$dir"; } || refuse "the directory $dir cannot be used"
     # shellcheck disable=SC2034 # redis-server.sh reads them
     user=$BITNAMI_USER group=0
@@ -96,13 +139,13 @@ add_flags_of_variables() {
 
 # adapt_to_bitnami ARGUMENT...: fills `arguments`, and may change the directory, `user` and `group`.
 adapt_to_bitnami() {
-    local path extra_flags
+    local path extra_flags kept_dir=
     refuse_replication
-    export_password
+    export_password "$@"
     enter_volume "$@"
     arguments=()
     if [[ ${1--} != -* ]]; then
-        arguments=("$1")
+        arguments=("$1") kept_dir=
         shift
     fi
     for path in /opt/bitnami/{redis/{mounted-,}etc/redis,valkey/{mounted-,}etc/valkey}.conf; do
@@ -113,6 +156,8 @@ adapt_to_bitnami() {
     for path in ${given[OVERRIDES_FILE]-/opt/bitnami/*/mounted-etc/overrides.conf}; do
         [[ ! -f $path ]] || arguments+=(--include "$path")
     done
+    # A mounted file may name Bitnami's directory.
+    [[ -z $kept_dir ]] || arguments+=(--dir "$kept_dir")
     read -ra extra_flags <<<"${REDIS_EXTRA_FLAGS-}"
     arguments+=("${extra_flags[@]}" "$@")
 }

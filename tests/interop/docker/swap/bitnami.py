@@ -76,8 +76,36 @@ def refuse_what_a_node_cannot_be() -> None:
         check(f"{variable} ends the start with its cause", cause in run("docker", "run", *container, status=1), True)
 
 
+def in_container(script: str, status: int = 0) -> str:
+    """`serve COMMAND...` starts the server, sends it one command, and stops it."""
+    serve = """serve() { redis-server >&2 & until redis-cli ping &>/dev/null; do kill -0 $! || exit; sleep 0.1; done
+        redis-cli "$@"; kill $!; wait $!; }; """
+    return run("docker", "run", "--rm", "--network", "none", RAFTKV, "bash", "-c", serve + script, status=status)
+
+
+def keep_what_is_in_data() -> None:
+    first = "serve set k new >&2; "
+    volume = "mkdir -p /bitnami/redis/data; "
+    stale = volume + "echo stale >/bitnami/redis/data/dump.rdb; "
+    conf = "/opt/bitnami/redis/mounted-etc"
+    mounted = f"mkdir -p {conf}; echo dir /bitnami/redis/data >{conf}/redis.conf; "
+    only_redis_files = first + "rm -r raftkv; "
+    for what, script in {
+        "a node stays in /data": first + stale + mounted,
+        "Redis's files in /data are taken over": only_redis_files + volume,
+        "a node that had no password gets none": first + "export REDIS_PASSWORD=null; ",
+        "a service without a volume changes its password": "export REDIS_PASSWORD=a REDISCLI_AUTH=a; "
+        + first
+        + "export REDIS_PASSWORD=b REDISCLI_AUTH=b; ",
+    }.items():
+        check(what, in_container(script + "serve get k"), "new")
+    for cause, script in ("both", only_redis_files + stale), ("is empty", volume + "export REDIS_PASSWORD=; "):
+        check(f"the start ends: {cause}", cause in in_container(script + "serve ping", status=1), True)
+
+
 def test() -> None:
     refuse_what_a_node_cannot_be()
+    keep_what_is_in_data()
     project = Project("bitnami", depends_on=[])
     project.write("password", f"{PASSWORD}\n")
     project.write("overrides.conf", "timeout 77\n")
