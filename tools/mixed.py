@@ -74,7 +74,8 @@ def pipeline(node: Node, commands: list[Command]) -> None:
 
 def loads(name: str) -> Iterator[list[Command]]:
     """The pipelines of one node's clients."""
-    yield from [[("INCR", "views")] * INCREMENTS] * 2
+    for _ in range(2):
+        yield [("INCR", "views")] * INCREMENTS
     yield [("DEL", *(f"gone:{n}" for n in range(1000)))] * 900
     yield [("ZUNIONSTORE", f"week:{name}", 1, "ranking")] * 4
     yield [("SORT", "ids", "GET", "user:*", "STORE", f"page:{name}:{n}") for n in range(300)]
