@@ -182,6 +182,12 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.is_closed |= is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
+            // The end of the process closes the connection of `SHUTDOWN`, when Redis's files are saved.
+            let files = self.handlers.redis.saves.files.as_ref();
+            if files.is_some_and(|it| it.awaiting_stop.contains(&conn)) {
+                are_closed &= !self.handlers.all.get(&conn).is_some_and(Handler::owes_answers);
+                continue;
+            }
             let has_sent_bulk = self.net.has_sent_bulk_within(conn, pipeline_gap);
             // A command that `CLIENT PAUSE` holds back would stay unread until the end.
             let is_held = is_late && self.handlers.access.penalties.holds(conn);

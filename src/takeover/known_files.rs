@@ -40,6 +40,11 @@ pub(crate) fn modified_ms(path: &Path) -> i64 {
     path.metadata().map_or(0, |it| it.mtime().saturating_mul(1000) + it.mtime_nsec() / 1_000_000)
 }
 
+/// Tools that copy a file can keep the time of its modification, but not this one.
+pub(crate) fn arrived_ms(path: &Path) -> i64 {
+    path.metadata().map_or(i64::MAX, |it| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000)
+}
+
 /// Nothing writes to the lock file, so its time changes only if the volume is copied.
 fn lock_modified_ms(data_dir: &Path) -> i64 {
     modified_ms(&data_dir.join("LOCK"))
@@ -64,8 +69,15 @@ impl KnownFiles {
     pub fn has(&self, path: &Path, hash: u64, data_dir: &Path, log_modified_ms: i64) -> bool {
         let is_put_back = |times: &str| {
             let (saved_ms, lock_ms) = times.split_once(' ').unwrap_or_default();
-            let is_outdated =
-                |saved_ms| modified_ms(path) > saved_ms && log_modified_ms >= saved_ms;
+            // A new owner for the whole volume makes every file look as if it had just arrived.
+            let is_last_arrival = |saved_ms| {
+                arrived_ms(&data_dir.join("LOCK")) <= saved_ms
+                    && (saved_ms + 1..arrived_ms(path)).contains(&log_modified_ms)
+            };
+            let is_outdated = |saved_ms| {
+                (modified_ms(path) > saved_ms && log_modified_ms >= saved_ms)
+                    || is_last_arrival(saved_ms)
+            };
             lock_ms.parse() == Ok(lock_modified_ms(data_dir))
                 && saved_ms.parse::<i64>().is_ok_and(is_outdated)
         };

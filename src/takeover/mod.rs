@@ -9,7 +9,7 @@ mod plan;
 mod redis_files;
 mod saving;
 
-pub(crate) use known_files::{KnownFiles, SAVED_FILES, modified_ms};
+pub(crate) use known_files::{KnownFiles, SAVED_FILES, arrived_ms, modified_ms};
 pub(crate) use plan::TakeoverPlan;
 pub(crate) use redis_files::RedisFiles;
 pub(crate) use saving::{FileKinds, FileSave};

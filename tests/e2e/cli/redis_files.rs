@@ -119,9 +119,51 @@ fn save_points_and_the_options_of_shutdown_are_obeyed() {
         let (mut client, value) = (dir.serve(flags), format!("{:x}", fastrand::u64(1 << 60..)));
         client.expect(&[(&format!("SET a {value}"), "+OK")]);
         client.send_line(shutdown);
-        assert!(dir.cluster.await_exit(0).success());
+        assert!(client.is_over());
         assert_eq!(has(&dir, "dump.rdb", &value), is_saved, "{flags:?} {shutdown}");
+        assert!(dir.cluster.await_exit(0).success());
     }
+}
+
+#[test]
+fn a_save_outlasts_a_flush_and_the_client_of_shutdown_waits_for_the_last_one() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&[]);
+    client.send(&["EVAL", "for i = 1, 20000 do redis.call('SET', i, i) end return 1", "0"]);
+    assert_eq!(client.hear(), ":1");
+    client.expect(&[("SET a first", "+OK"), ("SELECT 1", "+OK"), ("SET cached 1", "+OK")]);
+    client.expect(&[("BGSAVE", "+Background saving started"), ("FLUSHDB", "+OK")]);
+    await_condition("the save to end", || {
+        persistence(&mut client, "rdb_bgsave_in_progress") == "0"
+    });
+    assert!(has(&dir, "dump.rdb", "first"));
+    client.expect(&[("SET a last", "+OK")]);
+    client.send_line("SHUTDOWN");
+    assert!(client.is_over() && has(&dir, "dump.rdb", "last"));
+}
+
+#[test]
+fn a_copy_of_the_last_save_is_a_restore_although_it_has_kept_its_time() {
+    let (mut dir, flags) = (RedisDir::with("unrelated", ""), ["--save", ""]);
+    let mut client = dir.serve(&flags);
+    client.expect(&[("SET a good", "+OK"), ("SAVE", "+OK")]);
+    await_time_after(&dir, "dump.rdb");
+    client.expect(&[("FLUSHALL", "+OK")]);
+    stop(&mut dir);
+    await_time_after(&dir, "raftkv");
+    shell(&dir.path, "cp -p dump.rdb copy; cp -p copy dump.rdb");
+    dir.refuses(&flags, "dump.rdb is new or has changed");
+    // Kubernetes does this whenever it mounts a volume.
+    shell(&dir.path, "chmod -R g+w .");
+    dir.serve(&flags).expect(&[("DBSIZE", ":0")]);
+}
+
+#[test]
+fn a_stray_copy_among_the_append_only_files_is_no_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&APPEND_ONLY).expect(&[("SET a 1", "+OK"), ("SAVE", "+OK"), ("SET a 2", "+OK")]);
+    shell(&dir.path, &format!("cp {BASE} {BASE}.bak"));
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "2")]);
 }
 
 #[test]

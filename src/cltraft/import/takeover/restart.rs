@@ -8,9 +8,8 @@ use super::receipt::{cannot, hash_of};
 use super::source;
 use crate::cltraft::backup::history;
 use crate::cltraft::complain;
-use crate::takeover::{KnownFiles, TakeoverPlan, modified_ms};
+use crate::takeover::{KnownFiles, TakeoverPlan, arrived_ms, modified_ms};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
@@ -20,7 +19,14 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
     let is_own_directory = known.is_none() && files.dir == *data_dir;
     let (known, log_ms) = (known.unwrap_or_default(), log_modified_ms(data_dir));
     let mut replaced = Vec::new();
-    for path in source::all_files(files)?.into_iter().filter(|path| !path.is_dir()) {
+    // Such as a copy that a job has compressed in place.
+    let is_stray = |path: &Path| {
+        path.starts_with(files.append_only_dir())
+            && !path.extension().is_some_and(|it| it == "manifest" || it == "rdb" || it == "aof")
+    };
+    for path in
+        source::all_files(files)?.into_iter().filter(|path| !path.is_dir() && !is_stray(path))
+    {
         if !is_own_directory {
             let hash = hash_of(&path).map_err(|error| cannot("read", &path, &error))?;
             if known.has(&path, hash, data_dir, log_ms) {
@@ -58,11 +64,6 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
          lacks. To load Redis's files, run: mv {own} {own}.old{setting}. To keep the node's data, move \
          Redis's files away"
     ))
-}
-
-/// Tools that copy a file can keep the time of its modification, but not this one.
-fn arrived_ms(path: &Path) -> i64 {
-    path.metadata().map_or(i64::MAX, |it| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000)
 }
 
 fn log_modified_ms(data_dir: &Path) -> i64 {

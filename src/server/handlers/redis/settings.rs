@@ -3,7 +3,7 @@
 //! ([`SharedSetting`], [`CacheSettings`]).
 
 use super::pending::Pending;
-use super::{RedisHandler, RedisState};
+use super::{FileSaves, RedisHandler, RedisState};
 use crate::config::{Config, Tuning};
 use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, Override, Request, SettingChange, Settings};
@@ -90,7 +90,7 @@ impl Handlers {
         let mut settings = Vec::new();
         if tuning.has_redis_defaults {
             settings.push(Setting::AppendFsync(AppendFsync::EverySecond));
-            settings.push(Setting::SavePoints(vec![(3600, 1), (300, 100), (60, 10_000)]));
+            settings.push(Setting::SavePoints(FileSaves::DEFAULT_POINTS.to_vec()));
         }
         for (name, value) in given {
             warn_if_partly_obeyed(name, value);

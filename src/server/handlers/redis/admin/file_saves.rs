@@ -5,17 +5,20 @@
 //! files, so every save renews those too.
 
 use crate::kv::RdbStream;
+use crate::net::ConnId;
 use crate::node::Node;
 use crate::raft::Index;
 use crate::takeover::{FileKinds, FileSave, RedisFiles};
 use crate::util::stamp::unix_time;
 use log::{info, warn};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// After a failure, the save points wait so long, as in Redis.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// A save begins anew if a client empties a database meanwhile. The limit ends the wait of `SAVE`.
+const SAVE_RESTARTS_MAX: u8 = 3;
 
 pub struct FileSaves {
     files: RedisFiles,
@@ -24,13 +27,19 @@ pub struct FileSaves {
     pub points: Vec<(u64, u64)>,
     /// `SHUTDOWN SAVE` or `SHUTDOWN NOSAVE`.
     pub saves_at_stop: Option<bool>,
+    /// The senders of `SHUTDOWN`, which take the end of their connections for the end of the save.
+    pub(crate) awaiting_stop: Vec<ConnId>,
     /// The disk space that the node needs for its own files.
     reserved_bytes: u64,
     wanted: FileKinds,
     /// The entry that the next save has to include.
     wanted_index: Index,
     running: Option<RunningSave>,
-    /// How many saves have ended, well or not.
+    /// Of the present save.
+    restarts: u8,
+    /// How many saves have begun. A restart counts, and takes over the clients that wait.
+    begun: u64,
+    /// The number of the last save that has ended, well or not.
     ended: u64,
     ended_at: Instant,
     /// Of the last RDB file, or of the start.
@@ -40,6 +49,8 @@ pub struct FileSaves {
     pub count: u64,
     pub rdb_error: Option<String>,
     pub has_aof_failed: bool,
+    /// Like `saved_index` and `saved_at`, for the append-only files.
+    aof_saved: (Index, Instant),
 }
 
 struct RunningSave {
@@ -52,16 +63,21 @@ struct RunningSave {
 }
 
 impl FileSaves {
+    pub(crate) const DEFAULT_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
+
     pub(crate) fn new(files: RedisFiles, data_dir: PathBuf, node: &Node, now: Instant) -> Self {
         FileSaves {
             files,
             data_dir,
             points: Vec::new(),
             saves_at_stop: None,
+            awaiting_stop: Vec::new(),
             reserved_bytes: 0,
             wanted: FileKinds::default(),
             wanted_index: 0,
             running: None,
+            restarts: 0,
+            begun: 0,
             ended: 0,
             ended_at: now,
             saved_index: node.machine().applied(),
@@ -70,6 +86,7 @@ impl FileSaves {
             count: 0,
             rdb_error: None,
             has_aof_failed: false,
+            aof_saved: (node.machine().applied(), now),
         }
     }
 
@@ -93,21 +110,29 @@ impl FileSaves {
         self.wanted.rdb |= kinds.rdb;
         self.wanted.aof |= kinds.aof || self.files.appendonly;
         self.wanted_index = self.wanted_index.max(index);
-        self.ended + u64::from(self.is_running()) + 1
+        self.begun + 1
     }
 
     pub(super) fn has_ended(&self, number: u64) -> bool {
         self.ended >= number
     }
 
-    /// Follows the save points.
+    /// Follows the save points. Redis keeps its append-only files current without any, so those then
+    /// follow the default points.
     pub(super) fn tick(&mut self, node: &Node, reserved_bytes: u64, now: Instant) {
         self.reserved_bytes = reserved_bytes;
-        let (passed_s, changes) = ((now - self.saved_at).as_secs(), self.changes(node));
-        let is_due = self.points.iter().any(|point| passed_s >= point.0 && changes >= point.1);
-        let may_retry = self.rdb_error.is_none() || now >= self.ended_at + SAVE_RETRY_DELAY;
+        let rdb = !self.points.is_empty() || !self.files.appendonly;
+        let (points, (index, at), has_failed) = if rdb {
+            (&self.points[..], (self.saved_index, self.saved_at), self.rdb_error.is_some())
+        } else {
+            (&Self::DEFAULT_POINTS[..], self.aof_saved, self.has_aof_failed)
+        };
+        let changes = node.machine().applied().saturating_sub(index);
+        let is_due =
+            points.iter().any(|point| (now - at).as_secs() >= point.0 && changes >= point.1);
+        let may_retry = !has_failed || now >= self.ended_at + SAVE_RETRY_DELAY;
         if is_due && may_retry && !self.is_running() && has_whole_state(node) {
-            self.want(FileKinds { rdb: true, aof: false }, 0);
+            self.want(FileKinds { rdb, aof: false }, 0);
         }
     }
 
@@ -118,6 +143,13 @@ impl FileSaves {
             match self.add_piece(running, node) {
                 Ok(None) => self.end(kinds, Ok(index), now),
                 Ok(running) => self.running = running,
+                Err(error)
+                    if error.kind() == ErrorKind::Interrupted
+                        && self.restarts < SAVE_RESTARTS_MAX =>
+                {
+                    self.restarts += 1;
+                    self.want(kinds, index);
+                }
                 Err(error) => self.end(kinds, Err(error), now),
             }
         } else if self.wanted != FileKinds::default()
@@ -125,6 +157,7 @@ impl FileSaves {
             && node.machine().applied() >= self.wanted_index
         {
             let kinds = std::mem::take(&mut self.wanted);
+            self.begun += 1;
             match self.begin(kinds, node) {
                 Ok(running) => self.running = Some(running),
                 Err(error) => self.end(kinds, Err(error), now),
@@ -177,7 +210,8 @@ impl FileSaves {
         }
         let mut piece = Vec::new();
         let is_whole = running.stream.go_on(node.machine().store(), &mut piece);
-        let is_whole = is_whole.map_err(|_| io::Error::other(super::rdb::MOMENT_IS_LOST))?;
+        let is_whole = is_whole
+            .map_err(|_| io::Error::new(ErrorKind::Interrupted, super::rdb::MOMENT_IS_LOST))?;
         running.save.write(&piece, self.reserved_bytes)?;
         if !is_whole {
             return Ok(Some(running));
@@ -193,14 +227,18 @@ impl FileSaves {
     }
 
     fn end(&mut self, kinds: FileKinds, saved: io::Result<Index>, now: Instant) {
-        self.ended += 1;
+        (self.ended, self.restarts) = (self.begun, 0);
         self.ended_at = now;
         let error = saved.as_ref().err().map(|error| self.describe(error));
-        if let Some(what) = error.as_ref().filter(|_| error != self.rdb_error) {
+        let is_repeated = if kinds.rdb { error == self.rdb_error } else { self.has_aof_failed };
+        if let Some(what) = error.as_ref().filter(|_| !is_repeated) {
             warn!("{what}");
         }
         if kinds.aof {
             self.has_aof_failed = error.is_some();
+            if let Ok(index) = saved {
+                self.aof_saved = (index, now);
+            }
         }
         if kinds.rdb {
             self.rdb_error = error;

@@ -67,6 +67,7 @@ impl RedisHandler {
             Admin::Shutdown { saves } => {
                 if let Some(files) = &mut state.saves.files {
                     files.saves_at_stop = saves;
+                    files.awaiting_stop.push(context.conn);
                 }
                 info!("{} has sent SHUTDOWN, which counts as SIGTERM", context.remote);
                 (state.wants_shutdown, self.is_blocked) = (true, true);
