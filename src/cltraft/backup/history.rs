@@ -252,6 +252,10 @@ pub(in crate::cltraft) fn replay_window(
         if reached.is_some_and(|index| state <= index || index >= last) {
             continue;
         }
+        // A node that has taken over Redis's files has no entry before its first snapshot.
+        if reached == Some(0) {
+            window.first = state + 1;
+        }
         let (_, mut machine) = history.load(state)?;
         machine.set_history_limits(HistoryLimits::fixed(0));
         replay_with(history, &mut machine, last + 1, &mut |entry, machine| {
@@ -271,7 +275,7 @@ pub(in crate::cltraft) fn replay_window(
             apply_wanted(entry, window.last_ms, machine)
         })?;
         reached = Some(machine.applied());
-        if machine.applied() < last {
+        if machine.applied() < last && (machine.applied() > 0 || history.states().len() == 1) {
             complain(&format!("the log has a gap after entry {}", machine.applied()));
             window.has_gap = true;
         }

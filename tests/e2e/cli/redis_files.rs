@@ -1,7 +1,7 @@
 //! The habits of Redis's operators at a node in its place: saves, copies of files, and restores.
 
 use super::takeover::{APPEND_ONLY, RedisDir, aof, rdb};
-use crate::support::processes::{Cluster, await_condition, run};
+use crate::support::processes::{Cluster, await_condition, cltraft_exits, run};
 use crate::support::redis_data::{contents, write_all_types};
 use crate::support::resp::Resp;
 use std::fs;
@@ -164,6 +164,13 @@ fn a_stray_copy_among_the_append_only_files_is_no_restore() {
     dir.serve(&APPEND_ONLY).expect(&[("SET a 1", "+OK"), ("SAVE", "+OK"), ("SET a 2", "+OK")]);
     shell(&dir.path, &format!("cp {BASE} {BASE}.bak"));
     dir.serve(&APPEND_ONLY).expect(&[("GET a", "2")]);
+}
+
+#[test]
+fn the_history_after_a_takeover_has_no_gap() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a old"]));
+    dir.serve(&APPEND_ONLY).expect(&[("SET a new", "+OK")]);
+    assert!(cltraft_exits(&dir.cluster, &["history", "a"], 0).contains("written"));
 }
 
 #[test]
