@@ -7,7 +7,7 @@
 //! An eviction takes effect only when it is committed, so it begins below the limit. Writes that reach
 //! the limit meanwhile wait (`leader/gate.rs`). Their estimates never evict a key.
 
-use super::growth::counted_bytes;
+use super::growth::{counted_bytes, lower};
 use super::recency::{Recency, key_hash};
 use crate::kv::redis::Db;
 use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
@@ -137,6 +137,17 @@ impl Node {
         newest.is_some_and(|(index, _)| *index > self.machine.applied())
     }
 
+    /// The disk bounds only a store that is all cache. Beside permanent keys that take the disk's
+    /// share, every new key of the cache would be evicted at once.
+    fn eviction_mark(&self) -> Option<usize> {
+        let (store, policy) = (self.machine.store(), self.eviction_policy());
+        let is_all_cache =
+            || self.cache.rules.candidates(store, policy).count >= store.total_keys();
+        let of_disk = self.capacity.disk_cache_bytes;
+        let of_disk = of_disk.filter(|bytes| store.stored_bytes() >= *bytes && is_all_cache());
+        lower(self.capacity.eviction_mark(), of_disk)
+    }
+
     /// Returns false if eviction is known to be no help now.
     fn try_to_evict(&mut self) -> bool {
         self.evictions.forget_ended(self.raft.term(), self.machine.applied());
@@ -147,7 +158,7 @@ impl Node {
         {
             return false;
         }
-        let Some(mark) = self.capacity.eviction_mark().filter(|_| self.raft.is_leader()) else {
+        let Some(mark) = self.raft.is_leader().then(|| self.eviction_mark()).flatten() else {
             return true;
         };
         let Some(recency) = &self.cache.recency else { return false };

@@ -121,8 +121,7 @@ impl Capacity {
     pub fn eviction_mark(&self) -> Option<usize> {
         let configured =
             self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
-        let measured = self.memory.as_ref().and_then(Memory::eviction_mark);
-        lower(lower(configured, measured), self.disk_cache_bytes)
+        lower(configured, self.memory.as_ref().and_then(Memory::eviction_mark))
     }
 
     /// The flag that has set this limit of the store.
@@ -209,7 +208,7 @@ pub(in crate::node) fn counted_bytes(store: &Store) -> usize {
 }
 
 #[inline]
-fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
+pub(super) fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         _ => one.or(other),
