@@ -57,13 +57,17 @@ pub fn turn(node: &mut Node) -> Index {
 }
 
 pub fn send(node: &mut Node, line: &str) {
+    send_as(node, Routing::Redirect, line);
+}
+
+pub fn send_as(node: &mut Node, routing: Routing, line: &str) {
     let words: Vec<&str> = line.split(' ').collect();
     let row = row_named(words[0]);
     let arguments: Vec<&[u8]> = words[1..].iter().map(|word| word.as_bytes()).collect();
     let words = &Invocation::encode_words(row.signature.name, &arguments);
     let op = RedisOp::to_write(0, Writing::Command(Invocation::new(row, words, u32::MAX)));
     let command = Command::Write { request: None, op }.to_bytes().into();
-    node.request(1, Request::Write { command }, Routing::Redirect);
+    node.request(1, Request::Write { command }, routing);
 }
 
 pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) {

@@ -458,7 +458,7 @@ impl<'a> Keys<'a> {
 }
 
 /// What a key with this content takes in the store.
-fn bytes_of(key: &[u8], held: &Held) -> usize {
+pub(super) fn bytes_of(key: &[u8], held: &Held) -> usize {
     match held {
         Held::Item(item) => {
             item.as_ref().map_or(0, |item| ITEM_BYTES + key.len() + item.value.len())

@@ -10,7 +10,7 @@
 //! of the same leader, so it is committed only behind the earlier one (Log Matching, section 5.3). If
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
-use super::keys::Written;
+use super::keys::{Written, bytes_of};
 use crate::kv::collections::{Collection, Slot};
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{Held, Item, Key, UnappliedKeys};
@@ -87,6 +87,12 @@ impl Unapplied {
         self.copied_bytes
     }
 
+    /// Whether [`Unapplied::look`] has anything left to free.
+    #[inline]
+    pub(crate) fn has_results(&self) -> bool {
+        !self.order.is_empty()
+    }
+
     fn discard(&mut self, version: Version) {
         self.copied_bytes -= version.copied_bytes;
         if let Held::Slot(slot) = version.held
@@ -143,6 +149,15 @@ impl Unapplied {
 
     /// The same for keys of any type and database.
     pub(crate) fn add_written(&mut self, index: Index, written: Vec<Written>) {
+        self.add_versions(index, written, false);
+    }
+
+    /// The same for a builder. No limit of the scripts in flight covers its results, so all count.
+    pub(crate) fn add_built(&mut self, index: Index, written: Vec<Written>) {
+        self.add_versions(index, written, true);
+    }
+
+    fn add_versions(&mut self, index: Index, written: Vec<Written>, counts_all: bool) {
         self.newest = self.newest.max(index);
         for (db, key, mut held) in written {
             match &mut held {
@@ -151,6 +166,7 @@ impl Unapplied {
                 Held::Slot(slot) => slot.modified = index + self.revision_offset,
             }
             self.order.push_back((index, db, key.clone()));
+            let flat_bytes = if counts_all { bytes_of(&key, &held) } else { 0 };
             let nothing = Version { index, held: Held::NOTHING, copied_bytes: 0 };
             let version = self.databases[usize::from(db)].entry(key).or_insert(nothing);
             let copied_bytes = match &held {
@@ -162,7 +178,7 @@ impl Unapplied {
                         whole
                     }
                 }
-                _ => 0,
+                _ => flat_bytes,
             };
             self.copied_bytes += copied_bytes;
             let old = std::mem::replace(version, Version { index, held, copied_bytes });

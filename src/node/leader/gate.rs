@@ -62,7 +62,8 @@ impl Node {
 
     /// Whether pending writes, and not the store itself, may be the cause of a lack of space.
     fn is_space_in_doubt(&self) -> bool {
-        self.writes.growth_bytes() > 0 && self.no_growth() != Some(NoGrowth::Store)
+        (self.writes.growth_bytes() > 0 || self.largest_unapplied_bytes() > 0)
+            && self.no_growth() != Some(NoGrowth::Store)
     }
 
     /// Whether a new request with this failure gets a lane, where it is checked again.
@@ -94,8 +95,8 @@ impl Node {
         !self.scripts.turns.is_empty() && !self.is_gate_closed()
     }
 
-    /// Stops deferring writes. The lanes take turns with one request each, up to a request that has to
-    /// follow an unplaced script. Returns a builder, which the caller must give to
+    /// Stops deferring writes. A lane goes on up to a request that has to follow an unplaced script,
+    /// and goes last once it has closed the gate. Returns a builder, which the caller must give to
     /// [`Node::release_builder`] before it calls this again.
     pub(crate) fn release_writes(&mut self) -> Option<Next> {
         let has_deferred = std::mem::take(&mut self.scripts.defers_writes);
@@ -107,6 +108,7 @@ impl Node {
             self.remove_expired();
             self.end_leases();
         }
+        let mut served = None;
         while !self.is_gate_closed() {
             self.scripts.awaited = None;
             let (source, mut request) = self.scripts.take_next()?;
@@ -114,11 +116,14 @@ impl Node {
                 Ok(checked) => checked,
                 Err(failure) if failure.is_store_full() && self.await_space() => {
                     self.scripts.put_first(source, request);
+                    if served == Some(source) {
+                        self.rotate_lanes();
+                    }
                     break;
                 }
                 Err(failure) => {
                     self.answer(request.origin, Answer::Failed(failure));
-                    self.scripts.end_turn(source);
+                    self.end_release(source);
                     continue;
                 }
             };
@@ -126,10 +131,23 @@ impl Node {
                 return Some(Next { source, request, checked });
             }
             self.execute_at_leader(request, &checked);
-            self.scripts.end_turn(source);
+            self.end_release(source);
+            served = Some(source);
         }
         self.scripts.awaited.get_or_insert(0);
         None
+    }
+
+    fn end_release(&mut self, source: RequestSource) {
+        if self.scripts.count_out(source) && self.is_gate_closed() {
+            self.rotate_lanes();
+        }
+    }
+
+    /// The first lane has had its share, and goes last.
+    pub(crate) fn rotate_lanes(&mut self) {
+        let turns = &mut self.scripts.turns;
+        turns.rotate_left(turns.len().min(1));
     }
 
     /// `growth_bytes` is `None` unless the builder has proved small. Returns the index of its entry, if
@@ -149,10 +167,10 @@ impl Node {
         let index = self.raft.log().last().index + 1;
         let checked = Checked { growth_bytes: growth_bytes.unwrap_or(0), ..checked };
         self.execute_at_leader(request, &checked);
-        self.scripts.end_turn(source);
         if growth_bytes.is_none() {
             self.await_log();
         }
+        self.end_release(source);
         (self.raft.log().last().index == index && self.writes.contains(index)).then_some(index)
     }
 }
@@ -160,8 +178,8 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use crate::kv::{Evictable, EvictionPolicy};
-    use crate::node::Node;
     use crate::node::testing::*;
+    use crate::node::{Node, Routing};
 
     fn server() -> Node {
         let mut node = leader_at_level_10();
@@ -193,6 +211,21 @@ mod tests {
     }
 
     #[test]
+    fn a_pipeline_waits_only_for_one_large_builder_of_each_other_client() {
+        let mut node = server();
+        send_many(&mut node, 10, |it| format!("sdiffstore d{it} s"));
+        assert_eq!(turn(&mut node), 1);
+        for member in 0..40 {
+            send_as(
+                &mut node,
+                Routing::Forward { client: 7, after: 0 },
+                &format!("sadd s {member}"),
+            );
+        }
+        assert_eq!([(); 3].map(|()| turn(&mut node)), [1, 40, 1]);
+    }
+
+    #[test]
     fn an_estimate_delays_a_write_and_only_a_full_store_refuses_it() {
         let mut node = server();
         node.limit_store(Some(2 * MIB));
@@ -206,6 +239,19 @@ mod tests {
             ["done", "l0", "l1", "l2"].map(|key| exists(&node, key)),
             [true, false, true, false]
         );
+    }
+
+    #[test]
+    fn a_small_disk_evicts_no_cache_beside_permanent_keys() {
+        let mut node = server();
+        node.limit_cache_to_disk(Some(MIB));
+        node.allow_eviction(Evictable::parse("0:cache*").unwrap(), EvictionPolicy::NoEviction);
+        for key in ["kept1", "kept2", "cache"] {
+            send(&mut node, &format!("rpush {key} {}", "x".repeat(MIB)));
+            finish(&mut node);
+            turn(&mut node);
+        }
+        assert!(exists(&node, "cache"));
     }
 
     #[test]

@@ -50,7 +50,7 @@ pub(in crate::node) struct ScriptRouting {
     pub turns: VecDeque<RequestSource>,
     /// The term in which this node has begun the lanes as the leader.
     term: Term,
-    /// The entry that is being proposed is a script's, and a full store accepts it.
+    /// The entry that is being proposed is a script's or a waiting pop's, and a full store accepts it.
     pub is_exempt: bool,
     /// The tickets of entries that were lost, and whose scripts this node has routed again.
     pub repeated: Vec<Ticket>,
@@ -177,7 +177,7 @@ impl ScriptRouting {
     }
 
     /// The first request of the lane whose turn it is. It counts as queued until
-    /// [`ScriptRouting::end_turn`].
+    /// [`ScriptRouting::count_out`].
     pub fn take_next(&mut self) -> Option<(RequestSource, Submitted)> {
         loop {
             let source = self.turns.pop_front()?;
@@ -194,13 +194,16 @@ impl ScriptRouting {
         self.turns.push_front(source);
     }
 
-    pub fn end_turn(&mut self, source: RequestSource) {
+    /// Returns whether the lane has further requests. It then stays first.
+    pub fn count_out(&mut self, source: RequestSource) -> bool {
         self.queued -= 1;
-        if self.lanes.get(&source).is_some_and(VecDeque::is_empty) {
-            self.lanes.remove(&source);
+        let goes_on = self.lanes.get(&source).is_some_and(|lane| !lane.is_empty());
+        if goes_on {
+            self.turns.push_front(source);
         } else {
-            self.turns.push_back(source);
+            self.lanes.remove(&source);
         }
+        goes_on
     }
 
     pub fn take_waiting(&mut self) -> Vec<Submitted> {

@@ -235,7 +235,14 @@ impl Node {
         let before = self.raft.log().last().index;
         let node = peer_key(pop.origin).map_or(self.raft.id(), |(node, _)| node);
         let request = self.as_delivery(&pop.request, node).unwrap_or_else(|| pop.request.clone());
-        match self.check(&request) {
+        let mut checked = self.check(&request);
+        // The pop has no lane to wait in, and only moves an element.
+        if checked.as_ref().is_err_and(|failure| self.may_get_space(failure)) {
+            let was_exempt = std::mem::replace(&mut self.scripts.is_exempt, true);
+            checked = self.check(&request);
+            self.scripts.is_exempt = was_exempt;
+        }
+        match checked {
             Ok(_) if !self.is_allowed_still(pop.origin, &pop.request) => {
                 self.answer(pop.origin, Answer::Failed(self.refusal_by_users(pop.origin)));
             }

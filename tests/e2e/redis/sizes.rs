@@ -715,3 +715,20 @@ fn a_subscriber_may_lag_as_far_as_in_redis() {
     }
     assert!((0..100).all(|_| subscriber.hear().len() > message.len()));
 }
+
+#[test]
+fn the_results_of_small_builders_that_wait_for_their_commit_stay_within_the_limit() {
+    let cluster = Cluster::start(3, &["--memory-limit", "128MiB", "--election", "5s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, leader);
+    client.expect(&[("SETBIT bits 799999 1", ":0")]);
+    let followers = [1, 2].map(|it| (leader + it) % 3);
+    followers.iter().for_each(|it| cluster.pause(*it));
+    (0..700).for_each(|it| client.send_line(&format!("BITOP NOT other{it} bits")));
+    let pending = || field(&cluster, leader, "requests_pending");
+    await_condition("the leader to take them", || pending() == "700");
+    followers.iter().for_each(|it| cluster.resume(*it));
+    (0..700).for_each(|_| assert_eq!(client.hear(), ":100000"));
+    client.expect(&[("SET more 1", "+OK")]);
+    assert!(cluster.peak_mib(leader) < 128, "{} MiB", cluster.peak_mib(leader));
+}

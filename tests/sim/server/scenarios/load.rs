@@ -63,3 +63,15 @@ fn a_full_cache_takes_bursts_of_writes_and_scripts() {
         assert_eq!(replies, [":200000"; 60]);
     }
 }
+
+#[test]
+fn a_waiting_worker_gets_its_job_although_estimates_fill_the_store() {
+    let cluster = Cluster::start(3, &["--store-bytes-max", "2MiB"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut workers: Vec<_> = (0..9).map(|it| Resp::connect(&cluster, it % 3)).collect();
+    workers.iter_mut().for_each(|it| it.send_line("BRPOPLPUSH jobs active 0"));
+    sleep(Duration::from_millis(100));
+    let transaction = ["MULTI", "SETBIT seen 9000000 1", "LPUSH jobs job", "EXEC"];
+    Resp::connect(&cluster, leader).pipeline(&transaction.repeat(9));
+    workers.iter_mut().for_each(|it| assert_eq!(it.hear(), "job"));
+}

@@ -202,6 +202,7 @@ impl ScriptRunner {
     pub fn is_idle(&self, node: &Node) -> bool {
         self.queue.is_empty()
             && self.in_flight.is_empty()
+            && !self.unapplied.has_results()
             && !node.has_scripts()
             && !node.defers_writes()
             && !node.has_lanes()
@@ -326,7 +327,7 @@ impl ScriptRunner {
         while let Some(builder) = node.release_writes() {
             self.try_builder(builder, node, context.pulse);
             if host::now() >= until {
-                return;
+                return node.rotate_lanes();
             }
         }
     }
