@@ -57,6 +57,8 @@ pub struct Replica<D: Disk> {
     written_at_ticks: u64,
     /// A snapshot that was just taken. The log that it replaces is removed little by little.
     tidying: Option<Position>,
+    /// New log for which nothing has been freed yet.
+    unfreed_bytes: usize,
     receiving: Option<Receiving>,
     /// Bytes of the entries written in this turn.
     turn_bytes: usize,
@@ -207,6 +209,7 @@ impl<D: Disk> Replica<D> {
             seen_ticks: 0,
             written_at_ticks: 0,
             tidying: None,
+            unfreed_bytes: 0,
             receiving: None,
             turn_bytes: 0,
             written_entries: 0,

@@ -23,12 +23,16 @@ const UNDO_FRACTION: u64 = 4;
 pub(super) const RETRY_TICKS: u64 = 256;
 /// Segments of the log that are removed at once, before their room is freed.
 const SEGMENTS_PER_TURN: usize = 2;
+/// Removed files are freed by one step in each tick, and by one for so many bytes of new log. Otherwise
+/// a fast writer would fill a small disk before the next snapshot may begin.
+const LOG_BYTES_PER_FREEING: usize = 256 * 1024;
 /// While a snapshot is taken, each turn writes at least twice as much of it as of the log, up to this
 /// many bytes. So the log grows by half of the state meanwhile, or by more if turns are very large. But
 /// no turn becomes much longer.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 /// On a disk that the log would fill meanwhile, a turn writes this many times as much as of the log.
-const CATCH_UP_TIMES: usize = 4;
+const CATCH_UP_TIMES: usize = 8;
+const CATCH_UP_BYTES_MAX: usize = 16 << 20;
 /// At least this many pieces are written per tick. A disk can do that beside the log. Without a limit,
 /// the snapshot would be written as fast as possible, and every entry would wait for it.
 const PIECES_PER_TICK: usize = 2;
@@ -69,14 +73,14 @@ impl<D: Disk> Replica<D> {
         paced.max(2 * self.turn_bytes).min(PIECE_BYTES_MAX)
     }
 
-    /// The further pieces of this turn, if turns like it would fill half of the spare disk before the
-    /// snapshot ends. One larger piece would need more memory.
-    fn extra_pieces(&self) -> usize {
+    /// The further bytes of this turn, if turns like it would fill half of the spare disk before the
+    /// snapshot ends.
+    fn extra_bytes(&self) -> usize {
         let is_outrun = self.room.is_some_and(|Room { free, needed }| {
             let turns = needed / PIECE_BYTES_MAX as u64;
-            turns * self.turn_bytes as u64 > free.saturating_sub(needed) / 2
+            (turns * self.turn_bytes as u64).max(needed / 2) > free.saturating_sub(needed) / 2
         });
-        if is_outrun { CATCH_UP_TIMES * self.turn_bytes / PIECE_BYTES_MAX } else { 0 }
+        if is_outrun { (CATCH_UP_TIMES * self.turn_bytes).min(CATCH_UP_BYTES_MAX) } else { 0 }
     }
 
     /// Writes more of this node's snapshot, or begins one if it is due.
@@ -104,11 +108,12 @@ impl<D: Disk> Replica<D> {
             return Ok(());
         }
         let (mut written, mut is_last) = self.write_piece(due_bytes);
-        for _ in 0..self.extra_pieces() {
-            if is_last || written.is_err() {
-                break;
-            }
-            (written, is_last) = self.write_piece(PIECE_BYTES_MAX);
+        // One larger piece would need more memory.
+        let mut extra_bytes = self.extra_bytes();
+        while extra_bytes > 0 && !is_last && written.is_ok() {
+            let bytes = extra_bytes.min(PIECE_BYTES_MAX);
+            extra_bytes -= bytes;
+            (written, is_last) = self.write_piece(bytes);
         }
         if is_last && written.is_ok() {
             let finished = self.wal.finish_snapshot(SnapshotKind::Own);
@@ -151,7 +156,10 @@ impl<D: Disk> Replica<D> {
     /// every turn. If the newest turns out to be unreadable, the older one and the log after it still
     /// give the state.
     pub(super) fn tidy(&mut self, ticks: u64) -> Result<(), WalError> {
-        if ticks > 0 {
+        self.unfreed_bytes += self.turn_bytes;
+        let steps = self.unfreed_bytes / LOG_BYTES_PER_FREEING;
+        self.unfreed_bytes %= LOG_BYTES_PER_FREEING;
+        for _ in 0..steps.max(usize::from(ticks > 0)) {
             self.wal.free_some()?;
         }
         let Some(newest) = self.tidying else { return Ok(()) };
@@ -162,7 +170,7 @@ impl<D: Disk> Replica<D> {
         let is_done = match self.wal.snapshots() {
             [older, _] => {
                 let upto = older.position.index;
-                self.wal.compact_some(upto, SEGMENTS_PER_TURN)?
+                self.wal.compact_some(upto, SEGMENTS_PER_TURN.max(steps))?
             }
             _ => true,
         };
