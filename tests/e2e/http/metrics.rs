@@ -249,6 +249,7 @@ fn reference_rows(text: &str) -> Vec<String> {
 fn the_reference_lists_what_a_leader_exports() {
     const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md");
     const HEAD: &str = "| metric | type | labels | meaning |\n|---|---|---|---|\n";
+    const ETCD_HEAD: &str = "| etcd's metrics that exist |\n|---|\n";
     let cluster = Cluster::start(2, &[&STEADY[..], &["--store-bytes-max", "64MiB"]].concat());
     let leader = cluster.await_leader();
     etcd_call(&cluster, leader, "maintenance/status", "{}");
@@ -258,12 +259,12 @@ fn the_reference_lists_what_a_leader_exports() {
         .into_iter()
         .partition(|row| !row.starts_with("| `etcd_") && !row.starts_with("| `grpc_"));
     let page = std::fs::read_to_string(PAGE).expect("the reference");
-    let parts: Vec<&str> = page.split(HEAD).collect();
-    assert_eq!(parts.len(), 3, "two tables");
-    let mut expected = parts[0].to_owned();
-    for (rows, part) in [own, of_etcd].iter().zip(&parts[1..]) {
-        let rest = part.split_inclusive('\n').skip_while(|line| line.starts_with('|'));
-        expected += &format!("{HEAD}{}{}", rows.concat(), rest.collect::<String>());
+    let names: Vec<_> = of_etcd.iter().filter_map(|row| row.split(' ').nth(1)).collect();
+    let mut expected = page.clone();
+    for (head, rows) in [(HEAD, own.concat()), (ETCD_HEAD, format!("| {} |\n", names.join(", ")))] {
+        let start = expected.find(head).expect("the head of a table") + head.len();
+        let end = start + expected[start..].find("\n\n").expect("text follows the table") + 1;
+        expected.replace_range(start..end, &rows);
     }
     if std::env::var_os("UPDATE").is_some() {
         return std::fs::write(PAGE, expected).expect("the reference is written");
