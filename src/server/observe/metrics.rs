@@ -72,11 +72,11 @@ fn put_raft(view: &View<'_>, out: &mut Exposition) {
     let roles = Role::ALL.map(|one| (one.name(), u8::from(one == role)));
     out.gauges("raftkv_role", "1 for the role that the node is in.", "role", roles);
     let ready = u8::from(view.unready().is_empty());
-    out.gauge("raftkv_ready", "Whether /readyz says so.", ready);
+    out.gauge("raftkv_ready", "Whether /readyz succeeds.", ready);
     let problems = view.problems();
     let count = |kind: ProblemKind| problems.iter().filter(|problem| problem.kind == kind).count();
     let problems = ProblemKind::ALL.map(|kind| (kind.name(), count(kind)));
-    let help = "Problems that this node sees, at itself or others: those that WHY tells.";
+    let help = "Problems of any node that this node reports in WHY.";
     out.gauges("raftkv_problems", help, "problem", problems);
     out.gauge("raftkv_term", "Current term.", raft.term());
     let has_leader = u8::from(raft.leader().is_some());
@@ -87,7 +87,7 @@ fn put_raft(view: &View<'_>, out: &mut Exposition) {
     let elections = raft.elections();
     let help = "Elections that this node has begun.";
     out.counter("raftkv_elections_started_total", help, elections.begun);
-    out.counter("raftkv_elections_won_total", "Elections that it has won.", elections.won);
+    out.counter("raftkv_elections_won_total", "Elections that this node has won.", elections.won);
     let help = "Leaders that this node has known, one for each term with one.";
     out.counter("raftkv_leader_changes_total", help, view.records.meters.leader_changes);
     let membership = raft.membership();
@@ -123,8 +123,7 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     let tally = node.tally();
     let help = "Requests of clients, binary and text.";
     out.counter("raftkv_requests_total", help, view.handlers.counts.requests);
-    let help =
-        "Requests refused because they had waited while more was asked than the node can take.";
+    let help = "Requests refused because they had waited too long at an overloaded node.";
     out.counter("raftkv_late_requests_total", help, view.admission.late);
     out.counter(
         "raftkv_http_requests_total",
@@ -148,7 +147,7 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     let help =
         "Reads that this node has begun as the leader or by its lease. Pipelined GETs may be one.";
     out.counter("raftkv_reads_total", help, tally.reads);
-    let help = "Those of them that needed no round trip, because of --lease-reads.";
+    let help = "Reads that needed no round trip, because of --lease-reads.";
     out.counter("raftkv_lease_reads_total", help, tally.lease_reads);
     let help = "Requests that this node has passed on to a leader.";
     out.counter("raftkv_forwarded_total", help, tally.forwards);
@@ -190,20 +189,20 @@ fn put_connections(view: &View<'_>, out: &mut Exposition) {
     let help =
         "Clients that were closed because their long requests did not end while others waited.";
     out.counter("raftkv_unserved_clients_closed_total", help, net.unserved_closed());
-    let help = "What connections have this node hold, by kind.";
+    let help = "Memory of the connections, by kind.";
     out.gauges("raftkv_buffers_bytes", help, "of", view.buffers().parts());
-    let help = "The limit of what all connections together have this node hold.";
+    let help = "Limit of the memory of all connections.";
     out.gauge("raftkv_buffers_max_bytes", help, view.config.buffers_bytes_max);
     let help = "What this node's queues and buffers would take if all were full.";
     let long = long_history_bytes(view.config, view.node.machine().history());
     out.gauge("raftkv_memory_needed_max_bytes", help, memory::needed_max(view.config) + long);
-    let help = "Connections that were closed because all together had this node hold too much.";
+    let help = "Connections closed because all connections together used too much memory.";
     out.counter(
         "raftkv_buffers_connections_closed_total",
         help,
         view.admission.memory.closed.count,
     );
-    let help = "Requests that were refused because something would have been kept for them.";
+    let help = "Requests refused because the memory of the connections was used up.";
     out.counter("raftkv_buffers_requests_refused_total", help, view.admission.memory.refused);
     let help = "Bytes read from all connections.";
     out.counter("raftkv_network_received_bytes_total", help, net.received_bytes());
@@ -243,7 +242,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_memory_limit_bytes", help, view.config.memory_limit.unwrap_or(0));
     let help = "The cap of the store, from --store-bytes-max or --memory-limit; 0: none.";
     out.gauge("raftkv_store_bytes_max", help, view.node.maxmemory().unwrap_or(0));
-    let help = "Keys in the store that go by themselves.";
+    let help = "Keys with an expiry time.";
     out.gauge("raftkv_expiring_keys", help, machine.store().total_expiring());
     let help =
         "How far the time in the log is ahead of this node's clock: keys expire so much later.";
