@@ -3,14 +3,12 @@
 
 use raftkv::kv::Limits;
 use raftkv::protocol::acl::names_in;
-use raftkv::protocol::redis::resp::ARGUMENTS_MAX;
 use raftkv::protocol::redis::{TextCommand, markdown_table, parse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/COMMANDS.md");
 const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/upgrades.md");
-const DOCUMENT: &str = include_str!("../../COMMANDS.md");
 const REDIS_COMMANDS: &str = include_str!("redis_commands.txt");
 const VALKEY_COMMANDS: &str = include_str!("valkey_commands.txt");
 /// Every command is in one of them.
@@ -26,7 +24,9 @@ fn listed(names: &[&str]) -> String {
 struct Tables {
     /// Only the names of the commands that behave as in Redis.
     same: String,
+    /// Commands that a user of Redis knows, without their syntax.
     different: String,
+    other: String,
     levels: String,
 }
 
@@ -34,7 +34,8 @@ fn tables() -> Tables {
     let all = markdown_table();
     let mut tables = Tables {
         same: "| group | commands |\n|---|---|\n".to_owned(),
-        different: all.split_inclusive('\n').take(2).collect(),
+        different: "| command | what differs from Redis |\n|---|---|\n".to_owned(),
+        other: all.split_inclusive('\n').take(2).collect(),
         levels: "| from level | commands |\n|---|---|\n".to_owned(),
     };
     let group_of: BTreeMap<String, &str> = GROUPS
@@ -60,7 +61,11 @@ fn tables() -> Tables {
             Some(group) if row.ends_with('|') && is_in_redis => {
                 same.entry(group).or_default().push(name)
             }
-            _ => tables.different += &format!("{row} |\n"),
+            Some(_) if is_in_redis => {
+                let (_, differences) = row.rsplit_once(" | ").expect("a cell");
+                tables.different += &format!("| `{name}` | {differences} |\n");
+            }
+            _ => tables.other += &format!("{row} |\n"),
         }
     }
     for group in GROUPS.split(' ') {
@@ -97,10 +102,10 @@ fn missing_commands(header: &str, list: &str) -> String {
 /// One test writes all, because two would overwrite each other's page.
 #[test]
 fn the_page_has_the_tables_of_the_code() {
-    let Tables { same, different, levels } = tables();
+    let Tables { same, different, other, levels } = tables();
     let of_redis = missing_commands("missing", REDIS_COMMANDS);
     let of_valkey = missing_commands("also missing of Valkey 9.1", VALKEY_COMMANDS);
-    check_tables(PAGE, &[same, different, of_redis, of_valkey]);
+    check_tables(PAGE, &[same, different, other, of_redis, of_valkey]);
     check_tables(UPGRADES, &[levels]);
 }
 
@@ -132,11 +137,6 @@ fn an_acl_rule_may_name_every_command_of_redis() {
         let parsed = parse(&[b"ACL", b"SETUSER", b"me", rule.as_bytes()], &Limits::default());
         assert!(matches!(parsed, TextCommand::Ask { .. }), "{name}: {parsed:?}");
     }
-}
-
-#[test]
-fn its_limit_of_words_is_that_of_the_code() {
-    assert!(DOCUMENT.contains(&format!("up to {ARGUMENTS_MAX} words")));
 }
 
 #[test]

@@ -17,8 +17,7 @@ pub const ROWS: &[Row] = &[
         .returns(extent::nothing)
         .doc("XNACK key group SILENT|FAIL|FATAL IDS n id [id ...] [RETRYCOUNT n] [FORCE]",
             "give pending entries back, for any consumer to claim: how many")
-        .differs("`XREADGROUP` with `CLAIM` takes them in the order of their ids. One that waits \
-            finds them within a second."),
+        .differs("`XREADGROUP` with `CLAIM` takes the returned entries in the order of their ids."),
     command("xpending", at_least(2), "readonly @read @stream @slow", &[key(0, Read)], run!(xpending))
         .reads(LEVEL_7)
         .returns(extent::pending)

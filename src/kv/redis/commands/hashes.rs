@@ -71,8 +71,7 @@ pub const ROWS: &[Row] = &[
         run!(scan::scan, Type::Hash))
         .reads(LEVEL_7)
         .returns(extent::page)
-        .doc("HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "fields in steps")
-        .differs("A cursor is valid at every node."),
+        .doc("HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "fields in steps"),
 ];
 
 #[derive(Clone, Copy, PartialEq)]

@@ -48,8 +48,7 @@ pub const ROWS: &[Row] = &[
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Lengths)
         .returns(extent::nothing)
-        .doc("TOUCH key [key ...]", "how many of the keys exist")
-        .differs("It counts as a read for eviction."),
+        .doc("TOUCH key [key ...]", "how many of the keys exist"),
     command("object|encoding", exactly(1), "readonly no_touch @keyspace @read @slow",
         &[key(0, Metadata)], run!(encoding))
         .reads(LEVEL_7)

@@ -50,8 +50,7 @@ pub const ROWS: &[Row] = &[
         run!(scan::scan, Type::Set))
         .reads(LEVEL_7)
         .returns(extent::page)
-        .doc("SSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
-        .differs("A cursor is valid at every node."),
+        .doc("SSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps"),
 ];
 
 /// The members of a small set in rising order, if all are integers. Redis returns such a set so.

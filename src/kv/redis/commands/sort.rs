@@ -23,8 +23,7 @@ pub const ROWS: &[Row] = &[
         .reads(LEVEL_7)
         .searches_if(names_other_keys)
         .doc("SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
-            "the same without STORE")
-        .differs("With a pattern that names other keys, it takes a log entry."),
+            "the same without STORE"),
 ];
 
 #[derive(Default)]

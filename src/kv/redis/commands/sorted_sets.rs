@@ -53,8 +53,7 @@ pub const ROWS: &[Row] = &[
         run!(scan::scan, Type::SortedSet))
         .reads(LEVEL_7)
         .returns(extent::page)
-        .doc("ZSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
-        .differs("A cursor is valid at every node."),
+        .doc("ZSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps"),
 ];
 
 #[derive(Default)]

@@ -40,8 +40,8 @@ pub const ROWS: &[Row] = &[
         .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key \
               [key ...] id [id ...]",
             "deliver entries to a consumer, or wait")
-        .differs("It delivers only as many entries as fit into a quarter of the free memory. \
-            `CLAIM` needs feature level 8, and passes all pending entries of the group."),
+        .differs("It delivers only as many entries as fit into a quarter of the free memory. `CLAIM` \
+            takes time for each pending entry of the group."),
 ];
 
 /// A consumer that polls with `BLOCK` and finds nothing takes at most one entry in this time.

@@ -18,8 +18,7 @@ pub const ROWS: &[Row] = &[
         .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
               *|id field value [field value ...]",
             "add an entry: its id")
-        .differs("`KEEPREF`, `DELREF` and `ACKED` need feature level 8. There are no idempotent \
-            producers (`IDMP`)."),
+        .differs("It lacks `IDMP` and `IDMPAUTO`."),
     command("xtrim", at_least(3), "write @write @stream @slow", &[key(0, Write)], run!(xtrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .needs_level_if(LEVEL_8, has_policy)
@@ -27,7 +26,7 @@ pub const ROWS: &[Row] = &[
         .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n] [KEEPREF|DELREF|ACKED]",
             "remove the oldest entries: how many")
         .differs("`~` removes whole blocks of up to 100 entries or about 4 KiB. With `DELREF` or \
-            `ACKED` it is exact, as in Redis 8.6. The last three options need feature level 8."),
+            `ACKED` it is exact, as in Redis 8.6."),
     command("xdel", at_least(2), "write fast @write @stream @fast", &[key(0, Write)], run!(xdel))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)

@@ -24,7 +24,7 @@ pub const ROWS: &[Row] = &[
         .reads(LEVEL_9)
         .returns(extent::nothing)
         .doc("BITCOUNT key [first last [BYTE|BIT]]", "how many bits are set")
-        .differs("`first` needs `last`, as in Redis; Valkey does without."),
+        .differs("A range needs its end, as in Redis; Valkey does without."),
 ];
 
 /// `BITCOUNT` may pause after so many bytes. Part of the log's format, because it decides the work.

@@ -15,9 +15,7 @@ const ROWS: &[Row] = &[
     command("monitor", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Monitor))
         .doc("MONITOR", "receive the commands that this node's Redis clients send")
         .differs("Not those at other nodes or in other protocols. The leader also shows the commands \
-            of the other nodes' scripts. A queued command appears \
-            when it is queued, and [a long one](docs/reference/limits.md#streams-and-subscriptions) \
-            is cut."),
+            of the other nodes' scripts."),
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. A node in the \
@@ -66,8 +64,7 @@ const ROWS: &[Row] = &[
         .doc("MODULE LIST|HELP", "an empty list, because there are no modules")
         .with_subcommands(MODULE),
     command("lolwut", at_least(0), Anywhere, "readonly @read @fast", &[], lolwut)
-        .doc("LOLWUT [argument ...]", "the version of this node")
-        .differs("There is no art."),
+        .doc("LOLWUT [argument ...]", "the version of this node"),
 ];
 
 #[rustfmt::skip]

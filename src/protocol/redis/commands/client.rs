@@ -13,12 +13,11 @@ pub(super) const FAMILY: Family =
 const ROWS: &[Row] = &[
     command("client", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
-        .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
-            still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
-            `NO-TOUCH` also covers `TOUCH`, but no scripts. \
-            `NO-EVICT` changes nothing. `REDIRECT` needs a client of the same node, and `BCAST` the \
-            permission to read its prefixes. A name has up to 255 bytes. At the standalone port, \
-            `LIST`, `KILL`, `UNBLOCK` and `REDIRECT` cover [all nodes](#all-nodes-as-one-server).")
+        .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the Redis clients of this node. So keys \
+            still change during a pause: at other nodes, by expiry, and for clients that were \
+            blocked. `REDIRECT` needs a client of the same node, and `BCAST` the permission to read \
+            its prefixes. A name has up to 255 bytes. At the standalone port, `LIST`, `KILL`, \
+            `UNBLOCK` and `REDIRECT` cover [all nodes](#all-nodes-as-one-server).")
         .with_subcommands(CLIENT),
 ];
 

@@ -15,8 +15,7 @@ const ROWS: &[Row] = &[
         .differs("Not in Redis. The first four tell what this node knows (`CLUSTER`: \
             [below](#one-cluster-or-another)). The others are passed on to the leader, like `cltraft \
             member` and `cltraft transfer`. `TRANSFER` needs no name, and `LEVEL` [a \
-            number](docs/guides/upgrades.md). Only the leader knows `match-index` and `lag` of \
-            all `MEMBERS`.")
+            number](docs/guides/upgrades.md).")
         .with_subcommands(RAFT),
     command("role", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| local(Local::Role))
         .doc("ROLE", "whether this node leads")

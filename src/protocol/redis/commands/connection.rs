@@ -19,7 +19,7 @@ const ROWS: &[Row] = &[
     command("hello", at_least(0), Apart, "no_auth @fast @connection", &[], hello)
         .doc("HELLO [2|3 [AUTH user password] [SETNAME name]]", "RESP2 or RESP3 from here on")
         .differs("`server` is `redis`, and `version` is `redis_version` of `INFO`; `role` says \
-            `master` of the leader. Any node takes writes."),
+            `master` of the leader."),
     command("auth", at_least(1), Apart, "no_auth @fast @connection", &[], auth)
         .doc("AUTH [user] password", "become another user")
         .differs("After a wrong password, the connection is not read for 1 s. \
@@ -29,9 +29,8 @@ const ROWS: &[Row] = &[
         .differs("Leases, revisions, `CHANGES` and the other protocols know only database 0."),
     command("readonly", exactly(0), Anywhere, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
         .doc("READONLY", "reads of this connection may be stale")
-        .differs("Until `READWRITE`, this node answers reads from its own state, which may be behind. \
-            Reads of over 8,000 elements ignore `READONLY`. Without it, every read is linearizable, at \
-            any node."),
+        .differs("Until `READWRITE`, this node answers reads from its own state, which may be \
+            behind. Reads of over 8,000 elements ignore `READONLY`."),
     command("readwrite", exactly(0), Anywhere, "@fast @connection", &[],
         |_| local(Local::ReadOnly(false)))
         .doc("READWRITE", "reads of this connection are linearizable"),

@@ -32,7 +32,7 @@ const ROWS: &[Row] = &[
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION LOAD|DELETE|FLUSH|LIST|STATS|DUMP|RESTORE|KILL|HELP [argument ...]",
             "the libraries of functions")
-        .differs("[Below](#functions). Libraries need feature level 8.")
+        .differs("[Below](#functions).")
         .with_subcommands(FUNCTION),
 ];
 

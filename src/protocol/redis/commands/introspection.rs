@@ -18,13 +18,12 @@ const ROWS: &[Row] = &[
     command("command", at_least(0), Anywhere, "@slow @connection", &[], all_info)
         .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|GETKEYSANDFLAGS|HELP] [name ...]",
             "the list of commands")
-        .differs("`INFO` has no tips and no key specs. Docs have a summary, a version and a group.")
+        .differs("`INFO` has no tips and no key specs.")
         .with_subcommands(COMMAND),
     command("help", at_least(0), NoScript, "@slow @connection", &[],
         |args| local(Local::Help { topics: owned(args.rest()) }))
         .doc("HELP [command|@group ...]", "this list, or a part of it")
-        .differs("Not in Redis. The groups are those of `COMMAND DOCS`. For a command with \
-            subcommands, it lists them."),
+        .differs("Not in Redis."),
 ];
 
 #[rustfmt::skip]

@@ -15,8 +15,7 @@ const ROWS: &[Row] = &[
     logged("type").below_level_7(|args| invoke_or(args, key_type)),
     command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
-        .doc("DEL key [key ...]", "remove keys: how many there were")
-        .differs("One log entry: all or nothing."),
+        .doc("DEL key [key ...]", "remove keys: how many there were"),
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
@@ -32,14 +31,12 @@ const ROWS: &[Row] = &[
         unknown_subcommand)
         .doc("MEMORY USAGE key [SAMPLES n]|STATS|MALLOC-STATS|DOCTOR|PURGE|HELP",
             "the bytes that a key takes, or this node")
-        .differs("`USAGE` is what the key counts towards `maxmemory` there. `MALLOC-STATS` is \
-            `INFO memory`.")
+        .differs("`USAGE` is what the key counts towards `maxmemory` there.")
         .with_subcommands(MEMORY),
     command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
         .doc("STAT key", "what the store knows of a key: revisions, version, lease, size")
-        .differs("Names and numbers, as in etcd; nothing if there is no such key. A revision is an \
-            index of the log, plus [an offset](docs/guides/backup.md#revisions) after a restore \
-            or an import. Not in Redis.")
+        .differs("A revision is an index of the log, plus [an \
+            offset](docs/guides/backup.md#revisions) after a restore or an import. Not in Redis.")
         .needs_level(USERS_LEVEL),
 ];
 

@@ -20,9 +20,9 @@ const ROWS: &[Row] = &[
         .guarded_by(guards::changes),
     command("subscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], subscribe)
         .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
-        .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
-            channel or a pattern has up to 65 KiB. If a subscriber leaves \
-            [too much](docs/reference/limits.md#streams-and-subscriptions) unread, it is closed.")
+        .differs("It receives what clients publish at any node, and [Sentinel's events](#sentinel). \
+            If a subscriber leaves [too much](docs/reference/limits.md#streams-and-subscriptions) \
+            unread, it is closed.")
         .guarded_by(guards::channels),
     command("psubscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], psubscribe)
         .doc("PSUBSCRIBE pattern [pattern ...]", "the same, for all channels that match")

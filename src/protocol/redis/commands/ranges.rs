@@ -12,20 +12,22 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("keys", exactly(1), Anywhere, "readonly @keyspace @read @slow @dangerous", &[], keys)
         .doc("KEYS pattern", "the keys that match")
-        .differs("In order."),
+        .differs("The keys come in order."),
     command("scan", at_least(1), NoMulti, "readonly @keyspace @read @slow", &[], scan)
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")
-        .differs("Each key comes once. A cursor is valid at every node, and never expires. `COUNT` \
-            counts the keys that begin as the pattern does."),
+        .differs("Each key comes once. A cursor never expires. It is valid at every node, as are \
+            those of `HSCAN`, `SSCAN` and `ZSCAN`. `COUNT` counts the keys that begin as the pattern \
+            does."),
     command("randomkey", exactly(0), Anywhere, "readonly @keyspace @read @slow", &[],
         |args| read(args.scope.read_keys(ReadOp::RandomKey, None), Shape::First))
         .doc("RANDOMKEY", "any key"),
     command("range", at_least(2), NoScript, "readonly @keyspace @read @slow", &[], range)
         .doc("RANGE start end [LIMIT n] [REV]",
             "keys and values in order; end is not included, \"\" is no end")
-        .differs("Not in Redis. It finds only strings. The reply has keys and values in turn. `start` \
-            is the smaller key, even with `REV`. If the reply is too long: an error. Give a `LIMIT`.")
+        .differs("Not in Redis. It finds only strings. Keys and values alternate in the reply. \
+            `start` is the smaller key, even with `REV`. If the reply is refused as too long, give a \
+            `LIMIT`.")
         .guarded_by(guards::range),
 ];
 

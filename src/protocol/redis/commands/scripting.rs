@@ -32,8 +32,7 @@ const ROWS: &[Row] = &[
     command("script", at_least(1), NoScript, "@slow @scripting", &[], unknown_subcommand)
         .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL|HELP",
             "the known scripts")
-        .differs("`KILL` finds nothing to do: scripts have [a time limit](#scripts), and nobody can \
-            ask meanwhile.")
+        .differs("`KILL` does nothing. Scripts have [a time limit](#scripts) instead.")
         .with_subcommands(SCRIPT),
 ];
 

@@ -14,32 +14,27 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("flushall", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHALL [ASYNC|SYNC]", "remove the keys of all databases")
-        .differs("One log entry. Memory is freed in the background, with either word."),
+        .differs("Memory is freed in the background, also with `SYNC`."),
     command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
     command("dbsize", exactly(0), Anywhere, "readonly @keyspace @read @fast", &[], dbsize)
-        .doc("DBSIZE", "how many keys this database has")
-        .differs("Linearizable, like all reads."),
+        .doc("DBSIZE", "how many keys this database has"),
     command("digest", between(0, 1), Anywhere, "whole_store @keyspace @read @slow", &[key(0, Read)],
         |args| if args.is_empty() { ask(Request::Digest, Shape::Plain) } else { invoke(args) })
         .doc("DIGEST [key]", "a hash of a string, or of everything stored")
-        .differs("A key needs feature level 8. Redis has no form without it, whose reply is a map of \
-            `digest`, `keys`, and `index`, the last [revision](docs/guides/backup.md#revisions) that it \
-            includes. Scripts must name a \
-            key. The ACL categories are `@keyspace`, `@read` and `@slow`.")
+        .differs("Without a key, it hashes the whole store, and replies with a map of `digest`, \
+            `keys`, and `index`, the last [revision](docs/guides/backup.md#revisions) that it \
+            includes. Scripts must name a key.")
         .also_logged(),
     command("info", at_least(0), Anywhere, "@slow @dangerous", &[], info)
         .doc("INFO [section ...]", "the state of this node")
         .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \
             `Peers` and `Health`. `redis_version` is the Redis that it is compatible with; `version` \
-            is the node's own. `used_memory` counts keys, values and what connections hold. \
-            `commandstats`, `latencystats` and `errorstats` come on request. They leave out what \
-            scripts call and errors inside `EXEC`, count a command when it is queued, and include \
-            the wait for a commit."),
+            is the node's own. `used_memory` counts keys, values and the buffers of connections. The \
+            times of commands include the wait for a commit."),
     command("why", exactly(0), NoScript, "@slow @dangerous", &[], |_| local(Local::Why))
         .doc("WHY", "why there is no leader, or what else is wrong, in words")
-        .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
-            each problem. Works without a leader. The page at `/` shows the same."),
+        .differs("Not in Redis. It works without a leader."),
     command("wait", exactly(2), Anywhere, "@slow @connection", &[], wait)
         .doc("WAIT replicas milliseconds", "wait until so many followers have this connection's writes")
         .differs("`WAIT 1` returns at once with three nodes, and `WAIT 2` with five: acknowledged \
@@ -49,20 +44,17 @@ const ROWS: &[Row] = &[
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("Each setting is [obeyed, has no effect, or is \
-            refused](docs/reference/redis-settings.md). \
-            Of one that needs a restart, `SET` accepts the value in force. \
-            `RESETSTAT` leaves the metrics.")
+            refused](docs/reference/redis-settings.md).")
         .with_subcommands(CONFIG),
     command("slowlog", at_least(1), Anywhere, "@slow", &[], unknown_subcommand)
         .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "the newest slow commands")
-        .differs("The time is from reading a command to its reply, so it includes the commit. A \
-            transaction is one `EXEC`. A blocking command counts as taking no time.")
+        .differs("The time is from reading a command to its reply, so it includes the commit.")
         .with_subcommands(SLOWLOG),
     command("ruok", exactly(0), NoScript, "@fast @connection", &[],
         |_| local(Local::Word(FourLetterWord::Ruok)))
         .doc("ruok", "imok")
         .differs("ZooKeeper's. If you type it as a line, the answer is plain text and the connection \
-            ends. The same holds for the words below."),
+            ends. The four words below work alike."),
     command("srvr", exactly(0), NoScript, "@slow @dangerous", &[],
         |_| local(Local::Word(FourLetterWord::Srvr)))
         .doc("srvr", "this node in a few lines"),

@@ -18,7 +18,7 @@ const ROWS: &[Row] = &[
         .doc("SET key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT \
               s|PXAT ms|KEEPTTL|LEASE id]",
             "store a value, if the condition holds")
-        .differs("`IFNE`, `IFDEQ` and `IFDNE` need feature level 8, and do not go with `LEASE`.")
+        .differs("It also takes [`LEASE id`](#leases), but not with `IFNE`, `IFDEQ` or `IFDNE`.")
         .also_logged(),
     command("setex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
         |args| set_expiring(args, TimeForm::SECONDS))
@@ -41,16 +41,14 @@ const ROWS: &[Row] = &[
         .doc("GET key", "the value, or nothing"),
     logged("mget").below_level_7(|args| invoke_or(args, mget)),
     command("mset", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)], mset)
-        .doc("MSET key value [key value ...]", "store several values at once")
-        .differs("One log entry: all or nothing."),
+        .doc("MSET key value [key value ...]", "store several values at once"),
     logged("msetnx").below_level_7(|args| invoke_or(args, msetnx)),
     command("strlen", exactly(1), Anywhere, "readonly short_reply @read @string @fast",
         &[key(0, Metadata)], strlen)
         .doc("STRLEN key", "the length of the value, 0 if there is none"),
     command("append", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)],
         append)
-        .doc("APPEND key value", "add to the end of the value, its new length")
-        .differs("A value longer than `--value-bytes-max` is refused, with Redis's error."),
+        .doc("APPEND key value", "add to the end of the value, its new length"),
     logged("getrange").below_level_7(getrange),
     logged("substr").below_level_7(getrange),
     logged("setrange").below_level_7(|args| invoke_or(args, edits::edit)),

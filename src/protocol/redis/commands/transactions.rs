@@ -19,9 +19,8 @@ const ROWS: &[Row] = &[
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Exec(None))))
         .doc("EXEC", "execute all queued commands as one")
-        .differs("One log entry, even if there are only reads. If the replies do not fit \
-            into memory, nothing is done. Commands \
-            about the connection (`SELECT`) are done even if a watched key has changed."),
+        .differs("If the replies do not fit into memory, nothing is done. Commands about the \
+            connection (`SELECT`) are done even if a watched key has changed."),
     command("discard", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Discard)))
         .doc("DISCARD", "forget queued commands and watched keys"),

@@ -8,7 +8,7 @@ pub const DIFFERENT: &[(&str, &str)] = &[
     ("SET a 1; MEMORY USAGE a", "`USAGE` is what the key counts towards `maxmemory`"),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
-    ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
+    ("BITCOUNT a 1", "A range needs its end, as in Redis; Valkey does without."),
 ];
 
 /// One case on each line.

@@ -35,8 +35,7 @@ pub const ROWS: &[Row] = &[
         .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
             "store what DUMP has returned")
         .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
-            `FREQ` change nothing. Entries that `XNACK` has given back need feature level 8, and Redis \
-            8.8 to go back."),
+            `FREQ` change nothing. Entries that `XNACK` has given back need Redis 8.8 to go back."),
 ];
 pub(crate) use libraries::{dump_libraries, dumped_libraries};
 pub(crate) use output::crc64;

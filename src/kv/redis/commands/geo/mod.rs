@@ -34,8 +34,7 @@ pub const ROWS: &[Row] = &[
         .doc("GEOSEARCH key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX \
               width height unit [option ...]",
             "the members in an area; options: ASC, DESC, COUNT n [ANY], WITHCOORD, WITHDIST, WITHHASH")
-        .differs("Without `ASC`, `DESC` or `COUNT`, members come in the order of their scores. There is \
-            no `BYPOLYGON` of Valkey."),
+        .differs("Without `ASC`, `DESC` or `COUNT`, members come in the order of their scores."),
     command("geosearchstore", at_least(7), "write denyoom @write @geo @slow",
         &[key(0, Write), key(1, Read)], run!(search, Form::Search, true))
         .writes(LEVEL_8, Growth::Sources, Undo::Never, NewExpiry::None)
