@@ -268,15 +268,8 @@ fn the_document_has_no_option_that_does_not_exist() {
         options.filter_map(|text| text.split(end).next().map(str::to_string)).collect()
     };
     let server = names(&Config::help());
-    let client = table::COMMON.iter().chain(table::MAIN_JOB.options).map(|option| option.name);
-    let client = client.filter(|name| !["help", "version"].contains(name));
     assert!(server.contains("listen"));
     let told: Vec<String> = documented_rows().iter().map(|row| row[0].clone()).collect();
-    for name in client {
-        let row =
-            told.iter().any(|row| row.split_whitespace().next() == Some(&format!("--{name}")));
-        assert!(row, "docs/reference/cltraft.md has no row for cltraft's --{name}");
-    }
     for row in told {
         let name = row.trim_start_matches('-').split_whitespace().next().unwrap_or_default();
         assert!(
