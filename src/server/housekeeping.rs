@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 /// A pause of this process that is worth a log line.
 const PAUSE_TOLD: Duration = Duration::from_secs(1);
 /// How often a busy node looks at itself. Meanwhile connections cannot take much memory.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(1);
+const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// The longest silence of a client in the middle of a request.
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A client that reads nothing for so long may be closed to free memory, even if it has popped elements.
@@ -139,9 +139,6 @@ impl<D: Disk> Server<D> {
             // Every turn of a millisecond or more comes here.
             self.handlers.redis.latency.note_turn(ended - began, self.records.turn_syncs);
             self.look_around(ended);
-            if self.is_measurement_due(ended - began, ended) {
-                self.measure_memory(self.view(ended).buffers());
-            }
             self.close_greediest(ended);
         }
     }
@@ -251,6 +248,7 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections that make this node hold most, if all together hold too much.
     fn close_greediest(&mut self, now: Instant) {
+        self.measure_memory(self.view(now).buffers());
         let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
             let closable =

@@ -6,35 +6,17 @@ use super::admission::allocator::purge;
 use super::admission::history::{LONG_HISTORY_TIME, history_limits};
 use super::admission::memory::{Buffers, KERNEL_SOCKET_BYTES};
 use super::admission::resident::available_memory_bytes;
-use super::housekeeping::LOOK_EVERY;
 use crate::node::{MemoryUsage, store_share};
 use crate::protocol::binary::message::MemoryReport;
 use crate::wal::Disk;
 use log::info;
-use std::time::{Duration, Instant};
 
 /// The pressure is rounded up to this, so that a busy node does not report it in every turn.
 const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
 /// For the same reason, the memory of connections is rounded down to this part of the limit.
 const CONNECTIONS_STEP_PART: usize = 32;
-/// While so much memory is free, short turns cannot use it up within [`AMPLE_MEASURE_EVERY`].
-const AMPLE_BYTES: usize = 512 * 1024 * 1024;
-const AMPLE_MEASURE_EVERY: Duration = Duration::from_millis(10);
 
 impl<D: Disk> Server<D> {
-    /// A measurement costs a system call, which is much beside a turn with a single request.
-    pub(super) fn is_measurement_due(&mut self, turn: Duration, now: Instant) -> bool {
-        let (node, memory) = (self.replica.node(), &mut self.admission.memory);
-        let is_due = memory.measured_at.is_none_or(|at| now >= at + AMPLE_MEASURE_EVERY)
-            || turn >= LOOK_EVERY
-            || node.free_memory_bytes() < AMPLE_BYTES
-            || node.is_defragmenting();
-        if is_due {
-            memory.measured_at = Some(now);
-        }
-        is_due
-    }
-
     pub(super) fn measure_memory(&mut self, buffers: Buffers) {
         let Server { config, replica, net, peers, admission, handlers, .. } = self;
         let Some((limit_bytes, mut own_bytes)) =

@@ -118,7 +118,6 @@ pub struct Memory {
     /// Connections hold more than they may, and none of them can be closed.
     pub(super) is_exhausted: bool,
     pub meter: ResidentMeter,
-    pub measured_at: Option<Instant>,
     pub purging: PurgePolicy,
     /// The memory limit, if it is that of the cgroup or the machine.
     pub detected_limit_bytes: Option<usize>,
@@ -143,7 +142,6 @@ impl Memory {
             configured_max: config.buffers_bytes_max,
             is_exhausted: false,
             meter: ResidentMeter::open(),
-            measured_at: None,
             purging: PurgePolicy::default(),
             detected_limit_bytes: config
                 .memory_limit
