@@ -238,7 +238,7 @@ fn change_members(
             (name.unwrap_or(format!("the node with number {leader}")), "leads")
         }
     };
-    // A single node obeys `appendfsync` from this level on, or once the others have gone.
+    // Nodes obey `appendfsync` from this level on, or once a member that syncs every write has gone.
     let may_weaken = match request {
         MemberRequest::Level { level } => Feature::MemoryCommits.is_in(*level),
         _ => matches!(request, MemberRequest::Remove { .. }),

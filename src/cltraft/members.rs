@@ -62,10 +62,10 @@ pub fn own_name(fields: &[(String, String)]) -> Option<String> {
     Some(cell(name))
 }
 
-/// A line with the node's promise, if the node does not sync every write.
+/// A line with the node's promise, if the node need not sync every write.
 pub(super) fn weaker_promise(fields: &[(String, String)]) -> Option<String> {
     let get = |name| fields.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
-    let promise = get("durability").filter(|_| get("appendfsync_in_force") == Some("everysec"))?;
+    let promise = get("durability").filter(|_| get("appendfsync_allowed") == Some("everysec"))?;
     Some(format!("note: {}\n", line(promise)))
 }
 

@@ -72,7 +72,7 @@ pub(crate) enum Feature {
     GuessedTime,
     /// A follower tells its leader which voters it does not reach.
     UnreachedVoters,
-    /// A single node obeys `appendfsync everysec`.
+    /// Nodes obey `appendfsync everysec`.
     MemoryCommits,
 }
 

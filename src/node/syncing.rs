@@ -1,26 +1,38 @@
 //! `appendfsync everysec`: when entries may commit before they are synced, and what follows a loss.
 //!
-//! Only the sole member of a cluster commits from memory. Nobody can contradict its log, so to lose the
-//! end of that log is the same as to have crashed earlier. That holds while no other node, snapshot or
-//! archive learns of an unsynced entry:
+//! `raft/held.rs` has the rules of a cluster. A sole member needs no stretch: nobody can contradict its
+//! log, so to lose the end of that log is the same as to have crashed earlier.
 //!
-//! - A turn that adds a member, or sends any message of Raft's, syncs first.
+//! Raft takes a held entry for a durable one, and [`Node::synced_index`] says what outlasts a power cut.
+//! A committed entry is safe once this node has synced it. So it syncs before anything learns of the
+//! entry that would outlast a power cut of all voters:
+//!
+//! - A turn that changes the members syncs before it sends entries.
 //! - A snapshot begins, and the log is read for an archive, only after a sync.
 //! - An unsynced entry stays in memory, because the log on disk lacks it.
 //!
-//! Raft takes a held entry for a durable one. [`Node::synced_index`] says what outlasts a power cut.
-//!
-//! Clients may have seen the revisions of lost entries. So a node that may have lost some is *unsure*,
-//! and begins its term with an entry that skips them. It holds nothing until that entry is synced.
+//! Clients may have seen the revisions of lost entries. So a leader that may lack some begins its term
+//! with an entry that skips them.
 
 use super::snapshot::log_in_memory_bytes;
 use super::{Feature, Node};
-use crate::kv::{LEVEL_11, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
-use crate::raft::{Entry, Index, Payload, Ready};
+use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
+use crate::raft::{Entry, HoldRules, Index, NodeId, Payload, Ready};
 
 /// The most bytes of unsynced entries. It bounds the time of one sync, and what a start has to skip.
 const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX / Entry::OVERHEAD_BYTES < SKIPPED_REVISIONS as usize);
+
+/// The marker is a fence of no node, so it changes no state. Its bytes are part of the protocol.
+pub(super) fn hold_rules() -> HoldRules {
+    let marker = Envelope { node: 0, id: 1, reply: &[], command: &[] }.seal(0);
+    let skip = Load { id: 1, step: LoadStep::SkipRevisions }.to_bytes();
+    HoldRules {
+        marker: Payload::Command(marker),
+        needs_disk,
+        after_loss: Payload::Command(skip.into()),
+    }
+}
 
 /// The values of Redis's setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,9 +64,10 @@ impl AppendFsync {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum SyncPolicy {
     EverySecond,
+    EverySecondInCluster,
     #[default]
     Always,
-    AlwaysInCluster,
+    AlwaysForMembers,
     AlwaysAtOlderLevel,
     AlwaysOnFullDisk,
     AlwaysForEtcd,
@@ -63,7 +76,12 @@ pub(crate) enum SyncPolicy {
 impl SyncPolicy {
     /// The value of `appendfsync` that is in force.
     pub fn name(self) -> &'static str {
-        if self == SyncPolicy::EverySecond { "everysec" } else { "always" }
+        if self.holds() { "everysec" } else { "always" }
+    }
+
+    #[inline]
+    fn holds(self) -> bool {
+        matches!(self, SyncPolicy::EverySecond | SyncPolicy::EverySecondInCluster)
     }
 
     /// The promise, for people.
@@ -73,10 +91,14 @@ impl SyncPolicy {
                 "writes are synced once a second (appendfsync everysec): a killed process loses none, \
                  and a power cut those of about the last second"
             }
+            SyncPolicy::EverySecondInCluster => {
+                "writes are synced once a second (appendfsync everysec): only a power cut of all voters \
+                 at once loses any, those of about the last second"
+            }
             SyncPolicy::Always => "every write is synced before it is acknowledged",
-            SyncPolicy::AlwaysInCluster => {
-                "every write is synced before it is acknowledged, because only a single node obeys \
-                 appendfsync"
+            SyncPolicy::AlwaysForMembers => {
+                "every write is synced before it is acknowledged, until all members are voters that \
+                 keep up and obey appendfsync everysec: then once a second"
             }
             SyncPolicy::AlwaysAtOlderLevel => {
                 "every write is synced before it is acknowledged, because appendfsync needs feature \
@@ -94,11 +116,10 @@ impl SyncPolicy {
 
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
-    setting: AppendFsync,
+    /// `None` in a program that drives a node through the released functions, which know no notices.
+    setting: Option<AppendFsync>,
     has_etcd_readers: bool,
     unsynced: Option<Unsynced>,
-    /// `None`: the start has lost nothing.
-    skip: Option<Skip>,
 }
 
 /// The entries that are held, and not synced.
@@ -110,25 +131,28 @@ struct Unsynced {
     is_awaited: bool,
 }
 
-/// The entry that skips the revisions which may be lost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Skip {
-    Owed,
-    Proposed(Index),
-}
-
 impl Node {
     #[inline]
     pub(crate) fn set_appendfsync(&mut self, setting: AppendFsync) {
-        self.syncing.setting = setting;
+        self.syncing.setting = Some(setting);
     }
 
     #[inline]
     pub(crate) fn sync_policy(&self) -> SyncPolicy {
-        if self.syncing.setting == AppendFsync::Always {
+        match self.own_sync_policy() {
+            SyncPolicy::EverySecond if self.raft.is_in_stretch() => {
+                SyncPolicy::EverySecondInCluster
+            }
+            SyncPolicy::EverySecond if !self.is_sole_member() => SyncPolicy::AlwaysForMembers,
+            own => own,
+        }
+    }
+
+    /// What this node would do without other members.
+    #[inline]
+    pub(crate) fn own_sync_policy(&self) -> SyncPolicy {
+        if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) {
             SyncPolicy::Always
-        } else if !self.is_sole_member() {
-            SyncPolicy::AlwaysInCluster
         } else if !self.has(Feature::MemoryCommits) {
             SyncPolicy::AlwaysAtOlderLevel
         } else if self.capacity.is_disk_low() {
@@ -142,7 +166,11 @@ impl Node {
 
     #[inline]
     pub(crate) fn commits_from_memory(&self) -> bool {
-        self.sync_policy() == SyncPolicy::EverySecond
+        self.sync_policy().holds()
+    }
+
+    pub(super) fn may_send_hold_notices(&self, peer: NodeId) -> bool {
+        self.syncing.setting.is_some() && self.peer_has(peer, Feature::MemoryCommits)
     }
 
     fn is_sole_member(&self) -> bool {
@@ -174,15 +202,30 @@ impl Node {
         }
     }
 
+    /// Whether [`Node::want_sync_of_all`] has anything to do.
+    #[inline]
+    pub(crate) fn owes_sync(&self) -> bool {
+        self.has_unsynced() || self.raft.owes_barrier()
+    }
+
+    /// Like [`Node::want_sync`], but a leader makes its followers sync too.
+    pub(crate) fn want_sync_of_all(&mut self) {
+        self.want_sync();
+        self.raft.append_barrier();
+    }
+
     #[inline]
     pub(super) fn is_sync_awaited(&self) -> bool {
         self.syncing.unsynced.as_ref().is_some_and(|unsynced| unsynced.is_awaited)
     }
 
-    /// Entries and the commit index must not reach another node while this one could forget them.
+    /// Entries and the commit index must not reach a node that is no voter while all voters could forget
+    /// them. Such a node is new, or has just been removed by the sole member.
     #[inline]
     pub(super) fn defer_early_messages(&self, ready: &mut Ready) {
-        if self.has_unsynced() || self.commits_from_memory() {
+        if (self.has_unsynced() && !self.raft.membership_is_committed())
+            || self.sync_policy() == SyncPolicy::EverySecond
+        {
             ready.messages.append(&mut ready.early);
         }
     }
@@ -195,11 +238,10 @@ impl Node {
         }
         let in_memory_bytes = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
         let held_bytes = self.syncing.unsynced.as_ref().map_or(0, |unsynced| unsynced.bytes);
-        self.raft.is_leader()
-            && self.is_sure()
+        (self.raft.is_in_stretch() || (self.raft.is_leader() && ready.messages.is_empty()))
+            && self.raft.is_sure()
             && !self.is_sync_awaited()
             && !self.has_log_reads()
-            && ready.messages.is_empty()
             && held_bytes + bytes <= UNSYNCED_BYTES_MAX.min(in_memory_bytes)
             && !ready.entries.iter().any(|entry| needs_disk(&entry.payload))
     }
@@ -221,36 +263,41 @@ impl Node {
     /// `has_tail`: the last process has ended while it was allowed to hold entries.
     #[cold]
     pub(crate) fn note_start(&mut self, has_tail: bool) {
-        // The entry that has ended these conditions was synced, with all before it.
-        if has_tail && self.is_sole_member() && self.has(Feature::MemoryCommits) {
-            self.syncing.skip = Some(Skip::Owed);
+        // A membership that allows no stretch was synced, with all before it.
+        let members = self.raft.membership();
+        let all_vote = members.voter_count() == members.members.len();
+        if has_tail && all_vote && self.has(Feature::MemoryCommits) {
+            self.raft.become_unsure();
         }
     }
 
     /// Whether acknowledged writes may have been lost before this process started.
-    pub(crate) fn may_have_lost_writes(&self) -> bool {
-        self.syncing.skip.is_some()
-    }
-
-    /// Whether the log on disk accounts for every loss, so that the next start need not know of one.
     #[inline]
-    pub(crate) fn is_sure(&self) -> bool {
-        match self.syncing.skip {
-            None => true,
-            Some(Skip::Owed) => false,
-            Some(Skip::Proposed(index)) => index <= self.synced_index(),
-        }
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.raft.has_won_unsure() || (!self.raft.is_sure() && self.is_sole_member())
+    }
+}
+
+/// What a server does with `appendfsync`, for simulators that have no server. Their models count
+/// revisions as indexes, and allow no loss, so no revisions are skipped.
+#[cfg(feature = "simulation")]
+impl Node {
+    pub fn simulate_appendfsync(&mut self, is_everysec: bool) {
+        self.raft.set_hold_rules(HoldRules { after_loss: Payload::Noop, ..hold_rules() });
+        self.set_appendfsync(if is_everysec {
+            AppendFsync::EverySecond
+        } else {
+            AppendFsync::Always
+        });
     }
 
-    /// This node has just been elected, and has proposed nothing yet.
-    pub(super) fn skip_lost_revisions(&mut self) {
-        if self.syncing.skip == Some(Skip::Owed) {
-            let command = Load { id: 1, step: LoadStep::SkipRevisions }.to_bytes();
-            let proposed = self.raft.propose(Payload::Command(command.into()));
-            let index = proposed.expect("a new leader takes its first entry").index;
-            self.newer.proposed(index, LEVEL_11);
-            self.syncing.skip = Some(Skip::Proposed(index));
-        }
+    pub fn simulate_second(&mut self) {
+        self.want_sync_of_all();
+    }
+
+    /// As if all members had kept up for long enough.
+    pub fn simulate_steady_members(&mut self) {
+        self.raft.open_stretch();
     }
 }
 

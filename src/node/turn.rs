@@ -5,12 +5,12 @@
 
 use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
-use super::{Feature, Node, NodeMessage, Origin, TurnOutput, Unreadable};
+use super::{Feature, Node, NodeMessage, Origin, SyncPolicy, TurnOutput, Unreadable};
 use crate::kv::{
     Command, EntryKind, Envelope, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
     LOOK_AHEAD_KEYS, LoggedMessage, Outcome, Progress, check_members,
 };
-use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
+use crate::raft::{Distrust, Entry, Index, Message, NodeId, Notice, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
 
 /// Entries applied per turn. The machine's history keeps far more than a turn applies, so a change
@@ -75,6 +75,7 @@ impl Node {
             self.evict_cache();
             self.serve_listed_pops();
         }
+        self.raft.want_to_hold(self.own_sync_policy() == SyncPolicy::EverySecond);
         let mut ready = self.raft.take_ready(waits);
         self.defer_early_messages(&mut ready);
         let mut early = std::mem::take(&mut self.messages);
@@ -91,17 +92,23 @@ impl Node {
         self.raft.persisted();
         self.service.awaits_disk = false;
         self.notice_lost_leadership();
-        let messages = ready.messages.into_iter();
-        let mut messages = messages.map(|(to, message)| (to, NodeMessage::Raft(message))).collect();
         self.announce_synced();
+        // A candidate must know that a vote is sure before that vote elects it.
+        let mut messages = Vec::new();
         self.add_notices(&mut messages);
+        let synced = ready.messages.into_iter();
+        messages.extend(synced.map(|(to, message)| (to, NodeMessage::Raft(message))));
         messages
     }
 
     #[inline]
     fn add_notices(&mut self, messages: &mut Vec<(NodeId, NodeMessage)>) {
         for (to, term, notice) in self.raft.take_notices() {
-            if self.peer_has(to, Feature::Notices) {
+            let is_known = match notice {
+                Notice::WantsStretch(_) | Notice::SureVote => self.may_send_hold_notices(to),
+                _ => self.peer_has(to, Feature::Notices),
+            };
+            if is_known {
                 messages.push((to, NodeMessage::Notice { term, notice }));
             }
         }

@@ -154,6 +154,7 @@ impl Raft {
                 self.role = RoleState::Follower { leader: None };
             }
             self.restart_election_timer();
+            self.note_vote_for(from);
         }
         self.send(from, Message::VoteReply { term: self.hard_state.term, granted });
     }
@@ -180,7 +181,7 @@ impl Raft {
     pub(super) fn count_vote(&mut self, from: NodeId, granted: bool) {
         let RoleState::Candidate { votes } = &mut self.role else { return };
         votes.insert(from, granted);
-        if self.has_majority() {
+        if self.has_majority() && self.may_take_office() {
             self.become_leader();
         } else if self.is_lost() {
             self.become_follower(self.hard_state.term, None);

@@ -12,6 +12,7 @@
 //! Clients send their commands to the leader. The leader appends them to its log and sends them to the
 //! others. An entry is committed once a majority has it on disk. Then every node applies the committed
 //! entries in order. A leader that has not heard from a majority for an election timeout steps down.
+//! `held.rs` lets entries commit before their sync, if all voters want that.
 //!
 //! # How it is driven
 //!
@@ -37,6 +38,9 @@ mod election;
 mod follower_commit;
 mod granted_leases;
 mod handover;
+mod held;
+#[cfg(test)]
+mod held_tests;
 mod log;
 mod membership;
 mod message;
@@ -58,6 +62,7 @@ pub use config::RaftConfig;
 pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};
 pub(crate) use handover::DEFAULT_PRIORITY;
 pub use handover::HandoverError;
+pub(crate) use held::HoldRules;
 pub use log::{Evicted, Log, Position};
 pub use membership::{
     ChangeError, FOUNDING_TERM, MEMBERS_MAX, Member, Membership, MembershipChange, REMOVED_MAX,
@@ -78,6 +83,7 @@ pub use snapshot::{SnapshotChunk, SnapshotRead};
 
 use follower_commit::Announced;
 use granted_leases::HeldLease;
+use held::Holding;
 use membership::Memberships;
 use read_lease::Promises;
 use replication::Append;
@@ -133,6 +139,7 @@ pub struct Raft {
     promises: Promises,
     held_lease: HeldLease,
     announced: Announced,
+    holding: Holding,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
     /// More than 0: something is lost, see [`Restored::lost_in_term`].
@@ -197,6 +204,7 @@ impl Raft {
             promises: Promises::default(),
             held_lease: HeldLease::default(),
             announced: Announced::default(),
+            holding: Holding::default(),
             snapshot,
             lost_in_term,
             snapshot_chunks: Vec::new(),
@@ -224,6 +232,7 @@ impl Raft {
             _ if self.is_leader_excused() => {}
             _ => self.tick_election(),
         }
+        self.tick_holding();
         self.shorten_excuses(1);
     }
 

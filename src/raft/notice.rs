@@ -1,5 +1,5 @@
-//! The messages that save round trips (`follower_commit.rs`, `granted_leases.rs`). Raft makes progress
-//! without them. A notice counts only in its own term, never changes a term, and waits for no sync.
+//! The messages that save round trips or syncs (`follower_commit.rs`, `granted_leases.rs`, `held.rs`).
+//! Their loss costs only time. A notice counts only in its own term, and never changes a term.
 
 use super::{Index, NodeId, Raft, Term};
 use std::time::Duration;
@@ -32,6 +32,10 @@ pub(crate) enum Notice {
     ReturnLease {
         at: Duration,
     },
+    /// To the leader: whether the sender would hold entries.
+    WantsStretch(bool),
+    /// To a candidate: the sender has voted for it, and has forgotten no entry.
+    SureVote,
 }
 
 impl Raft {
@@ -43,6 +47,8 @@ impl Raft {
             Notice::HolderSynced { index } => self.handle_holder_synced(from, index),
             Notice::RequestLease { asked_at } => self.handle_lease_request(from, asked_at),
             Notice::ReturnLease { at } => self.handle_returned_lease(from, at),
+            Notice::WantsStretch(is_wanted) => self.handle_wants_stretch(from, is_wanted),
+            Notice::SureVote => self.handle_sure_vote(from),
             _ if self.leader() != Some(from) => {}
             Notice::Synced { index, holders } => self.handle_synced(index, holders),
             Notice::GrantLease { asked_at, length, floor } => {

@@ -10,15 +10,15 @@ enum Sent {
     Notice(Term, Notice),
 }
 
-struct Cluster {
-    nodes: Vec<Raft>,
+pub(super) struct Cluster {
+    pub nodes: Vec<Raft>,
     /// The sender, the receiver, and what has not arrived yet.
     links: Vec<(usize, usize, Sent)>,
     now: Duration,
 }
 
 impl Cluster {
-    fn new(size: u64) -> Self {
+    pub fn new(size: u64) -> Self {
         let node = |id| Raft::restore(RaftConfig::new(id, 0..size, id), Restored::default());
         let mut it = Cluster { nodes: (0..size).map(node).collect(), links: Vec::new(), now: MS };
         it.pass(0);
@@ -43,7 +43,7 @@ impl Cluster {
         self.nodes.iter_mut().for_each(|node| node.set_clock(self.now));
     }
 
-    fn flush(&mut self, from: usize, syncs: bool) {
+    pub fn flush(&mut self, from: usize, syncs: bool) {
         let node = &mut self.nodes[from];
         let ready = node.take_ready(Waits { sending: false, own_disk: !syncs });
         node.persisted();
@@ -66,12 +66,12 @@ impl Cluster {
         }
     }
 
-    fn send(&mut self, from: usize, to: usize) {
+    pub fn send(&mut self, from: usize, to: usize) {
         self.flush(from, true);
         self.deliver(from, to);
     }
 
-    fn settle(&mut self, among: &[usize]) {
+    pub fn settle(&mut self, among: &[usize]) {
         for from in among.repeat(5) {
             among.iter().for_each(|to| self.send(from, *to));
         }

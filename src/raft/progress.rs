@@ -156,6 +156,8 @@ pub struct Progress {
     pub priority: u8,
     /// The voters that do not answer this follower, as it has reported on its present connection.
     pub unreached: Vec<super::NodeId>,
+    /// It would hold entries (`held.rs`), as it has said since contact was last lost.
+    pub wants_stretch: bool,
 }
 
 impl Progress {
@@ -172,6 +174,7 @@ impl Progress {
             owes_message: true,
             priority: super::DEFAULT_PRIORITY,
             unreached: Vec::new(),
+            wants_stretch: false,
         }
     }
 
@@ -277,6 +280,7 @@ impl Progress {
     /// answers.
     pub fn lost_contact(&mut self) {
         self.has_answered = false;
+        self.wants_stretch = false;
         if let Pace::Snapshot(transfer) = &mut self.pace {
             transfer.awaiting = true;
             return;

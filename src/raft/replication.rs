@@ -244,7 +244,7 @@ impl Raft {
                 prev_log_index: prev.index,
                 hint_index: hint.index,
                 hint_term: hint.term,
-                lost_entries: self.is_damaged(),
+                lost_entries: self.is_damaged() || !self.is_sure(),
             },
         };
         self.send(from, Message::AppendReply { term, round, outcome });
@@ -380,6 +380,7 @@ impl Raft {
             progress.unreached.clear();
             self.ask_all();
             self.notice_lost_successor(peer);
+            self.close_stretch();
         }
     }
 
@@ -389,6 +390,7 @@ impl Raft {
             && let Some(progress) = leadership.progress.get_mut(&peer)
         {
             progress.found_contact();
+            self.close_stretch();
         }
     }
 
@@ -396,7 +398,7 @@ impl Raft {
     /// replicas"; older ones are committed with them. The holders of read leases must have them too.
     pub(super) fn advance_commit(&mut self) {
         let of_holders = self.lease_holders().map(|id| self.match_index(id));
-        let index = of_holders.fold(self.replicated_index(), Index::min);
+        let index = self.safe_part(of_holders.fold(self.replicated_index(), Index::min));
         if index > self.commit_index && self.log.term_at(index) == Some(self.hard_state.term) {
             self.commit_to(index);
             self.tell_commit_to_holders();
@@ -431,6 +433,7 @@ impl Raft {
             leadership.uncommitted_bytes -= bytes;
         }
         self.commit_index = index;
+        self.holding.committed(index);
         self.membership_committed();
     }
 }

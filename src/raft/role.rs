@@ -6,7 +6,7 @@ use super::handover::Handover;
 use super::progress::Progress;
 use super::read::Reads;
 use super::read_lease::ReadLease;
-use super::{Entry, Index, NodeId, Payload, Raft, Term};
+use super::{Entry, Index, NodeId, Raft, Term};
 use crate::util::vec_map::VecMap;
 
 /// The answers to a request for votes, by voter.
@@ -140,13 +140,14 @@ impl Raft {
         });
         self.hurried_attempts = 0;
         // Section 8: "each leader commit[s] a blank no-op entry into the log at the start of its term".
-        let term = self.hard_state.term;
-        self.append_entry(Entry { term, index: next_index, payload: Payload::Noop });
+        let (term, payload) = (self.hard_state.term, self.first_payload());
+        self.append_entry(Entry { term, index: next_index, payload });
     }
 
     fn set_term(&mut self, term: Term, voted_for: Option<NodeId>) {
         self.announced = Default::default();
         self.held_lease = Default::default();
+        self.holding.begin_term();
         self.heard_commit = self.heard_commit.min(self.commit_index);
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;

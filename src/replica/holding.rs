@@ -19,14 +19,14 @@ impl<D: Disk> Replica<D> {
         Ok(())
     }
 
-    /// A node that syncs every write has no tail, so its next start reports no loss.
+    /// A node that syncs every write has no tail, so it is sure at its next start.
     #[inline]
     pub(super) fn drop_unused_tail(&mut self) -> Result<(), WalError> {
         let node = &self.node;
         if self.wal.has_tail()
             && !node.commits_from_memory()
             && !node.has_unsynced()
-            && node.is_sure()
+            && node.raft().is_sure()
         {
             self.wal.remove_tail()?;
         }
@@ -40,7 +40,7 @@ impl<D: Disk> Replica<D> {
             return Ok(());
         }
         match self.wal.sync() {
-            Ok(()) if self.node.is_sure() => self.wal.remove_tail(),
+            Ok(()) if self.node.raft().is_sure() => self.wal.remove_tail(),
             Err(error) if error.is_full() => Ok(()),
             synced => synced,
         }

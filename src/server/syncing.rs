@@ -9,27 +9,22 @@ use std::time::{Duration, Instant};
 
 /// How long the oldest unsynced entry waits. Ticks would not do, because long turns miss some.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
+/// A follower waits longer, because its leader makes all voters sync at once.
+const FOLLOWER_SYNC_DELAY: Duration = Duration::from_millis(1100);
 
 #[derive(Debug, Default)]
 pub(super) struct SyncTimer {
     /// `None`: everything is synced.
     pub due: Option<Instant>,
     logged: SyncPolicy,
+    has_logged_loss: bool,
 }
 
 impl<D: Disk> Server<D> {
     /// Call this once, when the node has its settings.
     #[cold]
     pub(super) fn begin_syncing(&mut self) {
-        let node = self.replica.inputs();
-        node.set_appendfsync(self.handlers.redis.node_settings.appendfsync);
-        if node.may_have_lost_writes() {
-            warn!(
-                "the last process did not stop cleanly. If only the process has ended, no write is \
-                 lost. If its machine or its volume has failed, the writes of about the last second \
-                 may be. Revisions jump ahead, so that none repeats"
-            );
-        }
+        self.replica.inputs().set_appendfsync(self.handlers.redis.node_settings.appendfsync);
     }
 
     /// Call this before a flush. Returns whether entries wait for a sync.
@@ -41,9 +36,9 @@ impl<D: Disk> Server<D> {
             node.set_appendfsync(AppendFsync::Always);
         }
         if self.sync_timer.due.take_if(|due| *due <= now).is_some() {
-            node.want_sync();
+            node.want_sync_of_all();
         }
-        node.has_unsynced()
+        node.owes_sync()
     }
 
     /// Call this after the flush that has begun at this time.
@@ -51,12 +46,20 @@ impl<D: Disk> Server<D> {
     pub(super) fn follow_sync(&mut self, had_unsynced: bool, begun: Instant, now: Instant) {
         let (node, timer) = (self.replica.inputs(), &mut self.sync_timer);
         node.set_appendfsync(self.handlers.redis.node_settings.appendfsync);
+        if node.may_have_lost_writes() && !std::mem::replace(&mut timer.has_logged_loss, true) {
+            warn!(
+                "the last process of each voter did not stop cleanly. No write is lost unless the \
+                 machines or volumes of all voters have failed: then the writes of about the last \
+                 second may be. Revisions jump ahead, so that none repeats"
+            );
+        }
         if node.sync_policy() != timer.logged && node.has_caught_up_once() {
             timer.logged = node.sync_policy();
             info!("{}", timer.logged.promise());
         }
-        if node.has_unsynced() {
-            timer.due.get_or_insert(begun + SYNC_DELAY);
+        if node.owes_sync() {
+            let delay = if node.raft().is_leader() { SYNC_DELAY } else { FOLLOWER_SYNC_DELAY };
+            timer.due.get_or_insert(begun + delay);
         } else if had_unsynced {
             timer.due = None;
             // Clients in `WAITAOF` need not wait for the next tick.

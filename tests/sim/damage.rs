@@ -7,12 +7,17 @@
 //! promise can hold.
 //!
 //! Some files are left alone. A node refuses to start without `identity` or `damaged`. If the
-//! newest file of the log were missing, nothing on the disk could show it.
+//! newest file of the log were missing, nothing on the disk could show it. Damage to `wal-tail` is the
+//! same as a power cut.
 
 use super::faults::Fault;
 use super::image::{newest_snapshot, snapshot_name};
 use super::world::{Health, Number, World};
 use crate::support::mem_disk::Files;
+
+fn is_segment(name: &str) -> bool {
+    name.starts_with("wal-") && name != "wal-tail"
+}
 
 impl World {
     /// May damage a machine's files just before its process starts.
@@ -45,8 +50,7 @@ impl World {
         }
         let files = self.host(id).disk.files();
         let (fault, name) = if self.nemesis.bool() {
-            let logs: Vec<String> =
-                files.keys().filter(|name| name.starts_with("wal-")).cloned().collect();
+            let logs: Vec<String> = files.keys().filter(|name| is_segment(name)).cloned().collect();
             (Fault::LogFlippedInUse, self.any_name(&logs))
         } else {
             let newest = self.process_ref(id).map(|process| newest_snapshot(&process.replica));
@@ -79,13 +83,14 @@ impl World {
     }
 
     fn flip_bit(&mut self, files: &mut Files) -> Option<(Fault, String)> {
-        let is_target = |name: &str| name != "identity" && !name.starts_with("damaged");
+        let is_target =
+            |name: &str| !["identity", "wal-tail"].contains(&name) && !name.starts_with("damaged");
         let names: Vec<String> = files
             .iter()
             .filter(|(name, bytes)| is_target(name) && !bytes.is_empty())
             .map(|(name, _)| name.clone())
             .collect();
-        let is_log = |name: &&String| name.starts_with("wal-");
+        let is_log = |name: &&String| is_segment(name);
         let logs: Vec<String> = names.iter().filter(is_log).cloned().collect();
         // The log matters most.
         let targets = if self.nemesis.bool() { logs } else { names };
@@ -101,7 +106,7 @@ impl World {
 
     fn lose_segment(&mut self, files: &mut Files) -> Option<(Fault, String)> {
         let mut names: Vec<String> =
-            files.keys().filter(|name| name.starts_with("wal-")).cloned().collect();
+            files.keys().filter(|name| is_segment(name)).cloned().collect();
         names.pop();
         let name = self.any_name(&names)?;
         files.remove(&name);

@@ -339,7 +339,7 @@ impl Disk for SimDisk {
         if result.is_ok() || self.is_done_all_the_same() {
             self.mem.remove(name)?;
             let mut state = self.state.borrow_mut();
-            state.segments_removed += u64::from(name.starts_with("wal-"));
+            state.segments_removed += u64::from(name.starts_with("wal-") && name != "wal-tail");
             let is_given_up = state.is_full && name.starts_with("snapshot-incoming");
             state.incoming_given_up += u64::from(is_given_up);
         }

@@ -169,8 +169,8 @@ impl Judge {
         );
     }
 
-    /// Whether an entry is on the disks of a majority, by the members of the node that calls it
-    /// committed. If the node changed the members in the same turn, the old ones may count.
+    /// Whether an entry is on the disks of a majority, or was held by all voters. The members are those
+    /// of the node that calls it committed. If the node changed the members in the same turn, the old ones may count.
     pub(super) fn is_on_a_majority(&self, by: NodeId, at: (Index, Term)) -> Result<(), String> {
         let view = &self.views[&by];
         let (newest, _) = self.electorates.newest_in(&view.memory).expect("it was founded");
@@ -183,7 +183,9 @@ impl Judge {
             let membership = &self.electorates.known[&members_at];
             let copies = membership.voters().filter(|id| self.has_on_disk(*id, at)).count();
             let voters = membership.voter_count();
-            if copies >= quorum::majority(voters) {
+            let is_held =
+                members_at.0 < at.0 && membership.voters().all(|id| self.has_held(id, at));
+            if copies >= quorum::majority(voters) || is_held {
                 return Ok(());
             }
             counts.push(format!("{copies} of the {voters} disks of {members_at:?}"));
@@ -193,8 +195,17 @@ impl Judge {
 
     fn has_on_disk(&self, id: NodeId, (index, term): (Index, Term)) -> bool {
         self.views.get(&id).is_some_and(|view| {
-            let images = std::iter::once(&view.durable).chain(&view.lost);
-            images.into_iter().any(|image| image.term_at(index) == Some(term))
+            let mut images =
+                view.has_synced(index).then_some(&view.durable).into_iter().chain(&view.lost);
+            images.any(|image| image.term_at(index) == Some(term))
+        })
+    }
+
+    fn has_held(&self, id: NodeId, (index, term): (Index, Term)) -> bool {
+        self.views.get(&id).is_some_and(|view| {
+            let mut images =
+                std::iter::once(&view.durable).chain(&view.lost).chain(&view.forgotten);
+            images.any(|image| image.term_at(index) == Some(term))
         })
     }
 }

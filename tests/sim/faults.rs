@@ -50,6 +50,8 @@ faults! {
     CrashBeforeSending: "crash after the sync, before messages leave",
     CrashWhileSending: "crash when some messages and answers have left",
     CommitAheadOfOwnDisk: "commit that is not on the leader's disk",
+    CommitFromMemory: "commit that a voter of several has not synced",
+    HeldEntriesLost: "power cut: acknowledged entries gone",
     CrashInRecovery: "crash in recovery",
     Restarted: "restart",
     Paused: "process paused",
@@ -327,6 +329,8 @@ pub struct Swarm {
     pub follower_leases: bool,
     /// The chance that a leader's flush lets followers commit its entries.
     pub announcing: f64,
+    /// Most processes have `appendfsync everysec`. Never beside a liar.
+    pub everysec: bool,
     pub liar: Option<Liar>,
 }
 
@@ -347,6 +351,7 @@ impl Swarm {
             request_loss: 0.0,
             has_jobs: false,
             copies: false,
+            everysec: false,
             liar: None,
             ..Swarm::draw(rng)
         }
@@ -450,6 +455,7 @@ impl Swarm {
             lease_reads: rng.bool(),
             follower_leases: rng.clone().u8(..3) > 0,
             announcing: [0.0, 0.3, 1.0, 1.0][rng.clone().fork().usize(..4)],
+            everysec: false,
             liar: Liar::draw(&mut rng.clone().fork(), nodes),
         };
         swarm.lease_reads &= swarm.liar.is_none();
@@ -457,7 +463,15 @@ impl Swarm {
             swarm.strikes.push((Strike::Depose, DEPOSE_EVERY));
         }
         let swarm = if rng.clone().u64(..).is_multiple_of(4) { swarm.with_jobs() } else { swarm };
+        let holds = swarm.liar.is_none() && fastrand::Rng::with_seed(!rng.get_seed()).u8(..4) == 0;
+        let swarm = if holds { swarm.with_everysec() } else { swarm };
         if rng.clone().u32(0..12) == 0 { swarm.moving() } else { swarm }
+    }
+
+    /// Writes of sessions are never held, and the log between two snapshots bounds what is.
+    fn with_everysec(mut self) -> Swarm {
+        self.strikes.push((Strike::PowerCutOfSeveral, SECOND));
+        Swarm { everysec: true, sessions: self.sessions / 3, snapshot_log_bytes: 4000, ..self }
     }
 
     /// Collections make snapshots larger, and their transfer must end in time.

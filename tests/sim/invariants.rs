@@ -3,7 +3,7 @@
 //! Figure 3 of the Raft paper has five rules: election safety, log matching, leader completeness, state
 //! machine safety, and that leaders only append. This implementation adds these:
 //!
-//! - Committed entries are on the disks of a majority.
+//! - Committed entries are on the disks of a majority, or all voters have held them.
 //! - Nothing leaves before the disk has it.
 //! - A restart finds exactly what the node promised.
 //! - Digests at the same index are equal.
@@ -68,7 +68,14 @@ pub struct View {
     pub term: Term,
     pub commit: Index,
     pub applied: Index,
+    /// With the entries that the node only holds.
     pub durable: Image,
+    /// The first of those.
+    pub unsynced_from: Option<Index>,
+    /// The machine has lost its page cache since the last start.
+    pub is_cut: bool,
+    /// Logs of which a power cut has taken held entries. The node had acknowledged those.
+    pub forgotten: Vec<Image>,
     /// A turn that waits for room on the disk.
     pub held: Option<Image>,
     /// Whether the node dropped a leader's snapshot, in this turn and in the one before.
@@ -88,6 +95,10 @@ pub struct View {
 }
 
 impl View {
+    pub fn has_synced(&self, index: Index) -> bool {
+        self.unsynced_from.is_none_or(|first| index < first)
+    }
+
     /// Whether the last look compared this very membership with that entry's.
     pub fn has_compared(&self, members: &Rc<Membership>, at: Option<(Index, Term)>) -> bool {
         let is_same = |look: &Look| Rc::ptr_eq(&look.members, members);
@@ -167,6 +178,7 @@ impl Judge {
         let view = self.views.entry(id).or_default();
         let mut lost = std::mem::take(&mut view.lost);
         lost.push(std::mem::take(&mut view.durable));
+        lost.append(&mut view.forgotten);
         *view = View { lost, is_gone: true, ..View::default() };
     }
 

@@ -70,6 +70,7 @@ mod explore;
 mod faults;
 mod full_disk;
 mod history;
+mod holding;
 mod image;
 mod inbox;
 mod invariants;

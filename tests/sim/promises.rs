@@ -2,17 +2,23 @@
 //! find all that it promised, or know that its disk has lost data.
 
 use super::disk::SimDisk;
+use super::faults::Fault;
 use super::image::{Image, newest_snapshot, snapshot_name};
 use super::invariants::{Judge, View};
 use raftkv::node::{DiskSpace, PeerMessage};
-use raftkv::raft::{AppendOutcome, Entry, HardState, Message, NodeId, Position, Term};
+use raftkv::raft::{AppendOutcome, Entry, HardState, Index, Message, NodeId, Position, Term};
 use raftkv::replica::Replica;
 use raftkv::wal::{Recovered, SnapshotKind};
 
 impl Judge {
-    /// What a recovery of the durable bytes has to find.
-    pub fn durable(&self, id: NodeId) -> &Image {
-        &self.views[&id].durable
+    /// What a recovery of the durable bytes has to find. It may find held entries too, up to `last`.
+    pub fn synced(&self, id: NodeId, last: Index) -> Image {
+        let View { durable, unsynced_from, .. } = &self.views[&id];
+        let mut image = durable.clone();
+        if let Some(first) = unsynced_from {
+            image.terms.truncate(last.max(first - 1) as usize);
+        }
+        image
     }
 
     pub fn image_of(&self, recovered: &Recovered) -> Image {
@@ -28,7 +34,8 @@ impl Judge {
         let mut image = Image::of_memory(replica, self.reference.terms());
         // Applying may repeat requests. Their entries come after the sync, and wait for the next flush.
         let synced = replica.node().raft().log().durable_index();
-        if replica.written().0 > 0 && synced > durable.last_index() {
+        let has_written = replica.written().0 > 0 || replica.node().synced_index() < synced;
+        if has_written && synced > durable.last_index() {
             image.terms.truncate(synced as usize);
         }
         image
@@ -68,6 +75,8 @@ impl Judge {
                 view.durable.hard_state = raft.hard_state();
             }
             view.durable.is_damaged = raft.is_damaged();
+            let first = replica.node().synced_index() + 1;
+            view.unsynced_from = (first <= raft.log().durable_index()).then_some(first);
         }
         self.look(replica.node());
     }
@@ -188,26 +197,26 @@ impl Judge {
     /// The process has ended. `under_way` is what it was writing.
     pub fn ended(&mut self, id: NodeId, under_way: Option<Image>) {
         let view = self.view(id);
-        let (durable, lost) = (std::mem::take(&mut view.durable), std::mem::take(&mut view.lost));
+        let View { durable, unsynced_from, forgotten, lost, held, .. } = std::mem::take(view);
         // The disk may have the turn that waited for room, even if the node never heard that.
-        let written = under_way.or(view.held.take());
-        *view = View { durable, lost, written, ..View::default() };
+        let written = under_way.or(held);
+        *view = View { durable, unsynced_from, forgotten, lost, written, ..View::default() };
     }
 
-    /// A start has found this on the disk. From now on it counts as promised. Returns whether the newest
-    /// snapshot was unusable.
+    /// A start has found this on the disk. From now on it counts as promised. Returns the faults that
+    /// this shows.
     ///
     /// The disk may or may not have the last write. This holds separately for the log and the hard
     /// state, because the copy of the hard state is written beside the batch. Only a disk that has lost
     /// data may hold less, and only if the node says so. The judge still compares what is left of its
-    /// log with all other logs.
+    /// log with all other logs. Likewise, only an unsure node may lack entries that it has held.
     pub fn started(
         &mut self,
         id: NodeId,
         replica: &Replica<SimDisk>,
         on_disk: Vec<Entry>,
         is_struck: bool,
-    ) -> bool {
+    ) -> Vec<Fault> {
         let committed = self.reference.terms();
         let found = Image::of_memory(replica, committed);
         assert!(self.reference.has(found.snapshot), "node {id:x} found {:?}", found.snapshot);
@@ -218,24 +227,33 @@ impl Judge {
             images.iter().any(|image| image.terms_under(found.snapshot, committed) == found.terms)
                 && images.iter().any(|image| image.is_damaged == found.is_damaged);
         let is_lost = is_struck && found.is_damaged;
+        // A start ignores the tail of a log that ends before its snapshot, as after a full disk.
+        let has_forgotten = !is_kept
+            && (view.is_cut || found.last_index() == found.snapshot.index)
+            && !view.has_synced(found.last_index() + 1)
+            && view.durable.terms.starts_with(&found.terms)
+            && !replica.node().raft().is_sure();
         let hard_state = promised_hard_state(&images, &found);
         assert!(
-            (is_kept || is_lost) && hard_state.is_some(),
+            (is_kept || is_lost || has_forgotten) && hard_state.is_some(),
             "node {id:x} promised {:?}, perhaps wrote {:?}, and its disk has {found:?}",
             view.durable,
             view.written
         );
         let fell_back = found.snapshot < view.durable.snapshot;
         assert!(is_struck || !fell_back, "node {id:x} has lost a snapshot");
-        let mut lost = std::mem::take(&mut view.lost);
-        if !is_kept {
-            lost.push(std::mem::take(&mut view.durable));
+        let View { durable: before, mut forgotten, mut lost, .. } = std::mem::take(view);
+        if has_forgotten {
+            forgotten.push(before);
+        } else if !is_kept {
+            lost.push(before);
         }
         let hard_state = hard_state.expect("it was just checked");
         let durable = Image { hard_state, ..found };
-        *view = View { durable, lost, on_disk, ..View::default() };
+        *view = View { durable, forgotten, lost, on_disk, ..View::default() };
         self.look(replica.node());
-        fell_back
+        let seen = [(fell_back, Fault::FellBack), (has_forgotten, Fault::HeldEntriesLost)];
+        seen.into_iter().filter_map(|(is_seen, fault)| is_seen.then_some(fault)).collect()
     }
 }
 

@@ -69,6 +69,7 @@ impl World {
         let config = self.node_config(id, node_id(id, found.incarnation), seed);
         let (mut replica, opened) = Replica::open(config, disk, wal)?;
         self.choose_lease_reads(replica.inputs());
+        self.choose_appendfsync(replica.inputs());
         // Most processes take a turn for each key of a transaction or of a lease that ends.
         if !seed.is_multiple_of(4) {
             replica.inputs().limit_entry_work(1);
@@ -121,8 +122,8 @@ impl World {
             true => recover(id, image, config).expect("it was just opened").entries,
             false => Vec::new(),
         };
-        if self.judge.started(self.known_node_of(id), &replica, on_disk, is_struck) {
-            self.faults.add(Fault::FellBack);
+        for fault in self.judge.started(self.known_node_of(id), &replica, on_disk, is_struck) {
+            self.faults.add(fault);
         }
         let (log, applied) = (replica.node().raft().log(), replica.node().machine().applied());
         if log.evicted().index > applied {
@@ -175,6 +176,7 @@ impl World {
         node.set_clock(clock);
         self.take_in(id);
         self.ask_for_pipeline(id);
+        self.pace_syncs(id);
         let replica = &self.process_ref(id).expect("it is its turn").replica;
         if replica.node().machine().is_applying() && replica.storage().is_taking_snapshot {
             self.faults.add(Fault::SnapshotWhileApplying);
@@ -457,9 +459,9 @@ impl World {
         let image = self.host(id).disk.durable_image();
         let config = self.wal_config();
         let recovered = recover(id, image, config).expect("what is synced can be read");
-        let (found, promised) =
-            (self.judge.image_of(&recovered), self.judge.durable(self.known_node_of(id)));
-        assert_eq!(&found, promised, "node {id}: not on its disk, after a sync");
+        let found = self.judge.image_of(&recovered);
+        let promised = self.judge.synced(self.known_node_of(id), found.last_index());
+        assert_eq!(found, promised, "node {id}: not on its disk, after a sync");
     }
 
     // The end of a process.
@@ -515,10 +517,11 @@ impl World {
     }
 
     fn end_disk(&mut self, id: Number, ending: Ending) {
+        let is_cut = ending == Ending::Machine && self.may_lose_cache(id);
         let host = self.host(id);
-        match ending {
-            Ending::Process => host.disk.process_ended(),
-            Ending::Machine => {
+        match is_cut {
+            false => host.disk.process_ended(),
+            true => {
                 let cut = host.disk.power_cut();
                 match (cut.kept, cut.lost) {
                     (0, 1..) => self.faults.add(Fault::UnsyncedForgotten),

@@ -316,7 +316,7 @@ pub fn notes(reports: &[ServerReport]) -> Vec<String> {
     }
     notes.extend(level_held_back(&answered).or_else(|| level_not_raised(&answered)));
     for fields in &answered {
-        if fields.get("appendfsync_in_force") == "everysec" {
+        if fields.get("appendfsync_allowed") == "everysec" {
             notes.push(line(&format!("{}: {}", fields.name(), fields.get("durability"))));
         }
         let refused = fields.0.iter().filter(|(key, _)| key.starts_with(REFUSED));

@@ -168,7 +168,6 @@ impl Node {
         self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();
-            self.skip_lost_revisions();
         }
         self.give_up_writes();
         self.stop_serving_pops();

@@ -13,6 +13,9 @@ const REQUEST_LEASE: u8 = 2;
 const GRANT_LEASE: u8 = 3;
 const RECALL_LEASE: u8 = 4;
 const RETURN_LEASE: u8 = 5;
+const WANTS_STRETCH: u8 = 6;
+const WANTS_NO_STRETCH: u8 = 7;
+const SURE_VOTE: u8 = 8;
 
 pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
     let (kind, numbers): (u8, &[u64]) = match notice {
@@ -24,6 +27,9 @@ pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
         }
         Notice::RecallLease => (RECALL_LEASE, &[]),
         Notice::ReturnLease { at } => (RETURN_LEASE, &[micros(at)]),
+        Notice::WantsStretch(true) => (WANTS_STRETCH, &[]),
+        Notice::WantsStretch(false) => (WANTS_NO_STRETCH, &[]),
+        Notice::SureVote => (SURE_VOTE, &[]),
     };
     put_u8(out, NewerKind::Notice as u8);
     put_u64(out, term);
@@ -54,6 +60,9 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<NodeMessage, Malformed> {
         },
         RECALL_LEASE => Notice::RecallLease,
         RETURN_LEASE => Notice::ReturnLease { at: time(reader)? },
+        WANTS_STRETCH => Notice::WantsStretch(true),
+        WANTS_NO_STRETCH => Notice::WantsStretch(false),
+        SURE_VOTE => Notice::SureVote,
         _ => return Err(Malformed("kind of notice")),
     };
     Ok(NodeMessage::Notice { term, notice })

@@ -36,7 +36,7 @@ pub(crate) use args::unknown_command;
 pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::{checked_rule, joined_selectors, shown_rule};
 pub(crate) use commands::admin::{
-    Admin, LatencyQuery, NO_REPLICAS, PauseScope, RdbOption, put_synced,
+    Admin, LatencyQuery, NO_REPLICAS, NeededDisks, PauseScope, RdbOption, put_synced,
 };
 pub(crate) use commands::client::TrackingOptions;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};

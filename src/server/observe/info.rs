@@ -357,6 +357,7 @@ impl View<'_> {
             ("aof_last_write_status", &status(!self.is_out_of_space())),
             ("aof_current_size", &storage.log_bytes),
             ("appendfsync_in_force", &node.sync_policy().name()),
+            ("appendfsync_allowed", &node.own_sync_policy().name()),
             ("durability", &node.sync_policy().promise()),
             ("raft_log_synced_index", &node.synced_index()),
             ("raft_log_bytes", &storage.log_bytes),

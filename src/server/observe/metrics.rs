@@ -217,7 +217,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_log_segments", "Files of the log.", storage.segments);
     let help = "Whether writes are acknowledged before their sync, as with appendfsync everysec.";
     out.gauge("raftkv_commits_from_memory", help, u8::from(view.node.commits_from_memory()));
-    let help = "Whether the process before this one may have lost unsynced writes.";
+    let help = "Whether this node has become the leader after all voters may have lost writes.";
     out.gauge("raftkv_unclean_start", help, u8::from(view.node.may_have_lost_writes()));
     out.gauge("raftkv_snapshots", "Snapshots on disk.", storage.snapshots);
     let newest = storage.newest_snapshot;

@@ -10,7 +10,7 @@ mod rounds;
 #[cfg(test)]
 mod tests;
 
-use crate::node::Node;
+use crate::node::{Node, SyncPolicy};
 use crate::raft::{Term, Waits};
 use group_commit::GroupCommit;
 use read_rounds::ReadRounds;
@@ -39,13 +39,16 @@ impl Pacing {
         self.writes.received(node.raft(), arrived);
         node.overlap_read_rounds(self.reads.overlaps(now));
         node.gather_reads(self.reads.gathers(node.read_rounds(), now));
-        if node.commits_from_memory() {
+        let policy = node.sync_policy();
+        if policy == SyncPolicy::EverySecond {
             return self.writes.wait_for_nothing();
         }
         let mut wanted = self.writes.wanted(node.raft(), node.tally().reads, now);
         // No entry can join the group while a script waits for it.
         wanted.sending &= !node.defers_writes();
         wanted.own_disk &= !node.plan_announcement(self.writes.distance().is_some());
+        // A commit from memory needs the leader's own log too.
+        wanted.own_disk &= policy != SyncPolicy::EverySecondInCluster;
         wanted
     }
 

@@ -51,8 +51,17 @@ pub fn take_in(
             }
         }
         Input::Write(number) => {
+            let mut said = Said::default();
+            if notices == Notices::Holds {
+                replica.inputs().simulate_steady_members();
+                said = turn(replica);
+            }
             let command = write_of(number).into();
             ask(replica, number.into(), Request::Write { command });
+            if notices == Notices::Holds {
+                said.add(turn(replica));
+                return said;
+            }
             if notices != Notices::None {
                 replica.inputs().announce_all();
             }

@@ -11,10 +11,12 @@ use xxhash_rust::xxh3::xxh3_128;
 pub type Field = (&'static str, &'static str);
 
 /// They never change, or people are their only readers.
-const NEVER_MATTER: [Field; 10] = [
+const NEVER_MATTER: [Field; 12] = [
     ("Raft", "config"),
     ("Raft", "elections"),
     ("Raft", "heard_commit"),
+    ("Holding", "rules"),
+    ("Holding", "has_won_unsure"),
     ("Node", "config"),
     ("Node", "tally"),
     ("Node", "search_steps"),
@@ -28,13 +30,16 @@ const NEVER_MATTER: [Field; 10] = [
 /// half-elapsed timeout allows what a new one allows. Both ends of the interval for timeouts are
 /// equal, so the numbers that Raft draws mean nothing. What a leader has heard lately decides only
 /// whether it gives up or refuses a change. No promise may depend on that.
-const TIME: [Field; 12] = [
+const TIME: [Field; 15] = [
     ("Raft", "rng"),
     ("Raft", "election_elapsed_ticks"),
     ("Raft", "election_timeout_ticks"),
     ("Leadership", "heartbeat_elapsed_ticks"),
     ("Leadership", "quorum_elapsed_ticks"),
     ("Leadership", "catch_up_index"),
+    ("Holding", "ticks"),
+    ("Holding", "reviewed_index"),
+    ("Holding", "steady_ticks"),
     ("Progress", "silent_ticks"),
     ("Progress", "is_active"),
     ("Node", "now_ticks"),

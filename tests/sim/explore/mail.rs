@@ -26,13 +26,14 @@ pub enum Content {
 }
 
 impl Letter {
-    fn is_of_a_vote(&self) -> bool {
-        matches!(
-            self.content,
-            Content::Message(PeerMessage::Raft(
-                Message::RequestVote { .. } | Message::VoteReply { .. }
-            ))
-        )
+    fn is_of_a_vote(&self, are_notices_votes: bool) -> bool {
+        match &self.content {
+            Content::Message(PeerMessage::Raft(message)) => {
+                matches!(message, Message::RequestVote { .. } | Message::VoteReply { .. })
+            }
+            Content::Message(_) => are_notices_votes,
+            Content::Hello(_) => false,
+        }
     }
 
     /// Whether a message that changes nothing now will never do so. Its term is over at the node, or
@@ -71,11 +72,13 @@ pub struct Mail {
     unions: HashMap<(SetId, SetId), SetId>,
     /// The messages of votes in a set, and the others.
     parts: HashMap<SetId, [SetId; 2]>,
+    /// Of the notices, only the marks of sure votes matter.
+    are_notices_votes: bool,
 }
 
 impl Mail {
     /// The set of id 0 is empty.
-    pub fn new() -> Mail {
+    pub fn new(are_notices_votes: bool) -> Mail {
         let empty: Set = [].into();
         Mail {
             letters: Vec::new(),
@@ -84,6 +87,7 @@ impl Mail {
             by_set: HashMap::from([(empty, 0)]),
             unions: HashMap::new(),
             parts: HashMap::new(),
+            are_notices_votes,
         }
     }
 
@@ -157,8 +161,10 @@ impl Mail {
         if let Some(known) = self.parts.get(&set) {
             return known[usize::from(!are_votes)];
         }
-        let (votes, others): (Vec<_>, Vec<_>) =
-            self.messages(set).into_iter().partition(|id| self.letter(*id).is_of_a_vote());
+        let (votes, others): (Vec<_>, Vec<_>) = self
+            .messages(set)
+            .into_iter()
+            .partition(|id| self.letter(*id).is_of_a_vote(self.are_notices_votes));
         let parts = [votes, others].map(|ids| self.set_of(ids.into_iter()));
         self.parts.insert(set, parts);
         parts[usize::from(!are_votes)]

@@ -69,6 +69,7 @@ fn wished(mut bounds: Bounds) -> Bounds {
         let (name, count) = wish.split_once('=').unwrap_or((wish, ""));
         let count: u8 = count.parse().unwrap_or_else(|_| panic!("EXPLORE: {wish:?} has no number"));
         match name {
+            "voters" => bounds.voters = count.into(),
             "terms" => bounds.terms = count.into(),
             "writes" => bounds.writes = count,
             "reads" => bounds.reads = count,
@@ -120,6 +121,14 @@ fn three_voters_in_two_terms() {
 fn three_voters_and_a_power_cut() {
     let small = Bounds { voters: 3, terms: 2, restarts: 1, ..Bounds::default() };
     explore("a power cut", &wished(small));
+}
+
+/// As many restarts as voters could lose a write.
+#[test]
+fn voters_commit_from_memory() {
+    let notices = Notices::Holds;
+    let small = Bounds { voters: 2, terms: 2, writes: 1, notices, ..Bounds::default() };
+    explore("voters hold", &wished(small));
 }
 
 /// Figure 8 of the Raft paper begins like this: two leaders have written to their own logs only.

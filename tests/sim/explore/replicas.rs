@@ -9,7 +9,7 @@ use super::fingerprint::{VOTE, fingerprint};
 use super::mail::{Content, Letter, Mail, MessageId, SetId};
 use super::rules::{View, check_promises};
 use crate::support::mem_disk::{Files, MemDisk};
-use raftkv::kv::{Command, Limits, WriteOp};
+use raftkv::kv::{Command, FeatureLevel, Limits, NEWEST_LEVEL, WriteOp};
 use raftkv::node::{NodeConfig, Peer, PeerMessage, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
@@ -70,6 +70,8 @@ pub enum Notices {
     Commits,
     /// The last voter also asks for a read lease. Its clock stands still, so there is only one leader.
     CommitsAndLease,
+    /// All have `appendfsync everysec`. A write opens a stretch, and a tick of the leader may close it.
+    Holds,
 }
 
 /// Places for nodes. The first has number 1.
@@ -179,11 +181,11 @@ fn config(id: NodeId, initial: RangeInclusive<u64>) -> NodeConfig {
 }
 
 /// The disk of a voter in this term. Its log has the founding, and then empty entries of these terms.
-fn disk_with(voters: &[NodeId], term: Term, log: &[Term]) -> Files {
+fn disk_with(voters: &[NodeId], term: Term, log: &[Term], level: FeatureLevel) -> Files {
     let member =
         |id: NodeId| (id, Member { name: name(id), address: String::new(), is_voter: true });
     let members = voters.iter().copied().map(member).collect();
-    let membership = Rc::new(Membership { cluster_id: 7, members, ..Membership::default() });
+    let membership = Rc::new(Membership { cluster_id: 7, members, level, ..Membership::default() });
     let payload = Payload::Members(membership);
     let disk = MemDisk::default();
     let (mut wal, _) = Wal::open(disk.clone(), WAL).expect("an empty disk");
@@ -219,7 +221,7 @@ impl Replicas {
             awake: None,
             initial,
             notices,
-            mail: Mail::new(),
+            mail: Mail::new(notices == Notices::Holds),
         }
     }
 
@@ -232,6 +234,9 @@ impl Replicas {
             for other in self.initial.clone().filter(|other| *other != number(id)) {
                 node.peer_connected(peer(node_id(other, 1), node.standing()));
             }
+        }
+        if self.notices == Notices::Holds {
+            node.simulate_appendfsync(true);
         }
         if self.notices == Notices::CommitsAndLease
             && [1, *self.initial.end()].contains(&number(id))
@@ -260,7 +265,8 @@ impl Replicas {
         term: Term,
         log: &[Term],
     ) -> StateId {
-        self.start(id, disk_with(voters, term, log))
+        let level = if self.notices == Notices::Holds { NEWEST_LEVEL } else { 0 };
+        self.start(id, disk_with(voters, term, log, level))
     }
 
     pub fn start_empty(&mut self, id: NodeId) -> StateId {
@@ -276,11 +282,12 @@ impl Replicas {
     /// The number of this state, which may be an old one.
     fn note(&mut self, origin: Origin, replica: &Replica<MemDisk>, on_disk: Rc<OnDisk>) -> StateId {
         let next = self.states.len() as StateId;
-        let text = format!("{:?}", replica.node());
+        let has_tail = on_disk.files.contains_key("wal-tail");
+        let text = format!("{:?} {has_tail}", replica.node());
         let whole = fingerprint(&text, &on_disk.recovered, &[]);
         let id = *self.by_fingerprint.entry(whole).or_insert(next);
         if id == next {
-            let view = Rc::new(View::of(replica.node(), &on_disk.recovered));
+            let view = Rc::new(View::of(replica.node(), &on_disk.recovered, has_tail));
             let without = fingerprint(&text, &on_disk.recovered, &VOTE);
             let without_vote = *self.by_fingerprint_without_vote.entry(without).or_insert(id);
             self.states.push(State { origin, on_disk, view, without_vote });

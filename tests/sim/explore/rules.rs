@@ -35,6 +35,9 @@ pub struct View {
     pub disk: HardState,
     pub disk_log: Vec<Known>,
     pub is_damaged: bool,
+    pub is_sure: bool,
+    /// A start would find that it is unsure.
+    pub has_tail: bool,
 }
 
 /// What has happened so far, as far as a promise depends on it.
@@ -57,7 +60,7 @@ fn known(entry: &Entry) -> Known {
 }
 
 impl View {
-    pub fn of(node: &Node, on_disk: &Recovered) -> View {
+    pub fn of(node: &Node, on_disk: &Recovered, has_tail: bool) -> View {
         let raft = node.raft();
         View {
             id: raft.id(),
@@ -76,12 +79,31 @@ impl View {
             disk: on_disk.hard_state,
             disk_log: on_disk.entries.iter().map(known).collect(),
             is_damaged: on_disk.damaged.is_some(),
+            is_sure: raft.is_sure(),
+            has_tail,
+        }
+    }
+}
+
+/// A node as it would vote after a power cut, or without one.
+struct Voter<'a> {
+    view: &'a View,
+    log: &'a [Known],
+    is_sure: bool,
+}
+
+impl<'a> Voter<'a> {
+    fn of(view: &'a View, keeps_power: bool) -> Self {
+        if keeps_power {
+            Voter { view, log: &view.log, is_sure: view.is_sure }
+        } else {
+            Voter { view, log: &view.disk_log, is_sure: !view.has_tail }
         }
     }
 
     /// The newest entry, as votes compare it (section 5.4.1).
     fn last(&self) -> (Term, usize) {
-        (self.disk_log.last().map_or(0, |(term, _)| *term), self.disk_log.len())
+        (self.log.last().map_or(0, |(term, _)| *term), self.log.len())
     }
 }
 
@@ -99,7 +121,10 @@ pub fn check_promises(view: &View, to: NodeId, message: &PeerMessage) {
         }
         Message::AppendReply {
             term: of, outcome: AppendOutcome::Accepted { match_index }, ..
-        } => term > *of || term == *of && *match_index <= view.disk_log.len() as Index,
+        } => {
+            let kept = if view.has_tail { &view.log } else { &view.disk_log };
+            term > *of || term == *of && *match_index <= kept.len() as Index
+        }
         other => term >= other.term(),
     };
     assert!(is_kept, "persist, then speak: its disk has {:?}, and it says {message:?}", view.disk);
@@ -163,12 +188,27 @@ impl Past {
             let [first, second] = [nodes.iter().find(founded), nodes.iter().rfind(founded)]
                 .map(|view| view.map_or(0, |view| view.membership.cluster_id));
             assert_eq!(first, second, "two clusters of one name");
-            let is_whole = one.disk_log.starts_with(&self.committed);
+        }
+        // Held entries may be lost only if all nodes that still have them lose power.
+        if nodes.iter().any(|view| view.has_tail) {
+            let whole = nodes.iter().filter(|view| view.log.starts_with(&self.committed));
+            assert!(whole.clone().count() > 0, "no node has all committed entries");
+            whole.for_each(|survivor| self.check_election(nodes, Some(survivor.id)));
+        } else {
+            self.check_election(nodes, None);
+        }
+    }
+
+    /// All nodes but the survivor lose power now. This needs no election to find a lost write.
+    fn check_election(&self, nodes: &[Rc<View>], survivor: Option<NodeId>) {
+        let voters: Vec<Voter> =
+            nodes.iter().map(|it| Voter::of(it, survivor == Some(it.id))).collect();
+        for one in &voters {
             assert!(
-                is_whole || !could_win(one, nodes),
+                one.log.starts_with(&self.committed) || !could_win(one, &voters),
                 "leader completeness: node {} can win an election without entry {} of {}",
-                one.id,
-                one.disk_log.iter().zip(&self.committed).take_while(|(a, b)| a == b).count() + 1,
+                one.view.id,
+                one.log.iter().zip(&self.committed).take_while(|(a, b)| a == b).count() + 1,
                 self.committed.len()
             );
         }
@@ -229,15 +269,15 @@ fn check_log_matching(one: &View, other: &View) {
     }
 }
 
-/// Whether a majority would vote for this node if all started again now. This needs no election to
-/// find a lost write.
-fn could_win(candidate: &View, nodes: &[Rc<View>]) -> bool {
-    let votes = |voter: &&Rc<View>| {
-        candidate.membership.is_voter(voter.id)
-            && !voter.is_damaged
+fn could_win(candidate: &Voter, nodes: &[Voter]) -> bool {
+    let members = &candidate.view.membership;
+    let votes = nodes.iter().filter(|voter| {
+        members.is_voter(voter.view.id)
+            && !voter.view.is_damaged
             && voter.last() <= candidate.last()
-    };
-    let count = nodes.iter().filter(votes).count();
-    let voters = candidate.membership.voter_count();
-    !candidate.is_damaged && voters > 0 && count >= quorum::majority(voters)
+    });
+    let (count, voters) = (votes.clone().count(), members.voter_count());
+    let is_vouched_for = candidate.is_sure || votes.clone().any(|voter| voter.is_sure);
+    let needed = if is_vouched_for { quorum::majority(voters) } else { voters };
+    !candidate.view.is_damaged && voters > 0 && count >= needed
 }

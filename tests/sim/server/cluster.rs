@@ -39,6 +39,8 @@ pub struct Node {
     pub turns: Cell<u64>,
     /// After its last turn, a power cut could have lost committed entries.
     pub has_unsynced: Cell<bool>,
+    /// A power cut has come then, and the node is not sure again yet.
+    pub has_forgotten: Cell<bool>,
 }
 
 pub struct Cluster {
@@ -67,6 +69,7 @@ impl Cluster {
             paused_until: Cell::new(0),
             turns: Cell::new(0),
             has_unsynced: Cell::new(false),
+            has_forgotten: Cell::new(false),
         };
         let (excuses, journal, now, clients_wake_at) = Default::default();
         let nodes = (0..size).map(node).collect();
@@ -152,7 +155,9 @@ impl Cluster {
     pub fn cut_power(&self, number: usize) {
         self.tcp.borrow_mut().powerless.insert(number);
         self.kill(number);
-        self.nodes[number].machine.disk.borrow_mut().power_cut();
+        let node = &self.nodes[number];
+        node.machine.disk.borrow_mut().power_cut();
+        node.has_forgotten.set(node.has_forgotten.get() || node.has_unsynced.get());
     }
 
     /// SIGTERM. Does not wait.
@@ -182,6 +187,7 @@ impl Cluster {
         self.journal.borrow().check_state(number, server.node().machine());
         let durable_index = server.node().raft().log().durable_index();
         node.has_unsynced.set(server.node().synced_index() < durable_index);
+        node.has_forgotten.set(node.has_forgotten.get() && !server.node().raft().is_sure());
         drop(process);
         match turned {
             // The kernel counts the timeout of a poll in milliseconds.

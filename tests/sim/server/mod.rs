@@ -17,7 +17,7 @@
 //! - Older releases, levels below 8, and a level that is lowered while clients work.
 //! - An initial member that leaves or moves, standing learners, and a lost majority of the disks.
 //! - A power cut that loses acknowledged writes under `appendfsync everysec`, and a single node that
-//!   grows. `everysec.rs` has random runs for these.
+//!   grows. `power_cuts.rs` and `everysec.rs` have random runs for these.
 //! - Damaged files, clocks that drift, and a cut between a client and its node.
 //! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident
 //!   memory is a constant of each node.
@@ -52,6 +52,7 @@ mod operator;
 mod oracle;
 mod pipelines;
 mod plan;
+mod power_cuts;
 pub mod processes;
 mod returns;
 mod scenarios;
@@ -334,8 +335,8 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
         Box::pin(departures::keep_received_jobs(run)),
         Box::pin(expiry::expire_keys(run)),
     ];
-    // etcd's clients cannot log in before there is a password.
-    if run.plan.password != Password::Midway {
+    // etcd's clients cannot log in before there is a password, and their nodes sync every write.
+    if run.plan.password != Password::Midway && !run.plan.holds_everywhere() {
         tasks.push(Box::pin(etcd::put_and_get(run)));
         tasks.push(Box::pin(etcd::watch(run)));
         tasks.push(Box::pin(etcd::own_leases(run)));

@@ -212,10 +212,12 @@ async fn end_process(run: &Run, strike: Strike, node: usize) {
     if fastrand::bool() { cut_power_without_loss(run, node) } else { cluster.kill(node) }
 }
 
-/// The oracle allows no loss, so a single node that has committed from memory is only killed.
+/// The oracle allows no loss, so the last voter with what has committed from memory is only killed.
 fn cut_power_without_loss(run: &Run, node: usize) {
     let cluster = &run.cluster;
-    if cluster.initial_members == 1 && cluster.nodes[node].has_unsynced.get() {
+    let mut others = (0..cluster.initial_members).filter(|other| *other != node);
+    let is_last = others.all(|other| cluster.nodes[other].has_forgotten.get());
+    if is_last && cluster.nodes[node].has_unsynced.get() {
         run.count("a node with unsynced writes is killed");
         cluster.kill(node);
     } else {

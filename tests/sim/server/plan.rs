@@ -2,7 +2,7 @@
 
 use super::logins::PASSWORD;
 use super::store::STORE_BYTES_MAX;
-use crate::faults::Swarm;
+use crate::faults::{Strike, Swarm};
 use crate::world::{Micros, SECOND};
 use raftkv::kv::FeatureLevel;
 
@@ -49,6 +49,15 @@ pub fn any<T: Copy>(choices: &[T]) -> T {
     choices[fastrand::usize(..choices.len())]
 }
 
+/// Only a cluster whose nodes all have the setting commits from memory. One that then loses a disk
+/// while all other voters crash would wait for ever.
+fn draw_everysec(swarm: &Swarm, seed: u64) -> u8 {
+    let mut rng = fastrand::Rng::with_seed(!seed);
+    let nodes = rng.u8(..) | if rng.u8(..3) == 0 { u8::MAX } else { 0 };
+    let loses_disks = swarm.strikes.iter().any(|(strike, _)| *strike == Strike::Wipe);
+    if loses_disks && swarm.nodes > 1 { nodes & !1 } else { nodes }
+}
+
 impl Plan {
     pub fn draw(swarm: &Swarm, seed: u64) -> Plan {
         let password = any(&[Password::ByFlag, Password::ByCommand, Password::Midway]);
@@ -64,13 +73,17 @@ impl Plan {
             request_timeout: any(&[SECOND, 5 * SECOND]),
             snapshot_log_bytes: any(&["16KiB", "1MiB"]),
             leader_priority: any(&["1", "1", "raft-0=0", "raft-1=3,raft-2=2"]),
-            everysec: fastrand::Rng::with_seed(!seed).u8(..),
+            everysec: draw_everysec(swarm, seed),
         }
     }
 
     /// Whether there may be elections without a fault.
     pub fn moves_leader(&self) -> bool {
         self.changes_members || self.leader_priority != "1"
+    }
+
+    pub fn holds_everywhere(&self) -> bool {
+        self.everysec == u8::MAX
     }
 
     pub fn is_small(&self, node: usize) -> bool {

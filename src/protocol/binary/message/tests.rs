@@ -97,6 +97,9 @@ fn notices_have_their_documented_bytes() {
         (grant, 3, [1, 2, 3].map(long).concat()),
         (RecallLease, 4, Vec::new()),
         (ReturnLease { at: time(1) }, 5, long(1).into()),
+        (WantsStretch(true), 6, Vec::new()),
+        (WantsStretch(false), 7, Vec::new()),
+        (SureVote, 8, Vec::new()),
     ] {
         let message = Message::Node(NodeMessage::Notice { term: 7, notice });
         assert_only_encoding(message, &[&[0x60][..], &long(7), &[kind], &body].concat());

@@ -125,8 +125,10 @@ pub(crate) enum Admin {
     /// The same for `BGREWRITEAOF`, which renews only the append-only files.
     BeginRewrite(&'static str),
     LastSave,
-    /// `WAITAOF`. `None`: it waits for ever.
+    /// `WAITAOF`.
     WaitForDisk {
+        needed: NeededDisks,
+        /// `None`: it waits for ever.
         timeout: Option<Duration>,
     },
     /// `None`: the save points decide whether the RDB file is written.
@@ -221,20 +223,28 @@ fn bgrewriteaof(args: &mut Args<'_>) -> Parsed {
 pub(crate) fn put_synced(out: &mut Vec<u8>, commits_are_synced: bool, replicas: u32) {
     put_array(out, 2);
     put_integer(out, commits_are_synced.into());
-    put_integer(out, replicas.into());
+    put_integer(out, if commits_are_synced { replicas.into() } else { 0 });
+}
+
+/// The disks that a client of `WAITAOF` waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NeededDisks {
+    pub own: bool,
+    pub replicas: bool,
 }
 
 fn waitaof(args: &mut Args<'_>) -> Parsed {
     let [local, replicas, timeout] = args.take()?;
-    let needs_local = match integer(local)? {
+    let own = match integer(local)? {
         count @ (0 | 1) => count == 1,
         _ => return Err("ERR value is out of range, value must between 0 and 1".to_owned()),
     };
-    if integer(replicas)? < 0 {
+    let replicas = integer(replicas)?;
+    if replicas < 0 {
         return Err("ERR value is out of range, must be positive".to_owned());
     }
     let timeout = Some(milliseconds(timeout)?).filter(|time| !time.is_zero());
-    admin(Admin::WaitForDisk { timeout: if needs_local { timeout } else { Some(Duration::ZERO) } })
+    admin(Admin::WaitForDisk { needed: NeededDisks { own, replicas: replicas > 0 }, timeout })
 }
 
 fn replicaof(args: &mut Args<'_>) -> Parsed {

@@ -28,24 +28,121 @@ fn is_synced(cluster: &Cluster) -> bool {
     info["raft_log_synced_index"] == info["raft_last_log_index"]
 }
 
-fn syncs(cluster: &Cluster) -> f64 {
-    metrics(cluster, 0)["etcd_disk_wal_fsync_duration_seconds_count"]
+fn syncs(cluster: &Cluster, node: usize) -> f64 {
+    metrics(cluster, node)["etcd_disk_wal_fsync_duration_seconds_count"]
+}
+
+fn await_in_force(cluster: &Cluster, setting: &str) {
+    let has_it = |node| cluster.info(node).is_some_and(|it| it["appendfsync_in_force"] == setting);
+    await_condition(setting, || cluster.running().into_iter().all(has_it));
 }
 
 #[test]
-fn the_work_of_a_queue_costs_one_sync_a_second() {
-    let (cluster, mut client) = started(1);
-    let mut worker = Resp::connect(&cluster, 0);
-    client.expect(&[("QUEUES PROTECT delivered:jobs", ":1")]);
-    let (before, began) = (syncs(&cluster), unix_time());
-    while unix_time() - began < Duration::from_secs(5) {
-        worker.send(&["BRPOP", "jobs", "0"]);
-        client.pipeline(&["MULTI", "HSET job a b", "LPUSH jobs 1", "EXEC", "PUBLISH news 1"]);
-        assert_eq!(worker.hear(), "[jobs 1]");
-        worker.expect(&[("EVAL return(redis.call('del','job')) 0", ":1"), ("SET t 1 PX 1", "+OK")]);
-        sleep(Duration::from_millis(100));
+fn the_work_of_a_queue_costs_one_sync_a_second_at_each_node() {
+    for size in [1, 3] {
+        let (cluster, mut client) = started(size);
+        let mut worker = Resp::connect(&cluster, size - 1);
+        await_in_force(&cluster, "everysec");
+        client.expect(&[("QUEUES PROTECT delivered:jobs", ":1")]);
+        let before: Vec<f64> = (0..size).map(|node| syncs(&cluster, node)).collect();
+        let began = unix_time();
+        while unix_time() - began < Duration::from_secs(5) {
+            worker.send(&["BRPOP", "jobs", "0"]);
+            client.pipeline(&["MULTI", "HSET job a b", "LPUSH jobs 1", "EXEC", "PUBLISH news 1"]);
+            assert_eq!(worker.hear(), "[jobs 1]");
+            worker.expect(&[
+                ("EVAL return(redis.call('del','job')) 0", ":1"),
+                ("SET t 1 PX 1", "+OK"),
+            ]);
+            sleep(Duration::from_millis(100));
+        }
+        for (node, before) in before.into_iter().enumerate() {
+            let count = syncs(&cluster, node) - before;
+            assert!((4.0..=5.0).contains(&count), "{count} at raft-{node} of {size}");
+        }
     }
-    assert!((4.0..=5.0).contains(&(syncs(&cluster) - before)), "{}", syncs(&cluster) - before);
+}
+
+#[test]
+fn a_cluster_commits_by_disks_while_a_voter_hangs() {
+    let (cluster, mut client) = started(3);
+    await_in_force(&cluster, "everysec");
+    let leader = cluster.await_leader();
+    cluster.pause((leader + 1) % 3);
+    let began = unix_time();
+    client.expect(&[("SET a 1", "+OK")]);
+    assert!(unix_time() - began < Duration::from_millis(50), "{:?}", unix_time() - began);
+    let began = unix_time();
+    client.expect(&[("SET a 2", "+OK")]);
+    assert!(unix_time() - began < Duration::from_millis(5), "{:?}", unix_time() - began);
+    cluster.await_log(leader, "until all members are voters that keep up");
+    cluster.resume((leader + 1) % 3);
+    await_in_force(&cluster, "everysec");
+}
+
+#[test]
+fn one_member_with_always_makes_its_cluster_sync_every_write() {
+    let (cluster, mut client) = started(3);
+    for node in 0..3 {
+        await_in_force(&cluster, "everysec");
+        let mut member = Resp::connect(&cluster, node);
+        member.expect(&[("CONFIG SET appendfsync always", "+OK")]);
+        sleep(Duration::from_secs(2));
+        let before: Vec<f64> = (0..3).map(|node| syncs(&cluster, node)).collect();
+        for _ in 0..20 {
+            client.expect(&[("SET a 1", "+OK")]);
+            sleep(Duration::from_millis(60));
+        }
+        assert!((0..3).all(|node| syncs(&cluster, node) >= before[node] + 20.0));
+        member.expect(&[("CONFIG SET appendfsync everysec", "+OK")]);
+    }
+}
+
+#[test]
+fn waitaof_counts_replicas_only_after_their_sync() {
+    let (cluster, _) = started(3);
+    await_in_force(&cluster, "everysec");
+    for node in 0..3 {
+        let mut client = Resp::connect(&cluster, node);
+        client.expect(&[("SET a 1", "+OK"), ("WAITAOF 0 0 0", "[:0 :0]"), ("WAIT 1 0", ":1")]);
+        client.expect(&[("WAITAOF 1 1 0", "[:1 :1]")]);
+        let has_synced = |node: &usize| {
+            let info = cluster.info(*node).unwrap();
+            info["raft_log_synced_index"] == info["raft_last_log_index"]
+        };
+        assert!((0..3).filter(has_synced).count() >= 2);
+    }
+}
+
+#[test]
+fn unsure_voters_say_whom_they_wait_for() {
+    let (mut cluster, mut client) = started(3);
+    await_in_force(&cluster, "everysec");
+    client.expect(&[("SET a 1", "+OK")]);
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..2).for_each(|node| cluster.start_node(node));
+    sleep(Duration::from_secs(3));
+    let why = cluster.nc(0, "WHY\n");
+    assert!(why.contains("all 3 must return") && why.contains("raft-2: not connected"), "{why}");
+    cluster.start_node(2);
+    let leader = cluster.await_leader();
+    Resp::connect(&cluster, leader).expect(&[("GET a", "1")]);
+    assert_eq!(metrics(&cluster, leader)["raftkv_unclean_start"], 1.0);
+}
+
+#[test]
+fn a_learner_makes_its_cluster_sync_every_write() {
+    let (mut cluster, mut client) = started(3);
+    await_in_force(&cluster, "everysec");
+    let learner = (cluster.await_leader() + 1) % 3;
+    cluster.kill(learner);
+    cluster.machine(learner).disk.borrow_mut().replace(&Default::default());
+    cluster.set_flags(learner, &["--appendfsync", "everysec", "--learner", "on"]);
+    cluster.start_node(learner);
+    sleep(Duration::from_secs(20));
+    client.expect(&[("SET a 1", "+OK")]);
+    assert_eq!(cluster.info(learner).unwrap()["raft_role"], "learner");
+    assert!((0..3).all(|node| cluster.info(node).unwrap()["appendfsync_in_force"] == "always"));
 }
 
 #[test]
@@ -118,12 +215,11 @@ fn config_set_changes_the_promise_of_one_node_at_once() {
 }
 
 #[test]
-fn a_cluster_and_an_older_level_sync_every_write_and_say_why() {
+fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
     let (mut cluster, _) = started(2);
-    cluster.await_log(0, "only a single node obeys appendfsync");
+    cluster.await_log(0, "only a power cut of all voters");
     let mut client = Resp::connect(&cluster, 0);
     client.expect(&[("RAFT TRANSFER raft-0", "+OK"), ("SET a 1", "+OK")]);
-    assert_eq!(field(&cluster, "appendfsync_in_force"), "always");
 
     client.expect(&[("RAFT REMOVE raft-1", "+OK")]);
     sleep(Duration::from_secs(3));

@@ -62,7 +62,7 @@ impl RedisHandler {
                 let is_synced = !context.node.commits_from_memory();
                 context.say(self, |out, _| put_synced(out, is_synced, replicas))
             }
-            Admin::WaitForDisk { timeout } => self.wait_for_disk(context, timeout),
+            Admin::WaitForDisk { needed, timeout } => self.wait_for_disk(context, needed, timeout),
             // As in Redis, the only reply is the end of the connection.
             Admin::Shutdown { saves } => {
                 if let Some(files) = &mut state.saves.files {

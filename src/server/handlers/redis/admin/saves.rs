@@ -3,6 +3,7 @@
 use super::FileSaves;
 use crate::net::{ConnId, Net};
 use crate::node::{Node, RequestKind};
+use crate::protocol::redis::NeededDisks;
 use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
 use crate::raft::Index;
 use crate::server::admission::Step;
@@ -54,10 +55,14 @@ struct Waiter {
 enum Awaited {
     /// The entry that the snapshot includes, and the number of the save of Redis's files.
     Snapshot(Index, u64),
-    Log {
-        index: Index,
-        until: Option<Instant>,
-    },
+    Log(AwaitedEntry),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct AwaitedEntry {
+    index: Index,
+    needed: NeededDisks,
+    until: Option<Instant>,
 }
 
 impl Default for Saves {
@@ -132,22 +137,27 @@ impl Awaited {
                 None if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
                 None => return None,
             },
-            Awaited::Log { index, until } => return log_reply(node, index, until, now),
+            Awaited::Log(entry) => return entry.reply(node, now),
         }
         Some(reply)
     }
 }
 
-fn log_reply(node: &Node, index: Index, until: Option<Instant>, now: Instant) -> Option<Vec<u8>> {
-    // Until an entry is applied, the disk may have another one in its place.
-    let is_synced = index <= node.synced_index().min(node.machine().applied());
-    (is_synced || until.is_some_and(|until| until <= now)).then(|| {
-        let mut reply = Vec::new();
-        put_array(&mut reply, 2);
-        put_integer(&mut reply, is_synced.into());
-        put_integer(&mut reply, sure_replicas(node).into());
-        reply
-    })
+impl AwaitedEntry {
+    fn reply(self, node: &Node, now: Instant) -> Option<Vec<u8>> {
+        let AwaitedEntry { index, needed, until } = self;
+        // Until an entry is applied, the disk may have another one in its place.
+        let is_synced = index <= node.synced_index().min(node.machine().applied());
+        let is_replicated = !node.raft().awaits_barrier(index);
+        let is_done = (is_synced || !needed.own) && (is_replicated || !needed.replicas);
+        (is_done || until.is_some_and(|until| until <= now)).then(|| {
+            let mut reply = Vec::new();
+            put_array(&mut reply, 2);
+            put_integer(&mut reply, is_synced.into());
+            put_integer(&mut reply, if is_replicated { sure_replicas(node).into() } else { 0 });
+            reply
+        })
+    }
 }
 
 impl RedisHandler {
@@ -169,17 +179,20 @@ impl RedisHandler {
     pub(super) fn wait_for_disk(
         &mut self,
         context: &mut Context<'_>,
+        needed: NeededDisks,
         timeout: Option<Duration>,
     ) -> Step {
         // A sync takes all that is held, also the pops and scripts that others have run for this client.
-        let held = if context.node.has_unsynced() { context.node.machine().applied() } else { 0 };
-        let index = self.written.max(self.written_earlier).max(held);
-        let until = timeout.map(|timeout| context.now + timeout);
-        match log_reply(context.node, index, until, context.now) {
+        let (node, applied) = (&context.node, context.node.machine().applied());
+        let is_held = node.has_unsynced() || node.raft().awaits_barrier(applied);
+        let index = self.written.max(self.written_earlier).max(if is_held { applied } else { 0 });
+        let until = timeout.and_then(|timeout| context.now.checked_add(timeout));
+        let entry = AwaitedEntry { index, needed, until };
+        match entry.reply(context.node, context.now) {
             Some(reply) => context.said(self, reply),
             None => {
-                context.node.want_sync();
-                self.wait_for(context, Awaited::Log { index, until })
+                context.node.want_sync_of_all();
+                self.wait_for(context, Awaited::Log(entry))
             }
         }
     }

@@ -1,0 +1,318 @@
+//! Commits from memory, for `appendfsync everysec`. A node *holds* an entry that it has written to the
+//! page cache. Such an entry counts as durable here, and is acknowledged as usual. A power cut may take
+//! it, so three rules replace the assumption of stable storage.
+//!
+//! 1. **The log says what may be held.** The leader opens a *stretch* with a marker entry. Its term, a
+//!    no-op or a change of members closes it. A node holds only commands of data within a stretch.
+//!    Every other entry is a *barrier*, which a node syncs, with all before it, before it acknowledges.
+//! 2. **An entry that may be held commits when all voters have it,** or with a later barrier, which
+//!    needs only a majority. While members change, it waits for the barrier.
+//! 3. **A candidate needs a majority with one sure voter in it, or else all voters.** A node that may
+//!    have held entries when its process ended is *unsure*, until it has synced a new barrier.
+//!
+//! Every voter had an entry that committed from memory, so a sure voter has it, and votes only for a
+//! candidate that has it too. An unsure node can have forgotten only entries after its last barrier. A
+//! new barrier follows these in the log of their leader, and every later leader has the committed ones.
+//!
+//! If nobody is sure, the best log of all voters wins. So a committed entry is lost only if every voter
+//! has lost it, and one that any voter has synced is safe.
+//!
+//! A stretch is open only while all members are voters, want it and keep up. A learner would outlast the
+//! voters' power cut with entries that they have lost. The other two conditions decide only speed.
+
+use super::role::RoleState;
+use super::{Entry, Index, NodeId, Notice, Payload, Raft};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// A voter lags if it lacks what a majority had so many ticks ago. Its leader then closes the stretch.
+const REVIEW_TICKS: u32 = 2;
+
+/// What Raft has to know about commands for this purpose.
+#[derive(Debug)]
+pub(crate) struct HoldRules {
+    /// The command that opens a stretch. Within one, it is only a barrier.
+    pub marker: Payload,
+    /// Whether an entry is a barrier even within a stretch. All nodes must agree on this.
+    pub needs_disk: fn(&Payload) -> bool,
+    /// A leader that no sure voter has elected begins its term with this, in place of the no-op.
+    pub after_loss: Payload,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Holding {
+    /// `None`: this node never holds.
+    rules: Option<HoldRules>,
+    is_wanted: bool,
+    /// The log ends in a stretch of the present term, and this process has seen its marker.
+    is_open: bool,
+    /// The entries that may be held, and that no committed barrier follows yet. Oldest first.
+    runs: VecDeque<Range<Index>>,
+    /// `None`: this node is sure. Otherwise it will be once its disk has this entry.
+    sure_at: Option<Index>,
+    /// The candidate that learns of this node's sure vote after the next sync.
+    owes_sure_vote: Option<NodeId>,
+    /// A sure voter has voted for this node in the present term.
+    has_sure_vote: bool,
+    has_won_unsure: bool,
+    ticks: u32,
+    /// At the leader: what a majority had at the last review, and for how long no voter has lagged.
+    reviewed_index: Index,
+    steady_ticks: u32,
+}
+
+impl Holding {
+    #[inline]
+    pub fn appended(&mut self, entry: &Entry, is_of_present_term: bool) {
+        let Some(rules) = &self.rules else { return };
+        if !self.is_open && self.sure_at.is_none() {
+            self.is_open = entry.payload == rules.marker && is_of_present_term;
+        } else if (rules.needs_disk)(&entry.payload) {
+            self.sure_at = self.sure_at.map(|at| at.min(entry.index));
+            self.is_open &= matches!(entry.payload, Payload::Command(_));
+            self.is_open |= entry.payload == rules.marker && is_of_present_term;
+        } else if self.is_open {
+            match self.runs.back_mut() {
+                Some(run) if run.end == entry.index => run.end += 1,
+                _ => self.runs.push_back(entry.index..entry.index + 1),
+            }
+        }
+    }
+
+    pub fn truncated_from(&mut self, index: Index) {
+        self.runs.retain_mut(|run| {
+            run.end = run.end.min(index);
+            run.start < index
+        });
+        self.sure_at = self.sure_at.map(|at| if at < index { at } else { Index::MAX });
+    }
+
+    #[inline]
+    pub fn committed(&mut self, index: Index) {
+        while self.runs.front().is_some_and(|run| run.end <= index) {
+            self.runs.pop_front();
+        }
+    }
+
+    /// A leader's snapshot may cover the entry that has closed the stretch.
+    pub fn installed(&mut self, index: Index, is_void: bool) {
+        self.is_open = false;
+        self.committed(index);
+        if is_void {
+            self.runs.clear();
+        }
+    }
+
+    pub fn begin_term(&mut self) {
+        self.is_open = false;
+        self.has_sure_vote = false;
+        self.owes_sure_vote = None;
+        self.reviewed_index = 0;
+        self.steady_ticks = 0;
+    }
+
+    pub fn has_runs(&self) -> bool {
+        !self.runs.is_empty()
+    }
+
+    fn run_with(&self, index: Index) -> Option<&Range<Index>> {
+        self.runs
+            .get(self.runs.partition_point(|run| run.end <= index))
+            .filter(|it| it.start <= index)
+    }
+}
+
+/// Rules 1 and 2.
+impl Raft {
+    pub(crate) fn set_hold_rules(&mut self, rules: HoldRules) {
+        self.holding.rules = Some(rules);
+    }
+
+    /// Whether this node would hold entries now. Whatever it says, it may sync more than it must.
+    #[inline]
+    pub(crate) fn want_to_hold(&mut self, is_wanted: bool) {
+        self.holding.is_wanted = is_wanted;
+        if !is_wanted && self.holding.is_open {
+            self.close_stretch();
+        }
+    }
+
+    /// Whether data at the end of the log may be held. A node without a leader syncs, so that it is
+    /// sure if it fails next.
+    #[inline]
+    pub(crate) fn is_in_stretch(&self) -> bool {
+        self.holding.is_open && self.leader().is_some()
+    }
+
+    /// Whether a committed entry may be missing on the disks of a majority.
+    pub(crate) fn awaits_barrier(&self, index: Index) -> bool {
+        self.holding.run_with(index).is_some()
+    }
+
+    /// Whether this node leads, and its followers may hold the end of its log.
+    #[inline]
+    pub(crate) fn owes_barrier(&self) -> bool {
+        self.holding.is_open && self.is_leader() && self.awaits_barrier(self.log.last().index)
+    }
+
+    /// At the leader: makes all voters sync at the same time, so that clients meet one pause.
+    pub(crate) fn append_barrier(&mut self) {
+        if self.owes_barrier() {
+            self.append_marker();
+        }
+    }
+
+    /// At the leader: opens a stretch, if that is safe.
+    pub(crate) fn open_stretch(&mut self) {
+        let membership = self.membership();
+        if membership.voter_count() == membership.members.len() && self.membership_is_committed() {
+            self.append_marker();
+        }
+    }
+
+    fn append_marker(&mut self) {
+        if let Some(rules) = &self.holding.rules {
+            self.append_own(rules.marker.clone());
+        }
+    }
+
+    pub(super) fn close_stretch(&mut self) {
+        self.holding.steady_ticks = 0;
+        if self.holding.is_open {
+            self.append_own(Payload::Noop);
+        }
+    }
+
+    /// A successor needs the whole log, and its term closes the stretch anyway.
+    fn append_own(&mut self, payload: Payload) {
+        let (term, index) = (self.hard_state.term, self.log.last().index + 1);
+        if let RoleState::Leader(leadership) = &mut self.role
+            && leadership.handover.is_none()
+        {
+            let entry = Entry { term, index, payload };
+            leadership.uncommitted_bytes += entry.cost_bytes();
+            self.append_entry(entry);
+        }
+    }
+
+    /// At the leader: what may commit if a majority has the log up to `replicated`.
+    #[inline]
+    pub(super) fn safe_part(&self, replicated: Index) -> Index {
+        let Some(run) = self.holding.run_with(replicated) else { return replicated };
+        // The voters of the earlier membership may still elect a leader, and one of them may be sure.
+        let of_all = if self.membership_is_committed() { self.index_of_all() } else { 0 };
+        of_all.clamp(run.start - 1, replicated)
+    }
+
+    fn index_of_all(&self) -> Index {
+        self.other_voters()
+            .map(|id| self.match_index(id))
+            .fold(self.log.durable_index(), Index::min)
+    }
+
+    /// A follower speaks up while the log is not as it wants. The leader opens and closes stretches.
+    #[inline]
+    pub(super) fn tick_holding(&mut self) {
+        let Holding { is_wanted, is_open, .. } = self.holding;
+        if !is_wanted && !is_open {
+            return;
+        }
+        self.holding.ticks = self.holding.ticks.wrapping_add(1);
+        let is_due = |ticks| self.holding.ticks.is_multiple_of(ticks);
+        match self.role {
+            RoleState::Leader(_) if is_due(REVIEW_TICKS) => self.review_stretch(),
+            RoleState::Follower { leader: Some(leader) }
+                if is_wanted != is_open && is_due(self.config.heartbeat_ticks) =>
+            {
+                self.notify(leader, Notice::WantsStretch(is_wanted));
+            }
+            _ => {}
+        }
+    }
+
+    fn review_stretch(&mut self) {
+        let replicated = self.replicated_index();
+        let due = std::mem::replace(&mut self.holding.reviewed_index, replicated);
+        let RoleState::Leader(leadership) = &self.role else { return };
+        let followers = &leadership.progress;
+        // A sole member needs no stretch, because nobody can contradict its log.
+        let is_steady = self.other_members().next().is_some()
+            && followers.values().all(|peer| {
+                peer.wants_stretch && peer.keeps_up(&self.config) && peer.match_index >= due
+            });
+        if !is_steady {
+            return self.close_stretch();
+        }
+        self.holding.steady_ticks = self.holding.steady_ticks.saturating_add(REVIEW_TICKS);
+        if !self.holding.is_open && self.holding.steady_ticks >= self.config.election_ticks_min {
+            self.open_stretch();
+        }
+    }
+
+    pub(super) fn handle_wants_stretch(&mut self, from: NodeId, is_wanted: bool) {
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.progress.entry(from).and_modify(|peer| peer.wants_stretch = is_wanted);
+        }
+    }
+}
+
+/// Rule 3.
+impl Raft {
+    /// The last process may have held entries. Call this before the first input.
+    pub(crate) fn become_unsure(&mut self) {
+        self.holding.sure_at = Some(Index::MAX);
+    }
+
+    /// Whether this node has every committed entry that it has acknowledged, unless it is damaged.
+    #[inline]
+    pub fn is_sure(&self) -> bool {
+        self.holding.sure_at.is_none()
+    }
+
+    /// Whether this process has begun a term that may lack committed entries.
+    pub(crate) fn has_won_unsure(&self) -> bool {
+        self.holding.has_won_unsure
+    }
+
+    pub(super) fn note_vote_for(&mut self, candidate: NodeId) {
+        if self.is_sure() && self.holding.rules.is_some() {
+            self.holding.owes_sure_vote = Some(candidate);
+        }
+    }
+
+    /// `has_vote`: the disk has the present term and vote. Before that, a restart could return this node
+    /// to the old term, where its acknowledgement would commit an entry that the candidate has lost.
+    #[inline]
+    pub(super) fn note_holding_persisted(&mut self, has_vote: bool) {
+        self.holding.sure_at.take_if(|at| *at <= self.log.durable_index());
+        if let Some(candidate) = self.holding.owes_sure_vote.take_if(|_| has_vote) {
+            self.notify(candidate, Notice::SureVote);
+        }
+    }
+
+    pub(super) fn handle_sure_vote(&mut self, from: NodeId) {
+        if matches!(self.role, RoleState::Candidate { .. }) && self.membership().is_voter(from) {
+            self.holding.has_sure_vote = true;
+            self.count_vote(from, true);
+        }
+    }
+
+    /// Whether the majority that has voted for this candidate is enough.
+    pub(super) fn may_take_office(&self) -> bool {
+        self.is_vouched_for() || self.membership().voters().all(|id| self.vote_of(id) == Some(true))
+    }
+
+    fn is_vouched_for(&self) -> bool {
+        self.is_sure() || self.holding.has_sure_vote
+    }
+
+    /// The first entry of a term makes other nodes sure, so no later one could tell of the loss.
+    pub(super) fn first_payload(&mut self) -> Payload {
+        let Some(rules) = self.holding.rules.as_ref().filter(|_| !self.is_vouched_for()) else {
+            return Payload::Noop;
+        };
+        let payload = rules.after_loss.clone();
+        self.holding.has_won_unsure = true;
+        payload
+    }
+}

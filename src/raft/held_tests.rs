@@ -1,0 +1,122 @@
+//! The rules of `held.rs` that random runs rarely meet. Node 0 leads.
+
+use super::notice_tests::Cluster;
+use super::*;
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+fn command(text: &str) -> Payload {
+    Payload::Command(text.as_bytes().to_vec().into())
+}
+
+fn rules() -> HoldRules {
+    let needs_disk = |payload: &Payload| *payload != command("data");
+    HoldRules { marker: command("marker"), needs_disk, after_loss: command("loss") }
+}
+
+fn in_stretch() -> Cluster {
+    let mut it = Cluster::new(3);
+    it.nodes.iter_mut().for_each(|node| node.set_hold_rules(rules()));
+    it.nodes[0].open_stretch();
+    it.settle(&ALL);
+    assert!(it.nodes.iter().all(Raft::is_in_stretch));
+    it
+}
+
+fn write(it: &mut Cluster) -> Index {
+    it.nodes[0].propose(command("data")).unwrap().index
+}
+
+/// A power cut takes the entries after `kept` from this node.
+fn cut_power(it: &mut Cluster, node: usize, kept: Index) {
+    let before = &it.nodes[node];
+    let entries = before.log().iter_from(1).take(kept as usize).cloned().collect();
+    let restored = Restored { hard_state: before.hard_state(), entries, ..Restored::default() };
+    it.nodes[node] = Raft::restore(before.config().clone(), restored);
+    it.nodes[node].set_hold_rules(rules());
+    it.nodes[node].become_unsure();
+}
+
+#[test]
+fn held_entries_commit_with_all_voters_or_with_a_barrier() {
+    let mut it = in_stretch();
+    let first = write(&mut it);
+    it.settle(&[0, 1]);
+    assert_eq!(it.nodes[0].commit_index(), first - 1);
+    it.settle(&ALL);
+    assert_eq!(it.nodes[0].commit_index(), first);
+
+    let second = write(&mut it);
+    it.nodes[0].append_barrier();
+    write(&mut it);
+    it.settle(&[0, 1]);
+    assert_eq!(it.nodes[0].commit_index(), second + 1);
+}
+
+#[test]
+fn nothing_commits_from_memory_while_members_change() {
+    let mut it = in_stretch();
+    let index = write(&mut it);
+    it.send(0, 1);
+    it.nodes[0].propose_change(&MembershipChange::Remove { id: 2 }).unwrap();
+    it.flush(0, true);
+    it.send(1, 0);
+    assert_eq!(it.nodes[0].commit_index(), index - 1, "node 2 is sure, and lacks the entry");
+    it.settle(&[0, 1]);
+    assert_eq!(it.nodes[0].commit_index(), index + 1);
+}
+
+#[test]
+fn a_restarted_node_is_sure_only_once_it_has_synced_a_new_barrier() {
+    let mut it = in_stretch();
+    let index = write(&mut it);
+    it.settle(&ALL);
+    cut_power(&mut it, 1, index - 1);
+    write(&mut it);
+    it.settle(&ALL);
+    it.nodes[0].tick();
+    it.settle(&ALL);
+    assert_eq!(it.nodes[1].log().last().index, index + 1);
+    assert!(!it.nodes[1].is_sure() && it.nodes[0].take_forgetful().is_empty());
+
+    it.nodes[0].append_barrier();
+    it.send(0, 1);
+    assert!(!it.nodes[1].is_sure());
+    it.flush(1, true);
+    assert!(it.nodes[1].is_sure());
+}
+
+#[test]
+fn only_a_leader_without_a_sure_voter_tells_of_a_loss() {
+    for (is_one_sure, first) in [(true, Payload::Noop), (false, command("loss"))] {
+        let mut it = in_stretch();
+        let index = write(&mut it);
+        it.settle(&ALL);
+        cut_power(&mut it, 0, index - 1);
+        cut_power(&mut it, 1, index);
+        if !is_one_sure {
+            cut_power(&mut it, 2, index - 1);
+        }
+        it.nodes[1].campaign(true);
+        it.settle(&[0, 1]);
+        assert!(!it.nodes[1].is_leader());
+        it.settle(&ALL);
+        assert_eq!(it.nodes[1].log().get(index + 1).unwrap().payload, first);
+        assert!(it.nodes.iter().all(Raft::is_sure));
+    }
+}
+
+#[test]
+fn a_sure_vote_leaves_only_after_its_sync() {
+    let mut it = in_stretch();
+    it.nodes[1].campaign(true);
+    it.nodes[2].take_ready(Waits::default());
+    it.send(1, 2);
+    let voter = &mut it.nodes[2];
+    voter.persisted();
+    assert!(voter.take_notices().is_empty(), "that turn began before the vote");
+    voter.take_ready(Waits::default());
+    assert!(voter.take_notices().is_empty());
+    voter.persisted();
+    assert_eq!(voter.take_notices(), [(1, voter.term(), Notice::SureVote)]);
+}
