@@ -20,7 +20,7 @@ use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
 use crate::raft::{Entry, HoldRules, Index, NodeId, Payload, Ready};
 
 /// The most bytes of unsynced entries. It bounds the time of one sync, and what a start has to skip.
-const UNSYNCED_BYTES_MAX: usize = 4 << 20;
+const UNSYNCED_BYTES_MAX: usize = 1 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX / Entry::OVERHEAD_BYTES < SKIPPED_REVISIONS as usize);
 
 /// The marker is a fence of no node, so it changes no state. Its bytes are part of the protocol.
