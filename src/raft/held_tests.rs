@@ -98,8 +98,8 @@ fn only_a_leader_without_a_sure_voter_tells_of_a_loss() {
             cut_power(&mut it, 2, index - 1);
         }
         it.nodes[1].campaign(true);
-        it.settle(&[0, 1]);
-        assert!(!it.nodes[1].is_leader());
+        it.settle(&[1, 2]);
+        assert_eq!(it.nodes[1].is_leader(), is_one_sure);
         it.settle(&ALL);
         assert_eq!(it.nodes[1].log().get(index + 1).unwrap().payload, first);
         assert!(it.nodes.iter().all(Raft::is_sure));

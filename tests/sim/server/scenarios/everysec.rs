@@ -134,14 +134,16 @@ fn unsure_voters_say_whom_they_wait_for() {
 fn a_learner_makes_its_cluster_sync_every_write() {
     let (mut cluster, mut client) = started(3);
     await_in_force(&cluster, "everysec");
-    let learner = (cluster.await_leader() + 1) % 3;
-    cluster.kill(learner);
-    cluster.machine(learner).disk.borrow_mut().replace(&Default::default());
-    cluster.set_flags(learner, &["--appendfsync", "everysec", "--learner", "on"]);
-    cluster.start_node(learner);
-    sleep(Duration::from_secs(20));
-    client.expect(&[("SET a 1", "+OK")]);
-    assert_eq!(cluster.info(learner).unwrap()["raft_role"], "learner");
+    client.expect(&[("RAFT TRANSFER raft-0", "+OK"), ("RAFT REMOVE raft-2", "+OK")]);
+    cluster.kill(2);
+    cluster.machine(2).disk.borrow_mut().replace(&Default::default());
+    let flags = "--peers raft-0=192.0.2.1:6000,raft-1=192.0.2.2:6000 --advertise 192.0.2.3:6000 \
+                 --appendfsync everysec --learner on";
+    cluster.set_flags(2, &Vec::from_iter(flags.split(' ')));
+    cluster.start_node(2);
+    sleep(Duration::from_secs(5));
+    Resp::connect(&cluster, 2).expect(&[("SET a 1", "+OK")]);
+    assert_eq!(cluster.info(2).unwrap()["raft_role"], "learner");
     assert!((0..3).all(|node| cluster.info(node).unwrap()["appendfsync_in_force"] == "always"));
 }
 
