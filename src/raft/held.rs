@@ -293,7 +293,10 @@ impl Raft {
     pub(super) fn handle_sure_vote(&mut self, from: NodeId) {
         if matches!(self.role, RoleState::Candidate { .. }) && self.membership().is_voter(from) {
             self.holding.has_sure_vote = true;
-            self.count_vote(from, true);
+            // The vote itself may have come first.
+            if let Some(granted) = self.vote_of(from) {
+                self.count_vote(from, granted);
+            }
         }
     }
 
