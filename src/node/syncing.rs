@@ -169,6 +169,11 @@ impl Node {
         self.sync_policy().holds()
     }
 
+    /// Whether a write that is proposed now is on the disks of a majority once it has committed.
+    pub(crate) fn syncs_commits(&self) -> bool {
+        !self.own_sync_policy().holds() && !self.raft.is_in_stretch()
+    }
+
     pub(super) fn may_send_hold_notices(&self, peer: NodeId) -> bool {
         self.syncing.setting.is_some() && self.peer_has(peer, Feature::MemoryCommits)
     }

@@ -102,6 +102,10 @@ impl Alarms {
                 "redundancy restored after {lasted}: {there} of {voters} voters are there"
             )));
         }
+        // Unsure voters may need more than a majority, which another line says.
+        if !raft.is_sure() && raft.leader().is_none() {
+            return None;
+        }
         let no_spare = self.no_spare.get_or_insert(NoSpare { since: now, told: None });
         let lost = if there < needed { Loss::Majority } else { Loss::Redundancy };
         if no_spare.told >= Some(lost) || now - no_spare.since < BRIEF {
@@ -133,7 +137,8 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
              restarted while the others have a majority"
         }
         ProblemKind::Disconnected => {
-            ". Start it, or look at the network. If its disk is lost, start it with an empty directory"
+            ". Start it, or look at the network. If its disk is lost and the others have a leader, start \
+             it with an empty directory"
         }
         ProblemKind::Behind => {
             ". It catches up by itself; if it does not, its disk or the network is too slow"

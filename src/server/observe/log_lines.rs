@@ -56,9 +56,15 @@ impl LogLines {
         let raft = node.raft();
         let state = (raft.role(), raft.term(), raft.leader());
         let before = self.seen.replace(state);
+        // Unsure voters hold one election after another, and the log has said why these fail.
+        let is_explained =
+            !raft.is_sure() && raft.leader().is_none() && matches!(self.waits, Some((.., true)));
         if before.is_some_and(|before| has_lost_majority(before, state)) && !raft.is_damaged() {
             self.tell_majority_lost(config, raft.term());
-        } else if before != Some(state) && (raft.is_leader() || !is_alone(config, raft)) {
+        } else if before != Some(state)
+            && !is_explained
+            && (raft.is_leader() || !is_alone(config, raft))
+        {
             self.tell_place(config, raft.membership(), state);
         }
         self.flushes.look(node);
@@ -75,7 +81,10 @@ impl LogLines {
             false => self.electable_since = None,
         }
         let since = *self.leaderless_since.get_or_insert(now);
-        if !self.told_leaderless && now - since >= config.election * 2 * ELECTIONS_MAX {
+        if !self.told_leaderless
+            && !is_explained
+            && now - since >= config.election * 2 * ELECTIONS_MAX
+        {
             self.told_leaderless = true;
             tell_leaderless(config, node, (peers, net), now - since, now);
         }
@@ -277,7 +286,9 @@ impl LogLines {
 /// will have none, in words.
 pub fn waits_for(config: &Config, node: &Node) -> Option<String> {
     if node.raft().is_founded() {
-        return waits_for_a_term(node).or_else(|| waits_for_lost_disks(config, node));
+        return waits_for_a_term(node)
+            .or_else(|| waits_for_lost_disks(config, node))
+            .or_else(|| waits_for_sure_voter(node));
     }
     let waiting = node.founding_waits_for();
     if node.standing() == Standing::Lost {
@@ -332,6 +343,24 @@ fn waits_for_lost_disks(config: &Config, node: &Node) -> Option<String> {
         others.join(","),
         name = own.name,
     ))
+}
+
+/// Voters that have crashed under `appendfsync everysec` elect nobody while another one may know more.
+fn waits_for_sure_voter(node: &Node) -> Option<String> {
+    let raft = node.raft();
+    if raft.is_sure() || raft.leader().is_some() {
+        return None;
+    }
+    let missing =
+        raft.membership().voters().filter(|id| *id != raft.id() && !node.is_connected(*id));
+    let names: Vec<String> = missing.map(|id| why::called(node, id)).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "for {}, or for any voter that has not crashed: with appendfsync everysec, those that have \
+             may lack the last writes. If a missing voter's data is lost for good, run srvraft recover",
+            names.join(" and ")
+        )
+    })
 }
 
 /// A node that needs no other one elects itself at once, so its steps towards that are no news.

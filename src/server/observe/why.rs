@@ -107,12 +107,6 @@ impl View<'_> {
                 "There is no leader in term {term}: {name} reaches {answering} of {others} other \
                  voters, and {needed} of {voters} must reach each other."
             )
-        } else if !raft.is_sure() && answering < others {
-            format!(
-                "There is no leader in term {term}: {name} did not stop cleanly under appendfsync \
-                 everysec. If no voter that answers did, all {voters} must return; {name} reaches \
-                 {answering} of the {others} others. If one is gone for good, run srvraft recover."
-            )
         } else if self.records.log_lines.electable_for(self.now)
             < config.election * 2 * QUICK_ELECTIONS
         {

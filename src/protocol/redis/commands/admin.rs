@@ -48,8 +48,8 @@ const ROWS: &[Row] = &[
     command("waitaof", exactly(3), Anywhere, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",
             "whether this node has synced this connection's writes, and how many others have")
-        .differs("It waits only for this node's disk, which it syncs at once. The second number is the \
-            rest of a majority."),
+        .differs("This node syncs at once. It waits for at most the rest of a majority, which is the \
+            second number."),
     command("shutdown", at_least(0), TopLevel, "@admin @slow @dangerous", &[], shutdown)
         .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
         .differs("`SAVE` and `NOSAVE` concern only `dump.rdb`, because the log has every write. It \

@@ -112,6 +112,13 @@ fn waitaof_counts_replicas_only_after_their_sync() {
         };
         assert!((0..3).filter(has_synced).count() >= 2);
     }
+    // The stretch is open until the leader hears of the setting.
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    client.expect(&[("CONFIG SET appendfsync always", "+OK")]);
+    let transaction = ["MULTI", "SET a 2", "WAITAOF 1 1 0", "EXEC"];
+    assert_eq!(client.pipeline(&transaction)[3], "[+OK [:0 :0]]");
+    await_in_force(&cluster, "always");
+    assert_eq!(client.pipeline(&transaction)[3], "[+OK [:1 :1]]");
 }
 
 #[test]
@@ -123,7 +130,8 @@ fn unsure_voters_say_whom_they_wait_for() {
     (0..2).for_each(|node| cluster.start_node(node));
     sleep(Duration::from_secs(3));
     let why = cluster.nc(0, "WHY\n");
-    assert!(why.contains("all 3 must return") && why.contains("raft-2: not connected"), "{why}");
+    assert!(why.contains("waits for raft-2, or for any voter that has not crashed"), "{why}");
+    cluster.await_log(0, "waits for raft-2, or for any voter");
     cluster.start_node(2);
     let leader = cluster.await_leader();
     Resp::connect(&cluster, leader).expect(&[("GET a", "1")]);
