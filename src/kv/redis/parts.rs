@@ -3,6 +3,7 @@
 use super::args::{SYNTAX_ERROR, integer};
 use crate::kv::{Value, parse_integer};
 use crate::util::resp::{Version, put_bulk, put_integer, put_null};
+use std::array::from_fn;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -80,10 +81,37 @@ pub(super) fn bit(value: &Value, offset: u32) -> bool {
         .is_some_and(|byte| byte & mask(offset) != 0)
 }
 
+/// As many words as a vector register has on every CPU.
+type Lanes = [u64; 2];
+
+/// A carry-save adder: adds two inputs to `sum` at each bit position, and returns the carries.
+#[inline(always)]
+fn add_bits(sum: &mut Lanes, one: Lanes, other: Lanes) -> Lanes {
+    from_fn(|lane| {
+        let odd = one[lane] ^ other[lane];
+        let carries = one[lane] & other[lane] | odd & sum[lane];
+        sum[lane] ^= odd;
+        carries
+    })
+}
+
+/// Counts the set bits by the method of Harley and Seal. The baseline of x86-64 has no instruction for
+/// that, so adders first reduce sixteen inputs to one, and only that one is counted.
 pub(super) fn ones(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks();
-    let in_words = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones()));
-    in_words.sum::<u64>() + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
+    let count = |lanes: Lanes| lanes.iter().map(|it| u64::from(it.count_ones())).sum::<u64>();
+    let (blocks, rest) = bytes.as_chunks::<{ 16 * size_of::<Lanes>() }>();
+    let ([mut ones, mut twos, mut fours, mut eights], mut sixteens) = ([Lanes::default(); 4], 0);
+    for block in blocks {
+        let words = block.as_chunks().0;
+        let input = |at: usize| from_fn(|lane| u64::from_ne_bytes(words[2 * at + lane]));
+        let up: [_; 8] = from_fn(|at| add_bits(&mut ones, input(2 * at), input(2 * at + 1)));
+        let up: [_; 4] = from_fn(|at| add_bits(&mut twos, up[2 * at], up[2 * at + 1]));
+        let up: [_; 2] = from_fn(|at| add_bits(&mut fours, up[2 * at], up[2 * at + 1]));
+        sixteens += count(add_bits(&mut eights, up[0], up[1]));
+    }
+    let in_blocks =
+        [eights, fours, twos, ones].iter().fold(sixteens, |sum, it| 2 * sum + count(*it));
+    in_blocks + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
 /// The bytes that the range touches, and how many of their set bits are outside of it.
@@ -155,6 +183,18 @@ mod tests {
             assert_eq!(bytes(value, first, last), expected, "{first} to {last}");
         }
         assert_eq!(*bytes(&Value::from([]), 0, -1), *b"");
+    }
+
+    #[test]
+    fn the_adders_lose_no_bit_at_any_length() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for bytes in [[u8::MAX; 1100], from_fn(|_| rng.u8(..))] {
+            let mut expected = 0;
+            for (length, byte) in bytes.iter().enumerate() {
+                assert_eq!(ones(&bytes[..length]), expected, "{length} bytes");
+                expected += u64::from(byte.count_ones());
+            }
+        }
     }
 
     #[test]

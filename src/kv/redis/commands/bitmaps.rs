@@ -1,8 +1,9 @@
 //! Commands that use a string as an array of bits. The first bit of a byte is its highest.
 
 use super::prelude::*;
-use super::strings::{begin_write, end_write, set, string, string_or_empty};
+use super::strings::{begin_write, end_write, string, string_or_empty};
 use crate::kv::{KeyAccess, Stay, Value, parse_integer};
+use std::rc::Rc;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -271,29 +272,33 @@ impl Operator {
 
 /// It goes through all sources a piece at a time, so it needs no memory besides its result. The work
 /// that it counts for each byte is part of the log's format.
-async fn combine(cx: &Context, sources: &[Value], operator: Operator) -> Vec<u8> {
+async fn combine(cx: &Context, sources: &[Value], operator: Operator) -> Value {
     let lengths = || sources.iter().map(|source| source.len());
     let (shortest, longest) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
     cx.build_value(longest).await;
-    // A source has zeros after its end.
-    let (mut value, mut others) = (vec![0; longest], vec![0; longest.min(PIECE_BYTES)]);
+    // A source has zeros after its end. The store keeps this very buffer.
+    let first = sources.first().filter(|it| it.len() == longest && !it.is_rope());
+    let mut value: Rc<[u8]> =
+        first.map_or_else(|| std::iter::repeat_n(0, longest).collect(), |it| it[..].into());
+    let mut others = vec![0; longest.min(PIECE_BYTES)];
     let mut unfinished: Vec<(usize, &Value)> = sources.iter().enumerate().collect();
-    for (start, bits) in (0..).step_by(PIECE_BYTES).zip(value.chunks_mut(PIECE_BYTES)) {
+    let pieces = Rc::get_mut(&mut value).expect("it is new").chunks_mut(PIECE_BYTES);
+    for (start, bits) in (0..).step_by(PIECE_BYTES).zip(pieces) {
         others.fill(0);
         unfinished.retain(|(_, source)| source.len() > start);
         for (place, source) in &unfinished {
             let piece = source.part(start..start + PIECE_BYTES);
-            if *place == 0 {
-                bits[..piece.len()].copy_from_slice(&piece);
-            } else {
+            if *place > 0 {
                 operator.add(bits, &mut others, &piece);
+            } else if first.is_none() {
+                bits[..piece.len()].copy_from_slice(&piece);
             }
             cx.step(8 * piece.len()).await;
         }
         operator.finish(bits, &others, shortest.saturating_sub(start).min(bits.len()));
         cx.step(8 * bits.len()).await;
     }
-    value
+    value.into()
 }
 
 async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
@@ -326,8 +331,9 @@ async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
     if value.is_empty() {
         return Ok(cx.store(destination, Collection::new(Layout::List), "set").await);
     }
-    set(cx, destination, (&value, Stay::FOREVER), "set");
-    Ok(cx.count(value.len()))
+    let length = value.len();
+    end_write(cx, destination, value, Stay::FOREVER, length as u64, "set");
+    Ok(cx.count(length))
 }
 
 /// The first and the last place, and how many bits each place has.
