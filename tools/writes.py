@@ -4,10 +4,12 @@
 Each write goes to a follower of three nodes: alone, repeated in MULTI, and repeated in a script, in a
 half full and in a full store. Then all nodes are killed, and must start again with the same digest.
 Last, single entries grow a nearly full store all over, directly after a start from a snapshot,
-and many pipelines of scripts and of pops drain one. So do removals that name 200,000 members,
-many long transactions at once, and more clients than a node has memory for. A builder makes a result that
-takes most of the free memory, and workers drain a store that a builder has taken past its limit.
-Others reserve jobs that have become due in a full store.
+and many pipelines of scripts and of pops drain one. A builder makes a result that takes most of the free
+memory, and workers drain a store that a builder has taken past its limit. Others reserve jobs that have
+become due in a full store.
+
+A full node may refuse removals that name 200,000 members, many long transactions at once, and more clients
+than it has memory for. There, no node may die, and nothing may be half done.
 
 The run also fails if a write has no case, if a removal is refused alone or in MULTI, or if a request
 is half done. Scripts and writes that need memory may get OOM. They are listed, and must change nothing.
@@ -410,11 +412,12 @@ class Store:
             return [encoded(("MULTI",)), *requests, encoded(("EXEC",))]
         return requests if form is Form.ALONE else [encoded(("EVAL", SCRIPT, 0, b"".join(requests)))]
 
-    def send_together(self, pipelines: list[list[bytes]]) -> list[Any]:
-        """Each pipeline has a client of its own, at the follower. Returns all replies."""
-        clients = [Connection(self.follower.socket.getpeername()[1]) for _ in pipelines]
+    def send_together(self, transactions: list[list[bytes]]) -> list[list[bytes]]:
+        """Each transaction has a client of its own, at the follower. Returns those that are refused."""
+        clients = [Connection(self.follower.socket.getpeername()[1]) for _ in transactions]
         with ThreadPoolExecutor(len(clients)) as pool:
-            return list(itertools.chain.from_iterable(pool.map(Connection.pipeline, clients, pipelines)))
+            replies = list(pool.map(Connection.pipeline, clients, transactions))
+        return [sent for sent, got in zip(transactions, replies, strict=True) if errors_in(got[-1:])]
 
     def peak(self) -> int:
         return max(node.measure() for node in self.nodes)
@@ -551,12 +554,15 @@ class Run:
         for first in span[::1000]:
             store.leader.require(tuple(expand(build, range(first, first + 1000), 1000)))
         await_condition("a full store", store.fill)
+        before = store.leader.digest()
         reply = store.follower.ask(*expand(removal, span, len(span)))
         expected = b"*" + b":2\r\n" * len(span) if "FIELDS" in removal else b":%d\r\n" % len(span)
-        if reply != expected or int(store.leader.require(("DBSIZE",))):
-            self.fault(f"long {removal}: gets {reply[:200]!r}")
+        is_refused = reply.startswith((b"-OOM", b"-TRYAGAIN"))
+        keys_left = int(store.leader.require(("DBSIZE",)))
+        if (store.leader.digest() != before) if is_refused else (reply != expected or keys_left):
+            self.fault(f"long {removal}: is half done, and gets {reply[:200]!r}")
         self.check_peak(f"long {removal}")
-        print(f"long {removal}: peak {store.peak()} MiB", flush=True)
+        print(f"long {removal}: {'refused' if is_refused else 'done'}; peak {store.peak()} MiB", flush=True)
 
     def run_long_removals_at_once(self) -> None:
         """A client of each node pipelines two long removals. They fit only one after the other."""
@@ -570,7 +576,8 @@ class Run:
         removals = [encoded(tuple(expand("SREM key [job:{n}]", span, len(span))))] * 2
         with ThreadPoolExecutor(len(clients)) as pool:
             replies = list(itertools.chain(*pool.map(Connection.pipeline, clients, itertools.repeat(removals))))
-        if errors_in(replies) or sum(map(int, replies)) != len(span):
+        removed = sum(int(reply) for reply in replies if not isinstance(reply, ErrorReply))
+        if removed not in (0, len(span)) or removed + int(store.leader.require(("SCARD", "key"))) != len(span):
             self.fault(f"{title}: get {replies}")
         self.check_peak(title)
         print(f"{title}: peak {store.peak()} MiB", flush=True)
@@ -587,11 +594,11 @@ class Run:
             removals = [encoded(("SREM", "key", *members[at : at + members_per_command])) for at in starts]
             transactions.append([encoded(("MULTI",)), *removals, encoded(("EXEC",))])
         await_condition("a full store", store.fill)
-        replies = store.send_together(transactions)
-        if left := int(store.leader.require(("SCARD", "key"))):
-            self.fault(f"{title}: {left} members are left: {errors_in(replies)[:1]}")
+        refused = store.send_together(transactions)
+        if (left := int(store.leader.require(("SCARD", "key")))) != 2000 * len(refused):
+            self.fault(f"{title}: {len(refused)} are refused, and {left} members are left")
         self.check_peak(title)
-        print(f"{title}: peak {store.peak()} MiB", flush=True)
+        print(f"{title}: {len(refused)} are refused; peak {store.peak()} MiB", flush=True)
 
     def run_crowd(self) -> None:
         """A full node may close some of very many clients, but none whose removal it has begun."""
@@ -607,7 +614,7 @@ class Run:
             with suppress(ConnectionError), client.socket, client.input:
                 answered += client.reply() == b":1\r\n"
         removed = CROWD - int(store.leader.require(("SCARD", "key")))
-        if removed != answered or not answered:
+        if removed != answered:
             self.fault(f"crowd: {removed} removals are done, and {answered} are answered")
         self.check_peak("crowd")
         print(f"crowd: {answered} of {CROWD} are served; peak {store.peak()} MiB", flush=True)
@@ -645,7 +652,9 @@ class Run:
             [encoded(("MULTI",)), *[encoded(("ZREM", "jobs", job)) for job in jobs[at::30]], encoded(("EXEC",))]
             for at in range(30)
         ]
-        replies = store.send_together(transactions)
+        # The follower may have no memory to collect all at once, but it must take each alone.
+        refused = store.send_together(transactions)
+        replies = [reply for sent in refused for reply in store.follower.pipeline(sent)]
         if left := int(store.leader.require(("ZCARD", "jobs"))):
             self.fault(f"{title}: {left} jobs are left: {errors_in(replies)[:1]}")
         self.check_peak(title)

@@ -1,18 +1,14 @@
 //! Clients with long requests take turns while there is no memory for all of them (`intake.rs`).
 //!
 //! The first few in a queue get a *grant*, which lasts until the caller has consumed a request. So some
-//! request always completes, whatever the others do. A transaction is one request in several parts.
+//! request always completes, whatever the others do.
 //!
-//! If others wait, a client loses its grant after the silent timeout. It is closed unless it has
-//! completed a part.
+//! If others wait, a client that has not completed its request within the silent timeout is closed.
 
 use super::{ConnId, Net};
 use log::warn;
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
-
-/// An application may do anything between two parts. After so long, others do not wait for it.
-const BETWEEN_PARTS_TIME: Duration = Duration::from_millis(100);
+use std::time::Instant;
 
 #[derive(Debug)]
 struct Grant {
@@ -23,7 +19,6 @@ struct Grant {
     /// When its client was last seen not to be paused.
     unpaused_at: Instant,
     looked_at: Instant,
-    has_parts: bool,
 }
 
 #[derive(Debug, Default)]
@@ -31,8 +26,6 @@ pub(super) struct Grants {
     /// Clients, and since when they wait.
     waiting: VecDeque<(ConnId, Instant)>,
     given: Vec<Grant>,
-    /// The caller holds so many parts of requests that it wants grants, whatever the inboxes have.
-    are_demanded: bool,
     closed: u64,
     /// The log file says already that clients are closed.
     told: bool,
@@ -50,16 +43,8 @@ impl Net {
         grant.map_or(self.now, |it| it.asked_at)
     }
 
-    pub(crate) fn awaits_grant(&self, conn: ConnId) -> bool {
-        self.known(conn).is_some_and(|it| it.withheld)
-    }
-
-    pub(crate) fn demand_grants(&mut self, are_demanded: bool) {
-        self.grants.are_demanded = are_demanded;
-    }
-
     /// Reads nothing from a client until it has a grant, or needs none. It is then reported as readable.
-    pub(crate) fn await_grant(&mut self, conn: ConnId) {
+    pub(super) fn await_grant(&mut self, conn: ConnId) {
         let Some(connection) = self.open(conn).filter(|it| !it.withheld) else { return };
         connection.withheld = true;
         connection.inbox.shrink();
@@ -74,23 +59,11 @@ impl Net {
         }
     }
 
-    /// Like [`Net::consume`], but the request goes on, and so does its grant.
-    pub(crate) fn consume_part(&mut self, conn: ConnId, bytes: usize) {
-        self.keeping_grant(conn, |net| net.consume(conn, bytes));
-        if let Some(grant) = self.grants.given.iter_mut().find(|it| it.conn == conn) {
-            grant.has_parts |= bytes > 0;
-        }
-    }
-
     /// Like [`Net::pause_reading`], but the client keeps a grant that it has. If the grant went round,
     /// all long requests would grow side by side, and none would complete.
     pub(crate) fn pause_with_grant(&mut self, conn: ConnId) {
-        self.keeping_grant(conn, |net| net.pause_reading(conn, true));
-    }
-
-    fn keeping_grant(&mut self, conn: ConnId, action: impl FnOnce(&mut Net)) {
         let had_grant = self.has_grant(conn);
-        action(self);
+        self.pause_reading(conn, true);
         if had_grant && let Some(connection) = self.open(conn) {
             connection.has_turn = true;
         }
@@ -103,7 +76,7 @@ impl Net {
 
     /// Gives grants to waiting clients, as far as there is room.
     pub(super) fn admit(&mut self) {
-        let (now, are_needed) = (self.now, self.intake.is_scarce() || self.grants.are_demanded);
+        let (now, are_needed) = (self.now, self.intake.is_scarce());
         self.grants.told &= are_needed;
         if !self.grants.given.is_empty() {
             let mut given = std::mem::take(&mut self.grants.given);
@@ -125,7 +98,6 @@ impl Net {
                     since: now,
                     unpaused_at: now,
                     looked_at: now,
-                    has_parts: false,
                 });
                 self.sweep_no_later_than(now + self.config.silent_timeout);
             }
@@ -142,18 +114,14 @@ impl Net {
         let is_unused = if connection.paused {
             grant.since += elapsed;
             now >= grant.unpaused_at + timeout
-        } else if grant.has_parts {
-            !connection.wants_reading() && now >= connection.active_at + BETWEEN_PARTS_TIME
         } else {
+            grant.unpaused_at = now;
             !connection.has_unread()
         };
-        if !connection.paused {
-            grant.unpaused_at = now;
-        }
         let is_late = others_wait && now >= grant.since + timeout;
         let lasts = is_needed && !is_unused && !is_late;
         connection.has_turn = lasts;
-        if is_needed && is_late && !is_unused && !grant.has_parts && !connection.paused {
+        if is_needed && is_late && !is_unused && !connection.paused {
             self.close_stalled(grant.conn);
         }
         lasts

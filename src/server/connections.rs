@@ -4,7 +4,7 @@
 
 use super::Server;
 use super::admission::fair_queue::Cost;
-use super::admission::{Admission, Load, Pause, Step};
+use super::admission::{Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
@@ -105,10 +105,6 @@ impl<D: Disk> Server<D> {
                 let unread = self.unread(conn);
                 self.admission.queue(conn, unread, &mut self.net, now);
             }
-            Pause::NeedsGrant => {
-                self.net.demand_grants(true);
-                self.net.await_grant(conn);
-            }
             Pause::Stalled if self.net.has_grant(conn) => {
                 let load = self.handlers.load(conn, self.net.outbox_len(conn), self.unread(conn));
                 self.admission.stall_with_grant(conn, &load, &mut self.net);
@@ -158,8 +154,7 @@ impl<D: Disk> Server<D> {
         }
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
-        let has_grant = net.has_grant(conn);
-        let is_stopping = self.stopping.is_some();
+        let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {
             Handler::Undecided => {
@@ -184,7 +179,6 @@ impl<D: Disk> Server<D> {
             is_encrypted,
             encryption,
             login,
-            has_grant,
             has_spoken: false,
             has_more: false,
             is_silent: false,
@@ -195,7 +189,7 @@ impl<D: Disk> Server<D> {
             about: &about,
             now,
         };
-        let step = receive_all(handler, &mut context, self.waiting.has_backlog());
+        let step = receive_all(handler, &mut context, has_backlog || net.has_grant(conn));
         let Context { consumed, has_spoken, has_more, .. } = context;
         if !out.is_empty()
             && let Some(outbox) = net.outbox(conn)
@@ -204,7 +198,10 @@ impl<D: Disk> Server<D> {
         }
         out.clear();
         handlers.scratch = out;
-        consume(conn, consumed, handler, net, admission);
+        net.consume(conn, consumed);
+        if consumed > 0 {
+            admission.give_up_place(conn);
+        }
         if has_spoken {
             net.mark_spoken(conn);
         } else if consumed > 0 && matches!(handler, Handler::Http) {
@@ -383,7 +380,7 @@ impl<D: Disk> Server<D> {
         if handler.owes_answers() || !self.admission.admits(conn) {
             return;
         }
-        if handler.is_leaving() || (half_closed && !self.net.awaits_grant(conn)) {
+        if handler.is_leaving() || half_closed {
             self.let_go(conn);
         }
     }
@@ -460,32 +457,11 @@ impl<D: Disk> Server<D> {
     }
 }
 
-/// A transaction is one request, so its client keeps its grant and its place until it ends.
-#[inline]
-fn consume(
-    conn: ConnId,
-    bytes: usize,
-    handler: &Handler,
-    net: &mut Net,
-    admission: &mut Admission,
-) {
-    let collected =
-        if let Handler::Redis(client) = handler { Some(&client.collected) } else { None };
-    match net.has_grant(conn) && collected.is_some_and(|it| it.is_open()) {
-        true => net.consume_part(conn, bytes),
-        false => net.consume(conn, bytes),
-    }
-    if bytes > 0 && !collected.is_some_and(|it| it.is_queueing()) {
-        admission.give_up_place(conn);
-    }
-}
-
 /// Takes in one message, or a Redis client's commands up to the first that has its reply at once. With
-/// a backlog, the caller checks before each command whether the client has left. With a grant, it
-/// checks whether that has ended.
+/// `takes_one`, the caller checks before each command whether the client has left, or has its grant.
 #[inline]
-fn receive_all(handler: &mut Handler, context: &mut Context<'_>, has_backlog: bool) -> Step {
-    let is_pipeline = matches!(handler, Handler::Redis(_)) && !has_backlog && !context.has_grant;
+fn receive_all(handler: &mut Handler, context: &mut Context<'_>, takes_one: bool) -> Step {
+    let is_pipeline = matches!(handler, Handler::Redis(_)) && !takes_one;
     let work = |context: &Context<'_>| context.node.search_steps() + context.shared.work();
     loop {
         let (consumed, worked) = (context.consumed, work(context));

@@ -270,7 +270,6 @@ impl<D: Disk> Server<D> {
         }
         self.admission.note_exhaustion(self.view(now).buffers().total());
         self.net.be_short_of_memory(self.admission.memory.is_short());
-        self.net.demand_grants(self.admission.memory.transactions_take_turns());
     }
 }
 

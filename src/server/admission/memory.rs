@@ -35,11 +35,8 @@ pub const KERNEL_SOCKET_BYTES: usize = 4 * 1024;
 pub const PEER_BYTES: usize = 4 * 1024;
 /// The part of `--buffers-bytes-max` for what clients have this node keep.
 const KEPT_PART: usize = 8;
-/// What a client may collect for a request without waiting for others.
+/// What a client may collect for a request, however much the others have collected.
 const SHORT_TRANSACTION_BYTES: usize = 4 * 1024;
-/// Out of turn, a transaction may also have this part of what is left. So long ones stop growing while
-/// there is still memory for shorter ones.
-const OUT_OF_TURN_PART: usize = 32;
 /// What connections may hold although no memory is free, so that a full node serves and drains. Up to
 /// half of it goes to their sockets in the kernel. A node that is nearer to its limit gives them less.
 const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
@@ -103,8 +100,6 @@ pub struct OnlyStrangers(pub bool);
 pub struct Memory {
     /// What clients have this node keep: transactions, watched keys, subscriptions, names.
     pub kept: Total,
-    /// `kept` has reached a third of its limit, and has not fallen to a quarter since.
-    keeps_much: bool,
     /// The state of etcd's connections: calls, streams, header tables, and incomplete messages.
     pub calls: Total,
     /// Everything that connections hold, and the part in `kept`, as of the end of the last turn.
@@ -133,7 +128,6 @@ impl Memory {
     pub fn new(config: &Config) -> Self {
         Memory {
             kept: Total::default(),
-            keeps_much: false,
             calls: Total::default(),
             seen: (0, 0),
             max: config.buffers_bytes_max,
@@ -161,20 +155,6 @@ impl Memory {
     /// Whether each client may have only little, because all together have much.
     pub fn is_short(&self) -> bool {
         self.seen.0 >= near(self.max)
-    }
-
-    /// Whether long transactions take turns. If all grew side by side, none might have memory to end.
-    pub(crate) fn transactions_take_turns(&mut self) -> bool {
-        let part = if self.keeps_much { 4 } else { 3 };
-        self.keeps_much = self.kept.get() >= self.kept_max / part;
-        self.keeps_much || self.held() >= near(self.max)
-    }
-
-    /// What a transaction may take out of turn. The last quarter is for the one whose turn it is.
-    pub(crate) fn out_of_turn_bytes(&self) -> usize {
-        let left = |max: usize, used| (max / 4 * 3).saturating_sub(used);
-        let left = left(self.kept_max, self.kept.get()).min(left(self.max, self.held()));
-        (left / OUT_OF_TURN_PART).max(SHORT_TRANSACTION_BYTES)
     }
 
     /// Whether one more long message may wait for its turn, with the beginning that has arrived.

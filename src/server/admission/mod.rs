@@ -54,8 +54,6 @@ pub enum Pause {
     Stalled,
     /// Like `Stalled`, but further input may also end the wait.
     StalledUntilInput,
-    /// Its transaction has to wait for others to end (`net/grants.rs`).
-    NeedsGrant,
     /// The client has used its share of this turn.
     TurnIsOver,
     /// The client has to go. It speaks text, and hears why.

@@ -81,14 +81,9 @@ impl Admission {
     }
 
     /// Like [`Admission::stall`], for a client that has a grant for a long request (`net/grants.rs`).
-    /// It keeps that, unless it waits for something of its own. An open transaction also keeps it while
-    /// it waits for this node, as after `WATCH`, because its memory is not free yet.
+    /// It keeps that, unless it waits for something of its own.
     pub fn stall_with_grant(&mut self, conn: ConnId, load: &Load, net: &mut Net) {
-        let keeps_grant = match load.owed.queued_bytes {
-            0 => self.is_in_flight_full() && !load.is_blocked && !self.has_its_part(load, 2),
-            _ => load.unsent < self.unread_bytes_max() / 2,
-        };
-        if !keeps_grant {
+        if !self.is_in_flight_full() || load.is_blocked || self.has_its_part(load, 2) {
             return self.stall(conn, net);
         }
         self.stalled.insert(conn, net.waits_since(conn));

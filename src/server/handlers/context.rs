@@ -113,8 +113,6 @@ pub struct Context<'a> {
     pub encryption: Result<(), Refused>,
     /// Who it is as long as it does not say so.
     pub login: Login,
-    /// It is this client's turn to complete a long request (`net/grants.rs`).
-    pub has_grant: bool,
     /// The other side has said something valid, so it counts as a client from now on.
     pub has_spoken: bool,
     /// More waits for it than its outbox takes.

@@ -110,7 +110,6 @@ impl Scene {
                 is_encrypted: false,
                 encryption: Ok(()),
                 login: Login::default(),
-                has_grant: false,
                 has_spoken: false,
                 has_more: false,
                 is_silent: false,

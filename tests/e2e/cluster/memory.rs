@@ -286,48 +286,24 @@ fn memory_for_what_clients_collect_is_bounded_for_all_together() {
 
 /// Side by side, they would take several times what clients may collect.
 #[test]
-fn long_transactions_take_turns_and_pass_one_that_stays_open() {
+fn long_transactions_are_done_or_refused_whole_and_the_refused_ones_keep_no_memory() {
     const CLIENTS: usize = 60;
+    const COMMANDS: usize = 20;
     let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
     let node = cluster.await_leader();
-    let removal = command(&[b"SREM", b"jobs", &[b'j'; 20_000]]);
-    let mut open = cluster.connect(node);
-    assert_eq!(ask(&mut open, &[b"MULTI"]), "+OK");
-    for _ in 0..80 {
-        open.write_all(&removal).expect("it is sent");
-        assert_eq!(line(&mut open), "+QUEUED");
-    }
-    let transaction = [command(&[b"MULTI"]), removal.repeat(20), command(&[b"EXEC"])].concat();
-    let expected = format!("+OK\r\n{}*20\r\n{}", "+QUEUED\r\n".repeat(20), ":0\r\n".repeat(20));
-    let clients: Vec<_> = (0..CLIENTS).map(|_| cluster.connect(node)).collect();
-    thread::scope(|scope| {
-        for mut client in clients {
-            let (transaction, expected) = (&transaction, &expected);
-            scope.spawn(move || {
-                client.write_all(transaction).expect("it is read some time");
-                client.shutdown(Shutdown::Write).expect("it is open");
-                let mut replies = String::new();
-                client.read_to_string(&mut replies).expect("it answers");
-                assert_eq!(&replies, expected);
-            });
+    let mut clients: Vec<_> = (0..CLIENTS).map(|_| Resp::connect(&cluster, node)).collect();
+    clients.iter_mut().for_each(|it| it.expect(&[("MULTI", "+OK")]));
+    let push = format!("RPUSH jobs {}", "j".repeat(20_000));
+    for _ in 0..COMMANDS {
+        for client in &mut clients {
+            let reply = client.ask(&push);
+            assert!(reply == "+QUEUED" || reply.starts_with("-TRYAGAIN"), "{reply}");
         }
-    });
-    assert_eq!(ask(&mut open, &[b"EXEC"]), "*80");
-}
-
-#[test]
-fn transactions_that_watch_many_keys_take_turns() {
-    let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
-    let node = cluster.await_leader();
-    let keys: String = (0..300).map(|key| format!(" {key:0100}")).collect();
-    let transaction = format!("WATCH{keys}\r\nMULTI\r\nDEL{keys}\r\nEXEC\r\n");
-    let mut clients: Vec<_> = (0..200).map(|_| cluster.connect(node)).collect();
-    for client in &mut clients {
-        client.write_all(transaction.as_bytes()).expect("it is sent");
     }
-    for client in &mut clients {
-        assert_eq!([(); 5].map(|()| line(client)), ["+OK", "+OK", "+QUEUED", "*1", ":0"]);
-    }
+    let replies = clients.iter_mut().map(|it| it.ask("EXEC"));
+    let done = replies.filter(|reply| !reply.starts_with("-EXECABORT")).count();
+    assert!((5..CLIENTS).contains(&done), "{done}");
+    clients[0].expect(&[("LLEN jobs", &format!(":{}", done * COMMANDS))]);
 }
 
 #[test]

@@ -206,11 +206,6 @@ impl RedisHandler {
         if context.node.machine().is_following() && self.is_refused_by_replica(context, &call)? {
             return self.refuse_command(context, words, READ_ONLY_REPLICA);
         }
-        if (self.collected.is_queueing() || matches!(action, Action::Transaction(_)))
-            && self.needs_grant(context, &action, words.bytes)
-        {
-            return Err(Pause::NeedsGrant);
-        }
         if self.collected.is_queueing()
             && let Some(step) = self.dispatch_in_transaction(context, words, &call, &action)
         {

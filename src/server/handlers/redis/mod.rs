@@ -163,11 +163,7 @@ impl RedisHandler {
         Owed {
             answers: self.slots.len(),
             bytes: self.awaited_bytes + self.slots.held_bytes(),
-            // A transaction whose client is blocked may never go on.
-            queued_bytes: match self.collected.bytes() {
-                1.. if self.slots.waiter().is_some() => 0,
-                bytes => bytes,
-            },
+            queued_bytes: self.collected.bytes(),
             has_scripts: !self.scripts.is_empty(),
         }
     }

@@ -109,30 +109,6 @@ impl RedisHandler {
         Ok(())
     }
 
-    /// Whether a command of so many bytes has to wait before it is queued, or watches its keys.
-    pub(super) fn needs_grant(
-        &self,
-        context: &mut Context<'_>,
-        action: &Action,
-        bytes: usize,
-    ) -> bool {
-        let memory = &mut context.admission.memory;
-        if context.has_grant || !memory.transactions_take_turns() {
-            return false;
-        }
-        let bytes = if let Action::Transaction(TransactionCommand::Watch(keys)) = action {
-            bytes + keys.len() * WATCH_BYTES
-        } else if matches!(
-            action,
-            Action::Transaction(_) | Action::Local(Local::Quit | Local::Reset)
-        ) {
-            return false;
-        } else {
-            bytes
-        };
-        self.collected.kept_bytes() + (1 + HELD_TIMES) * bytes > memory.out_of_turn_bytes()
-    }
-
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
     pub fn queue(
         &mut self,
@@ -191,6 +167,9 @@ impl RedisHandler {
         let place = queue.commands.len() - 1;
         queue.publishing_steps.extend(logged.map(|(channel, count)| (place, channel, count)));
         queue.allocated_bytes += allocated;
+        if queue.has_failed {
+            self.collected.fail();
+        }
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 
@@ -204,8 +183,6 @@ impl RedisHandler {
     }
 
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
-        // The next transaction of a pipeline waits behind the other clients.
-        context.admission.give_up_place(context.conn);
         let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
             &mut *self.collected;
         (*watched_keys, *absent) = Default::default();

@@ -132,11 +132,6 @@ impl Collected {
         self.queue.is_some()
     }
 
-    /// Whether a transaction has begun, with `WATCH` or `MULTI`.
-    pub(crate) fn is_open(&self) -> bool {
-        self.is_queueing() || self.keys_asked > 0 || !self.watched_keys.is_empty()
-    }
-
     /// How many commands are queued, after `MULTI`.
     pub fn queued(&self) -> Option<usize> {
         self.queue.as_ref().map(|queue| queue.commands.len())
@@ -151,10 +146,11 @@ impl Collected {
         self.watched.watched().count()
     }
 
-    /// A command after `MULTI` could not be understood.
+    /// A command after `MULTI` was refused. The others are dropped, so that their memory serves the
+    /// transactions that can still succeed.
     pub fn fail(&mut self) {
         if let Some(queue) = &mut self.queue {
-            queue.has_failed = true;
+            **queue = Queue { has_failed: true, ..Queue::default() };
         }
     }
 
