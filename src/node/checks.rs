@@ -4,7 +4,7 @@ use crate::kv::entry::op::Op;
 use crate::kv::{
     BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
     LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
-    STORE_IS_FULL, SettingChange, TimedOp, USERS_LEVEL, WriteOp,
+    STORE_IS_FULL, SettingChange, USERS_LEVEL,
 };
 use crate::node::answers::{failure, incomplete, overloaded};
 use crate::node::memory::growth::counted_bytes;
@@ -38,13 +38,18 @@ pub(super) struct Checked {
     pub earliest_expiry_ms: Option<u64>,
     /// The write has the effects of a script.
     pub is_of_script: bool,
-    /// The write is a short transaction that adds nothing to the store.
-    pub may_drain: bool,
 }
 
-fn is_short_transaction(op: &WriteOp<'_>, encoded: &[u8]) -> bool {
-    matches!(op, WriteOp::Timed { op: TimedOp::Transaction(_), .. })
-        && encoded.len() <= SHORT_BYTES_MAX
+/// Where a write comes from, as far as its check depends on that.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Writer {
+    Client,
+    /// A pop that has waited for its element, and has no lane in which it could wait for space.
+    WaitingPop,
+    /// A script that has run. [`Node::check_script_growth`] has judged its measured growth.
+    Script {
+        growth_bytes: usize,
+    },
 }
 
 impl Node {
@@ -102,7 +107,7 @@ impl Node {
     }
 
     #[inline]
-    fn check_membership(&self) -> Result<(), Failure> {
+    pub(super) fn check_membership(&self) -> Result<(), Failure> {
         if self.raft.is_removed() {
             let message = format!("{} was removed from the cluster; ask another", self.config.name);
             return Err(failure(FailureCode::ShuttingDown, message));
@@ -186,7 +191,7 @@ impl Node {
             | EntryKind::Envelope
             | EntryKind::Eviction
             | EntryKind::RemoveDue
-            | EntryKind::TimeShift => return self.check_command(command),
+            | EntryKind::TimeShift => return self.check_command(command, Writer::Client),
         }
         let heavy_work = if Command::may_be_heavy(command) { checked.needs.work } else { 0 };
         Ok(Checked { level: Command::level(command), heavy_work, ..checked })
@@ -227,16 +232,11 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {
-        self.check_measured_command(bytes, None)
-    }
-
-    /// The effects of a script come with their `measured_growth`, and nobody waits for their answer.
-    pub(super) fn check_measured_command(
-        &self,
-        bytes: &[u8],
-        measured_growth: Option<usize>,
-    ) -> Result<Checked, Failure> {
+    pub(super) fn check_command(&self, bytes: &[u8], writer: Writer) -> Result<Checked, Failure> {
+        let measured_growth = match writer {
+            Writer::Script { growth_bytes } => Some(growth_bytes),
+            Writer::Client | Writer::WaitingPop => None,
+        };
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
         let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
@@ -253,7 +253,7 @@ impl Node {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
         })?;
-        let level = self.check_admission(&command, bytes, measured_growth.is_some())?;
+        let level = self.check_admission(&command, bytes, writer)?;
         // A follower needs them only to charge the client for its work.
         let is_heavy = Command::may_be_heavy(bytes);
         let needs = match command {
@@ -266,6 +266,7 @@ impl Node {
         let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
+                // Nobody waits for the answer to the effects of a script.
                 let answer_bytes = measured_growth
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
                 Checked {
@@ -276,7 +277,6 @@ impl Node {
                     running_bytes,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),
-                    may_drain: growth_bytes == 0 && is_short_transaction(&op, bytes),
                     ..checked
                 }
             }
@@ -294,7 +294,7 @@ impl Node {
         &self,
         command: &Command<'_>,
         bytes: &[u8],
-        is_of_script: bool,
+        writer: Writer,
     ) -> Result<FeatureLevel, Failure> {
         // Apply would refuse it too. A node that is behind may have missed the cut-over.
         if let Some(refusal) = self.machine.refusal_by_load(command)
@@ -303,9 +303,15 @@ impl Node {
         {
             return Err(failure);
         }
-        self.check_memory_for(command, bytes.len(), is_of_script)?;
+        self.check_memory_for(command, bytes.len(), matches!(writer, Writer::Script { .. }))?;
         self.limits.smallest().check(command, bytes.len(), &self.config.limits)?;
-        if self.judges_space() && !self.scripts.is_exempt {
+        let may_pass_limit = match writer {
+            Writer::Client => false,
+            // The pop only moves an element.
+            Writer::WaitingPop => self.is_eviction_on() || self.is_space_in_doubt(),
+            Writer::Script { .. } => true,
+        };
+        if self.judges_space() && (!may_pass_limit || self.capacity.is_disk_low()) {
             self.capacity.check(command, &self.machine, self.writes.growth_bytes())?;
         }
         let level = Command::level(bytes);

@@ -61,7 +61,7 @@ impl Node {
     }
 
     /// Whether pending writes, and not the store itself, may be the cause of a lack of space.
-    fn is_space_in_doubt(&self) -> bool {
+    pub(in crate::node) fn is_space_in_doubt(&self) -> bool {
         (self.writes.growth_bytes() > 0 || self.largest_unapplied_bytes() > 0)
             && self.no_growth() != Some(NoGrowth::Store)
     }

@@ -8,7 +8,7 @@ use crate::kv::{
     LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
 };
 use crate::node::answers::{failure, overloaded};
-use crate::node::checks::Checked;
+use crate::node::checks::{Checked, Writer};
 use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
 use crate::raft::{Bytes, NodeId, Payload, ProposeError};
 
@@ -85,7 +85,9 @@ impl Node {
         }
         let mut level = checked.level;
         if let Some(lowered) = self.lowered(&command, level) {
-            return match self.check_command(&lowered) {
+            let of_script = Writer::Script { growth_bytes: checked.growth_bytes };
+            let writer = if checked.is_of_script { of_script } else { Writer::Client };
+            return match self.check_command(&lowered, writer) {
                 Ok(checked) => self.propose(origin, lowered.into(), &checked, caller),
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             };

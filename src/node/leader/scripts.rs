@@ -14,17 +14,13 @@
 use crate::kv::collections::Collection;
 use crate::kv::redis::Recording;
 use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
+use crate::node::checks::Writer;
 use crate::node::leader::proposals::Caller;
 use crate::node::memory::growth::counted_bytes;
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Position, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-
-/// Scripts may take the store beyond its limit by this part of it, or by so many bytes if that is more.
-/// Past that, only those go on that leave it no larger, or that move data between keys.
-const BEYOND_LIMIT_PART: usize = 16;
-const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
 /// The peer that has forwarded a request, if any, and the number of the client.
 pub(crate) type RequestSource = (Option<NodeId>, u64);
@@ -50,8 +46,6 @@ pub(in crate::node) struct ScriptRouting {
     pub turns: VecDeque<RequestSource>,
     /// The term in which this node has begun the lanes as the leader.
     term: Term,
-    /// The entry that is being proposed is a script's or a waiting pop's, and a full store accepts it.
-    pub is_exempt: bool,
     /// The tickets of entries that were lost, and whose scripts this node has routed again.
     pub repeated: Vec<Ticket>,
 }
@@ -329,12 +323,8 @@ impl Node {
 
     /// Whether the store has reached its limit, with the writes that are proposed.
     pub(crate) fn is_store_full(&self) -> bool {
-        self.store_reaches(|limit| limit)
-    }
-
-    fn store_reaches(&self, bound: impl FnOnce(usize) -> usize) -> bool {
         let bytes = || counted_bytes(self.machine.store()) + self.writes.growth_bytes();
-        self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= bound(limit))
+        self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= limit)
     }
 
     /// At the leader: proposes the effects of a script, ahead of the deferred writes. The script has met
@@ -361,17 +351,10 @@ impl Node {
             Caller::Peer { .. } | Caller::Untraced => Caller::Untraced,
         };
         let origin = self.client_origin(ticket);
-        let beyond =
-            |it: usize| it.saturating_add((it / BEYOND_LIMIT_PART).max(BEYOND_LIMIT_BYTES_MIN));
-        let has_space = growth.bytes() == 0
-            || !self.store_reaches(beyond)
-            || self.has_memory_for_draining(growth, beyond);
-        self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
-        match self.check_measured_command(&command, Some(growth.bytes())) {
+        match self.check_command(&command, Writer::Script { growth_bytes: growth.bytes() }) {
             Ok(checked) => self.propose(origin, command, &checked, caller),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
-        self.scripts.is_exempt = false;
     }
 
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed

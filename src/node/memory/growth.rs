@@ -113,7 +113,7 @@ impl Capacity {
     }
 
     #[inline]
-    pub(super) fn configured_bytes_max(&self) -> Option<usize> {
+    fn configured_bytes_max(&self) -> Option<usize> {
         lower(self.store_bytes_max, self.memory.as_ref().and_then(Memory::smaller_store_share))
     }
 

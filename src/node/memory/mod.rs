@@ -436,12 +436,8 @@ impl Node {
         if write.is_of_script {
             return self.script_allowance_bytes();
         }
-        let (usual, memory) = (self.allowance_bytes()?, self.capacity.memory.as_ref()?);
-        let usual = usual.saturating_sub(write.running_bytes / 2).max(ALLOWANCE_BYTES_MIN);
-        if write.builds || !(write.may_drain && self.applies_in_place()) {
-            return Some(usual);
-        }
-        Some((memory.draining_bytes() / 2).clamp(usual, Stamp::ALLOWANCE_BYTES_MAX))
+        let bytes = self.allowance_bytes()?.saturating_sub(write.running_bytes / 2);
+        Some(bytes.max(ALLOWANCE_BYTES_MIN))
     }
 
     /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
@@ -591,41 +587,33 @@ impl Node {
         built_bytes: usize,
     ) -> Result<(), Failure> {
         let entry_bytes = steps_bytes + reply_bytes;
+        // Beside the entry, one after the other: two forms of its steps while it is made, its copy on
+        // the way to the disk, and its results with the reply as an outcome and in the client's outbox.
+        let mut beside_bytes =
+            (2 * steps_bytes).max(entry_bytes).max(built_bytes + 2 * reply_bytes);
         if let Some(memory) = &self.capacity.memory
             && built_bytes > steps_bytes + ALLOWANCE_BYTES_MIN
         {
-            self.check_free_memory(entry_bytes, 1, built_bytes + memory.voters_extra_bytes)?;
+            beside_bytes = beside_bytes.max(built_bytes + memory.voters_extra_bytes);
         }
-        // Beside the entry, one after the other: two forms of its steps while it is made, its copy on
-        // the way to the disk, and its results with the reply as an outcome and in the client's outbox.
-        let beside_bytes = (2 * steps_bytes).max(entry_bytes).max(built_bytes + 2 * reply_bytes);
         self.check_free_memory(entry_bytes, 1, beside_bytes)
     }
 
-    /// Refuses a script that has run, and whose `growth_bytes` would leave too little memory to drain.
-    pub(crate) fn check_lasting_growth(&self, growth_bytes: usize) -> Result<(), Failure> {
+    /// Refuses a script that has run, and whose `growth` would leave too little memory to drain. As in
+    /// Redis, the limit of the store does not stop a script that has begun to write. A worker reserves
+    /// a job before it removes it, so a move needs only the memory: a refusal would stop its queue.
+    pub(crate) fn check_script_growth(&self, growth: ScriptGrowth) -> Result<(), Failure> {
         let Some(memory) = &self.capacity.memory else { return Ok(()) };
-        if growth_bytes <= ALLOWANCE_BYTES_MIN {
+        let pending_bytes = self.writes.growth_bytes();
+        if self.is_store_full() {
+            let free = memory.draining_bytes().saturating_sub(pending_bytes + ALLOWANCE_BYTES_MIN);
+            check_need(growth.bytes(), free)?;
+        } else if growth.bytes() <= ALLOWANCE_BYTES_MIN {
             return Ok(());
         }
-        let kept_bytes = self.machine.store().stored_bytes() + self.writes.growth_bytes();
-        check_need(growth_bytes, memory.overfull_bytes().saturating_sub(kept_bytes))
-    }
-
-    /// Whether a script may grow a store that is far beyond its present limit. A worker reserves a job
-    /// before it removes it, so a refusal would stop its queue for good. A script that moves nothing
-    /// stays within what `beyond` makes of the configured limit.
-    pub(super) fn has_memory_for_draining(
-        &self,
-        growth: ScriptGrowth,
-        beyond: impl FnOnce(usize) -> usize,
-    ) -> bool {
-        let pending_bytes = self.writes.growth_bytes();
-        let store_bytes = self.machine.store().stored_bytes() + pending_bytes;
-        let needed_bytes = growth.bytes() + pending_bytes + ALLOWANCE_BYTES_MIN;
-        let is_within = |limit| store_bytes < beyond(limit);
-        (growth.is_move() || self.capacity.configured_bytes_max().is_none_or(is_within))
-            && self.capacity.memory.as_ref().is_some_and(|it| needed_bytes <= it.draining_bytes())
+        let kept_bytes = self.machine.store().stored_bytes() + pending_bytes;
+        let free = memory.overfull_bytes().saturating_sub(kept_bytes);
+        if growth.is_move() { Ok(()) } else { check_need(growth.bytes(), free) }
     }
 
     /// Refuses the call of a script unless there is memory to store its arguments.
@@ -722,17 +710,6 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_drains_gets_more_memory_at_a_full_node() {
-        let mut node = leader_at_level_10();
-        let allowances = [(103, false), (103, true), (106, true)].map(|(mib, may_drain)| {
-            measure(&mut node, mib);
-            node.allowance_for(&super::Checked { may_drain, ..Default::default() })
-                .map(|it| it / MIB)
-        });
-        assert_eq!(allowances, [8, 10, 9].map(Some));
-    }
-
-    #[test]
     fn an_expiry_time_that_has_passed_removes_although_no_memory_is_left() {
         let mut node = leader_at_level_10();
         send_many(&mut node, 3, |it| format!("hset h{it} f 1"));
@@ -778,21 +755,32 @@ mod tests {
     }
 
     #[test]
-    fn a_script_reserves_a_job_beyond_any_limit_until_no_memory_is_left() {
+    fn a_script_grows_a_full_store_up_to_one_ceiling_and_moves_jobs_until_no_memory_is_left() {
         let mut node = leader_at_level_10();
-        send(&mut node, "rpush jobs 1");
-        finish(&mut node);
-        for (mib, limit, freed_bytes, has_memory) in
-            [(118, MIB, 0, true), (118, 1, 0, false), (118, 1, 500, true), (123, MIB, 500, false)]
-        {
-            node.limit_store(Some(limit));
-            measure(&mut node, mib);
+        node.limit_store(Some(1));
+        let is_taken = |node: &mut crate::node::Node, resident_mib, freed_bytes| {
+            measure(node, resident_mib);
             let mut growth = crate::kv::ScriptGrowth::default();
             growth.add_key(0, 900);
             growth.add_key(freed_bytes, 0);
-            let found = node.has_memory_for_draining(growth, |limit| limit);
-            assert_eq!(found, has_memory, "{mib} MiB, limit {limit}, {freed_bytes} freed");
+            node.check_script_growth(growth).is_ok()
+        };
+        let cases = [(118, 0), (118, 500), (123, 500), (123, 900)];
+        assert_eq!(
+            cases.map(|(mib, freed)| is_taken(&mut node, mib, freed)),
+            [true, true, false, true]
+        );
+        node.limit_store(None);
+        measure(&mut node, 20);
+        for part in 0..97 {
+            send(&mut node, &format!("setrange s{part} {MIB} x"));
+            finish(&mut node);
         }
+        node.limit_store(Some(1));
+        assert_eq!(
+            cases.map(|(mib, freed)| is_taken(&mut node, mib, freed)),
+            [false, true, false, true]
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::{ParkedCommand, WAITER_STEPS, WaiterId};
 use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
 use crate::kv::{Answer, Command, Envelope, Executed, FailureCode, QueuesChange, Request};
 use crate::node::answers::{failure, overloaded};
+use crate::node::checks::Writer;
 use crate::node::long_outcomes::{self, LEFT_OUT};
 use crate::node::{Node, Origin, Routing, TermTag};
 use crate::raft::{Index, NodeId, Payload};
@@ -235,14 +236,9 @@ impl Node {
         let before = self.raft.log().last().index;
         let node = peer_key(pop.origin).map_or(self.raft.id(), |(node, _)| node);
         let request = self.as_delivery(&pop.request, node).unwrap_or_else(|| pop.request.clone());
-        let mut checked = self.check(&request);
-        // The pop has no lane to wait in, and only moves an element.
-        if checked.as_ref().is_err_and(|failure| self.may_get_space(failure)) {
-            let was_exempt = std::mem::replace(&mut self.scripts.is_exempt, true);
-            checked = self.check(&request);
-            self.scripts.is_exempt = was_exempt;
-        }
-        match checked {
+        let Request::Write { command } = &request else { unreachable!("a pop is a write") };
+        match self.check_membership().and_then(|()| self.check_command(command, Writer::WaitingPop))
+        {
             Ok(_) if !self.is_allowed_still(pop.origin, &pop.request) => {
                 self.answer(pop.origin, Answer::Failed(self.refusal_by_users(pop.origin)));
             }

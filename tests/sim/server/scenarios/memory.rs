@@ -48,7 +48,7 @@ fn a_node_that_has_not_applied_a_delete_refuses_no_write() {
 }
 
 #[test]
-fn a_transaction_drains_over_half_of_the_free_memory_and_its_reply_is_never_given_up() {
+fn the_reply_of_a_transaction_that_drains_is_never_given_up() {
     let cluster = Cluster::start(3, &["--memory-limit", "96MiB"]);
     let leader = cluster.await_voters(&[0, 1, 2]);
     let set_resident = |mib: usize| {
@@ -65,7 +65,7 @@ fn a_transaction_drains_over_half_of_the_free_memory_and_its_reply_is_never_give
         }
         let reads = ["LRANGE l 0 -1", "ZRANGEBYSCORE z -inf +inf WITHSCORES", "MGET a b a"];
         let found = reads.map(|line| client.ask(line)).join(" ");
-        set_resident(77);
+        set_resident(73);
         client.pipeline(
             &[&["MULTI"], &reads[..], &["PING", "ZREMRANGEBYSCORE z 0 98", "DEL l z"]].concat(),
         );

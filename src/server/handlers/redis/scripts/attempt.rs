@@ -312,7 +312,7 @@ impl Attempt {
         let Effects { built_bytes, peak_bytes, growth, ref steps, .. } = self.effects;
         let checked = node
             .check_memory_for_effects(steps.bytes(), self.end.reply.len(), built_bytes)
-            .and_then(|()| node.check_lasting_growth(growth.bytes()));
+            .and_then(|()| node.check_script_growth(growth));
         if let Err(failure) = checked {
             self.fail(call, &format!("OOM {}", failure.message));
         }
