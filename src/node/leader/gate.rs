@@ -68,26 +68,25 @@ impl Node {
 
     /// Whether a new request with this failure gets a lane, where it is checked again.
     pub(in crate::node) fn may_get_space(&self, failure: &Failure) -> bool {
-        failure.is_store_full()
-            && self.scripts.is_enabled
-            && self.raft.is_leader()
-            && (self.is_eviction_on() || self.is_space_in_doubt())
+        failure.is_store_full() && self.scripts.is_enabled && self.raft.is_leader()
     }
 
-    /// Space is lacking. Closes the gate, and returns true, if the log may change that.
+    /// Space is lacking. Closes the gate, and returns true, if the log may change that. In a full store,
+    /// a write waits only for removals of its own client: waiting for all would slow their draining.
     #[cold]
-    fn await_space(&mut self) -> bool {
+    fn await_space(&mut self, follows_removal: bool) -> bool {
         let is_applying = self.machine.is_applying();
         if !is_applying {
             self.evict_cache();
         }
-        (is_applying || self.is_evicting() || self.is_space_in_doubt()) && self.await_log()
+        (follows_removal || is_applying || self.is_evicting() || self.is_space_in_doubt())
+            && self.await_log()
     }
 
     /// Whether the next script may run. It gets Redis's `OOM` only from a store that stays full.
     #[inline]
     pub(crate) fn admit_script(&mut self) -> bool {
-        !(self.is_gate_closed() || (self.is_store_full() && self.await_space()))
+        !(self.is_gate_closed() || (self.is_store_full() && self.await_space(false)))
     }
 
     /// Whether [`Node::release_writes`] would release any request.
@@ -114,7 +113,10 @@ impl Node {
             let (source, mut request) = self.scripts.take_next()?;
             let checked = match self.check_limits(&mut request) {
                 Ok(checked) => checked,
-                Err(failure) if failure.is_store_full() && self.await_space() => {
+                Err(failure)
+                    if failure.is_store_full()
+                        && self.await_space(self.writes.has_removal_of(source)) =>
+                {
                     self.scripts.put_first(source, request);
                     if served == Some(source) {
                         self.rotate_lanes();
@@ -239,6 +241,24 @@ mod tests {
             ["done", "l0", "l1", "l2"].map(|key| exists(&node, key)),
             [true, false, true, false]
         );
+    }
+
+    #[test]
+    fn a_write_to_a_full_store_waits_for_the_removals_of_its_own_client_only() {
+        let mut node = server();
+        node.limit_store(Some(MIB));
+        let push = |key: &str| format!("rpush {key} {}", "x".repeat(MIB));
+        send(&mut node, &push("a"));
+        finish(&mut node);
+        for (removed, added) in [("a", "b"), ("b", "c"), ("none", "d")] {
+            send(&mut node, &format!("lpop {removed}"));
+            send(&mut node, &push(added));
+        }
+        finish(&mut node);
+        assert_eq!(["a", "b", "c", "d"].map(|key| exists(&node, key)), [false, false, true, false]);
+        send(&mut node, "lpop none");
+        send_as(&mut node, Routing::Forward { client: 7, after: 0 }, &push("e"));
+        assert!(node.release_writes().is_none() && !node.has_lanes() && !node.is_gate_closed());
     }
 
     #[test]

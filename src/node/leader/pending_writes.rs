@@ -1,9 +1,11 @@
 //! Writes in this leader's log that have no answer yet, and their estimated cost when they are applied.
 
 use super::fences::Retry;
+use super::scripts::RequestSource;
 use crate::node::Origin;
 use crate::node::in_order::InOrder;
 use crate::raft::{Index, Term};
+use std::collections::BTreeMap;
 
 /// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, further
 /// writes wait (`gate.rs`). Otherwise the log in memory would grow, and every write would wait for it.
@@ -20,6 +22,15 @@ pub(in crate::node) struct PendingWrite {
     pub retry: Option<Retry>,
 }
 
+impl PendingWrite {
+    fn source(&self) -> RequestSource {
+        match self.origin {
+            Origin::Peer { node, client, .. } => (Some(node), client),
+            Origin::Client { .. } => (None, self.retry.as_ref().map_or(0, |it| it.client)),
+        }
+    }
+}
+
 /// By index.
 #[derive(Debug, Default)]
 pub(in crate::node) struct PendingWrites {
@@ -27,6 +38,8 @@ pub(in crate::node) struct PendingWrites {
     /// Sums over all of them.
     work: u64,
     growth_bytes: usize,
+    /// The newest write of each source that may make space in a full store.
+    removals: BTreeMap<RequestSource, Index>,
 }
 
 impl PendingWrites {
@@ -53,9 +66,17 @@ impl PendingWrites {
         self.writes.insert(index, write);
     }
 
+    pub fn note_removal(&mut self, index: Index) {
+        self.removals.extend(self.writes.get(&index).map(|write| (write.source(), index)));
+    }
+
+    pub fn has_removal_of(&self, source: RequestSource) -> bool {
+        self.removals.contains_key(&source)
+    }
+
     pub fn remove(&mut self, index: Index) -> Option<PendingWrite> {
         let write = self.writes.remove(&index)?;
-        self.count_out(&write);
+        self.count_out(index, &write);
         Some(write)
     }
 
@@ -65,11 +86,14 @@ impl PendingWrites {
         is_wanted: impl FnMut(&Index, &PendingWrite) -> bool,
     ) -> Vec<(Index, PendingWrite)> {
         let writes: Vec<_> = self.writes.extract(is_wanted);
-        writes.iter().for_each(|(_, write)| self.count_out(write));
+        writes.iter().for_each(|(index, write)| self.count_out(*index, write));
         writes
     }
 
-    fn count_out(&mut self, write: &PendingWrite) {
+    fn count_out(&mut self, index: Index, write: &PendingWrite) {
+        if self.removals.get(&write.source()) == Some(&index) {
+            self.removals.remove(&write.source());
+        }
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
     }

@@ -122,6 +122,9 @@ impl Node {
                 let growth_bytes = checked.growth_bytes;
                 let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
+                if growth_bytes == 0 && self.is_store_full() {
+                    self.writes.note_removal(position.index);
+                }
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
                     self.note_times(position.index, self.now_ms(), earliest_expiry_ms);

@@ -65,6 +65,20 @@ fn a_full_cache_takes_bursts_of_writes_and_scripts() {
 }
 
 #[test]
+fn a_full_store_takes_the_writes_for_which_their_pipeline_has_made_space() {
+    let cluster = Cluster::start(3, &["--store-bytes-max", "64KiB"]);
+    cluster.await_voters(&[0, 1, 2]);
+    let set = format!("SET k {}", "v".repeat(70_000));
+    Resp::connect(&cluster, 0).expect(&[(&set, "+OK")]);
+    for node in 0..3 {
+        let lines = ["EXISTS k", "DEL k", &set, "DEL k", &set, "DEL none", "SET other 1"];
+        let replies = Resp::connect(&cluster, node).pipeline(&lines);
+        assert_eq!(replies[..6], [":1", ":1", "+OK", ":1", "+OK", ":0"]);
+        assert!(replies[6].starts_with("-OOM"), "{replies:?}");
+    }
+}
+
+#[test]
 fn a_waiting_worker_gets_its_job_although_estimates_fill_the_store() {
     let cluster = Cluster::start(3, &["--store-bytes-max", "2MiB"]);
     let leader = cluster.await_voters(&[0, 1, 2]);
