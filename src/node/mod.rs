@@ -195,6 +195,7 @@ pub struct Node {
     /// At the leader: the id of the newest fence of each process of a peer.
     fences: BTreeSet<(NodeId, u64)>,
     scripts: ScriptRouting,
+    gate: leader::gate::Gate,
     waiters: Waiters,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
@@ -287,6 +288,7 @@ impl Node {
             has_backlog: false,
             fences: BTreeSet::new(),
             scripts: ScriptRouting::default(),
+            gate: Default::default(),
             waiters: Waiters::default(),
             forwarded: BTreeMap::new(),
             leader_wait: LeaderWait::default(),

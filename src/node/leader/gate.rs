@@ -20,6 +20,17 @@ use crate::node::checks::Checked;
 use crate::node::{NoGrowth, Node, Submitted};
 use crate::raft::{Bytes, Index};
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::node) enum Gate {
+    /// Only the load of the pending writes can close it.
+    #[default]
+    Clear,
+    /// Load has closed it, so the lanes go before new requests.
+    LanesFirst,
+    /// It is closed until this entry is applied, and the lanes go first after that.
+    Awaits(Index),
+}
+
 /// The first request of the lane whose turn it is.
 #[derive(Debug)]
 pub(crate) struct Next {
@@ -42,7 +53,7 @@ impl Node {
     #[inline]
     pub(crate) fn is_gate_closed(&self) -> bool {
         // The other half is for the last write, and for the leader's own entries.
-        let is_busy = self.scripts.awaited > Some(self.machine.applied())
+        let is_busy = matches!(self.gate, Gate::Awaits(index) if index > self.machine.applied())
             || self.writes.work() >= PENDING_WORK_MAX
             || self.raft.uncommitted_bytes() >= self.config.raft.uncommitted_bytes_max.div_ceil(2);
         is_busy && self.scripts.is_enabled && !self.is_stalled()
@@ -51,12 +62,12 @@ impl Node {
     /// Whether a new write or script gets a lane. It must not take the place of those that wait.
     #[inline]
     pub(super) fn is_gate_taken(&self) -> bool {
-        self.scripts.awaited.is_some() || self.is_gate_closed()
+        self.gate != Gate::Clear || self.is_gate_closed()
     }
 
     /// Closes the gate until the present log is applied. Returns false if that may never happen.
     fn await_log(&mut self) -> bool {
-        self.scripts.awaited = Some(self.raft.log().last().index);
+        self.gate = Gate::Awaits(self.raft.log().last().index);
         self.is_gate_closed()
     }
 
@@ -109,7 +120,7 @@ impl Node {
         }
         let mut served = None;
         while !self.is_gate_closed() {
-            self.scripts.awaited = None;
+            self.gate = Gate::Clear;
             let (source, mut request) = self.scripts.take_next()?;
             let checked = match self.check_limits(&mut request) {
                 Ok(checked) => checked,
@@ -136,7 +147,9 @@ impl Node {
             self.end_release(source);
             served = Some(source);
         }
-        self.scripts.awaited.get_or_insert(0);
+        if self.gate == Gate::Clear {
+            self.gate = Gate::LanesFirst;
+        }
         None
     }
 

@@ -164,7 +164,7 @@ impl Node {
         self.reads.floor = 0;
         self.reads.client_floors.clear();
         self.announcing = Default::default();
-        self.scripts.awaited = None;
+        self.gate = gate::Gate::Clear;
         self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();

@@ -34,8 +34,6 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
-    /// The gate is closed until this entry is applied, and the lanes go first after that.
-    pub awaited: Option<Index>,
     /// How many scripts of each source are unplaced.
     unplaced: BTreeMap<RequestSource, usize>,
     /// The requests that wait, and how many they are.
