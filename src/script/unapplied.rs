@@ -30,8 +30,8 @@ pub type WrittenItem = (Rc<[u8]>, Option<Item>);
 struct Version {
     index: Index,
     held: Held,
-    /// The most that its tree does not share with the store. Apply edits the store's own tree, so the
-    /// two drift apart for as long as the key is here.
+    /// The most that it does not share with the store. Apply edits the store's own tree, so two trees
+    /// drift apart for as long as the key is here.
     copied_bytes: usize,
 }
 
@@ -149,15 +149,6 @@ impl Unapplied {
 
     /// The same for keys of any type and database.
     pub(crate) fn add_written(&mut self, index: Index, written: Vec<Written>) {
-        self.add_versions(index, written, false);
-    }
-
-    /// The same for a builder. No limit of the scripts in flight covers its results, so all count.
-    pub(crate) fn add_built(&mut self, index: Index, written: Vec<Written>) {
-        self.add_versions(index, written, true);
-    }
-
-    fn add_versions(&mut self, index: Index, written: Vec<Written>, counts_all: bool) {
         self.newest = self.newest.max(index);
         for (db, key, mut held) in written {
             match &mut held {
@@ -166,7 +157,7 @@ impl Unapplied {
                 Held::Slot(slot) => slot.modified = index + self.revision_offset,
             }
             self.order.push_back((index, db, key.clone()));
-            let flat_bytes = if counts_all { bytes_of(&key, &held) } else { 0 };
+            let flat_bytes = bytes_of(&key, &held);
             let nothing = Version { index, held: Held::NOTHING, copied_bytes: 0 };
             let version = self.databases[usize::from(db)].entry(key).or_insert(nothing);
             let copied_bytes = match &held {

@@ -16,7 +16,7 @@ impl ScriptRunner {
         };
         // So the next builder or script need not execute this one again.
         if let Some((index, effects)) = entry.filter(|index| is_foreseen(*index)).zip(effects) {
-            self.unapplied.add_built(index, effects.written);
+            self.unapplied.add_written(index, effects.written);
         }
     }
 

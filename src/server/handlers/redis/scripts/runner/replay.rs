@@ -9,7 +9,7 @@ use crate::protocol::redis::Support;
 use crate::raft::Index;
 use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting};
 
-/// The overlay's copies of trees may take this part of the free memory, and at least so many bytes.
+/// The overlay's copies may take this part of the free memory, and at least so many bytes.
 const COPIES_PART: usize = 8;
 const COPIES_BYTES_MIN: usize = 512 * 1024;
 
