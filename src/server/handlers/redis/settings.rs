@@ -80,7 +80,6 @@ impl Handlers {
             warn!("{warning}");
         }
         self.redis.node_settings.disabled_commands = tuning.disabled_commands.clone();
-        self.redis.script_runner.disabled_commands = tuning.disabled_commands.clone();
         let given = &tuning.redis_settings;
         for (name, value) in REDIS_DEFAULTS {
             if tuning.has_redis_defaults && given.iter().all(|it| it.0 != name) {

@@ -277,7 +277,7 @@ impl RedisState {
         admission: &mut Admission,
     ) {
         let logs_messages = self.logs_messages(node);
-        let RedisState { script_runner, scripts, pubsub, oversight, .. } = self;
+        let RedisState { script_runner, scripts, pubsub, oversight, node_settings, .. } = self;
         let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
         let published = script_runner.run(&mut RunnerContext {
             node,
@@ -285,6 +285,7 @@ impl RedisState {
             pubsub,
             logs_messages,
             monitors,
+            disabled_commands: &node_settings.disabled_commands,
             is_backlogged,
             pulse,
         });

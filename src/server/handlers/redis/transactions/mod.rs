@@ -38,7 +38,7 @@ use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
 /// The replies of one transaction, if the node has the memory. Redis's longest string has as much.
-const REPLY_BYTES_MAX: usize = 512 * 1024 * 1024;
+const EXEC_REPLY_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Space in an entry for what is neither a watched key nor a step, in bytes.
 const HEAD_BYTES: usize = 1024;
 
@@ -247,7 +247,7 @@ impl RedisHandler {
         let mut longest = context.node.cluster_limits().limits.answer_bytes_max();
         // This node then makes a long outcome itself, so no frame between nodes has to hold it.
         if context.node.has(Feature::LoggedReplies) {
-            longest = longest.max(REPLY_BYTES_MAX);
+            longest = longest.max(EXEC_REPLY_BYTES_MAX);
         }
         let answer_bytes_max =
             longest.min(context.node.allowance_bytes().unwrap_or(longest)) as u32;

@@ -69,6 +69,7 @@ pub struct RunnerContext<'a> {
     pub pubsub: &'a PubSub,
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
+    pub(crate) disabled_commands: &'a DisabledCommands,
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
     pub pulse: Pulse<'a>,
@@ -132,7 +133,6 @@ pub struct ScriptRunner {
     /// The time that long scripts have taken.
     excused: Duration,
     time_max: Duration,
-    pub(crate) disabled_commands: DisabledCommands,
     /// The first script in the queue waits for the answer.
     question: Option<Box<NodeQuestion>>,
 }
@@ -156,7 +156,6 @@ impl ScriptRunner {
             heartbeat: config.heartbeat,
             excused: Duration::ZERO,
             time_max: Tuning::default().script_timeout,
-            disabled_commands: DisabledCommands::default(),
             question: None,
         }
     }
@@ -631,7 +630,7 @@ impl ScriptRunner {
             pubsub,
             logs_messages,
             monitors,
-            disabled_commands: &self.disabled_commands,
+            disabled_commands: context.disabled_commands,
             answers: unapplied.map(|_| &job.answers),
             scratch,
             seed,
