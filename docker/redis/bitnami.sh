@@ -89,7 +89,9 @@ enter_volume() {
     [[ -e /bitnami/redis ]] || [[ ! -e /bitnami/valkey && $0 != */valkey* ]] || places=(/bitnami/valkey/data)
     [[ -z ${given[DATA_DIR]-} ]] || places=("${given[DATA_DIR]}")
     if [[ ! -e /bitnami && -z ${given[DATA_DIR]-} ]]; then
-        : 2>/dev/null >>"$BITNAMI_MARK" || true
+        : 2>/dev/null >>"$BITNAMI_MARK" || [[ -e $BITNAMI_MARK ]] ||
+            say "warning: $PWD/$BITNAMI_MARK cannot be created. Without that file, a later start may ignore \
+REDIS_PASSWORD and Bitnami's other variables"
         return 0
     fi
     # Redis's own image and release 0.6.0 have used /data, whatever else was mounted.

@@ -74,7 +74,8 @@ impl Tuning {
         if evicts && config.store_bytes_max.is_some_and(|max| max > cache_bytes) {
             let cache_mib = cache_bytes as u64 / MIB;
             log::warn!(
-                "{disk}, so eviction begins at {cache_mib} MiB: a cache needs {times} times its size"
+                "{disk}, so eviction begins at {cache_mib} MiB if every key may be evicted: a cache \
+                 needs {times} times its size. Beside a key that must stay, a full disk refuses writes"
             );
         }
         Ok(())
