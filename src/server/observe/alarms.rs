@@ -137,8 +137,8 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
              restarted while the others have a majority"
         }
         ProblemKind::Disconnected => {
-            ". Start it, or look at the network. If its disk is lost and the others have a leader, start \
-             it with an empty directory"
+            ". Start it, or look at the network. If its disk is lost and the others have a leader, \
+             start it with an empty directory"
         }
         ProblemKind::Behind => {
             ". It catches up by itself; if it does not, its disk or the network is too slow"
