@@ -13,6 +13,7 @@ use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, Machine, Stored
 use crate::raft::{Entry, Index};
 use crate::util::json::Object;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// An entry that removes so many keys, or so many bytes, is listed whatever its command is. So is a
 /// series that removes so many keys.
@@ -247,9 +248,15 @@ fn name_of(command: &[u8], change: &EntryChange, removed: &Destruction) -> Optio
         .or(is_large.then_some(large))
 }
 
-/// Without `since`, it reads at least the last hour of the log.
+/// The option for the listed commands, as a shell takes it. The nodes may no longer have these entries.
+fn source_option(source: &Path) -> String {
+    format!(" --source '{}'", source.display().to_string().replace('\'', r"'\''"))
+}
+
+/// Without `since`, it reads at least the last hour of the log. `source` is where `history` comes from.
 pub(in crate::cltraft) fn list(
     history: &mut (dyn History + 'static),
+    source: Option<&Path>,
     since: Option<Before>,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
@@ -263,12 +270,13 @@ pub(in crate::cltraft) fn list(
     let (Window { first, last, first_ms, last_ms, has_gap }, found) =
         searched.map_err(nothing_done)?;
     let (from, until) = (shown(first_ms), shown(last_ms));
+    let option = source.map(source_option).unwrap_or_default();
     let text = || {
         let head =
             ["INDEX", "TIME", "ENTRY", "KEYS", "BYTES", "UNDO", "EXAMPLES"].map(str::to_owned);
         let rows = found.iter().map(|it| {
             let (index, keys, bytes) = (it.index.to_string(), it.keys.to_string(), it.bytes as u64);
-            let undo = it.undo().unwrap_or_else(|| table::MISSING.to_owned());
+            let undo = it.undo().map_or_else(|| table::MISSING.to_owned(), |undo| undo + &option);
             let examples = shown_examples(&it.examples);
             vec![
                 index,

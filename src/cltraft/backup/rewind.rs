@@ -25,6 +25,7 @@ pub(crate) fn rewind(plan: &RewindPlan, to: &mut To<'_>) -> Result<Exit, CliErro
     let Some(target) = &plan.target else {
         return mistakes::list(
             &mut *history::open(&plan.source).map_err(not_done)?,
+            Some(&plan.source),
             plan.since,
             to,
         );

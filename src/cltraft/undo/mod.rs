@@ -52,7 +52,8 @@ pub(super) fn key_history(
 
 pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
     let Some(range) = plan.range else {
-        return mistakes::list(&mut *open(client, plan.source.as_deref())?, plan.since, to);
+        let source = plan.source.as_deref();
+        return mistakes::list(&mut *open(client, source)?, source, plan.since, to);
     };
     let stored = plan.source.as_deref().map(history::open).transpose().map_err(nothing_done)?;
     let mut history = ClusterHistory::open(client, stored).map_err(nothing_done)?;

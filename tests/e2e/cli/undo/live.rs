@@ -133,6 +133,9 @@ fn an_archive_reaches_further_back_than_the_nodes_but_not_into_another_cluster()
     }
     send(&mut client, ["RPUSH l z"]);
     exits(3, &cluster, &undo);
+    let listed = exits(0, &cluster, &format!("undo --source {}", archive.place));
+    let listed_undo = undo.replace("--yes", &format!("--source '{}'", archive.place));
+    assert!(listed.contains(&listed_undo), "{listed}");
     let undo = format!("{undo} --source {}", archive.place);
     exits(0, &cluster, &undo);
     client.expect(&[("LRANGE l 0 -1", "[x y z]")]);
