@@ -137,8 +137,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
              restarted while the others have a majority"
         }
         ProblemKind::Disconnected => {
-            ". Start it, or look at the network. If its disk is lost and the others have a leader, \
-             start it with an empty directory"
+            ". Start it, or check the network. If its disk is lost, start it empty once a leader exists"
         }
         ProblemKind::Behind => {
             ". It catches up by itself; if it does not, its disk or the network is too slow"
