@@ -11,13 +11,32 @@ use std::time::{Duration, Instant};
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// A follower waits longer, because its leader makes all voters sync at once.
 const FOLLOWER_SYNC_DELAY: Duration = Duration::from_millis(1100);
+/// A busy cluster may fall back to its disks several times a second. The log tells of it only so often.
+const FALLBACK_LOGGED_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct SyncTimer {
     /// `None`: everything is synced.
     pub due: Option<Instant>,
     logged: SyncPolicy,
+    fallback_logged_at: Option<Instant>,
     has_logged_loss: bool,
+}
+
+impl SyncTimer {
+    /// Only a stronger promise may go unmentioned, so the log never claims too much.
+    #[cold]
+    fn log_change(&mut self, policy: SyncPolicy, now: Instant) {
+        if (self.logged, policy) == (SyncPolicy::EverySecondInCluster, SyncPolicy::AlwaysForMembers)
+        {
+            if self.fallback_logged_at.is_some_and(|at| now - at < FALLBACK_LOGGED_EVERY) {
+                return;
+            }
+            self.fallback_logged_at = Some(now);
+        }
+        self.logged = policy;
+        info!("{}", policy.promise());
+    }
 }
 
 impl<D: Disk> Server<D> {
@@ -54,8 +73,7 @@ impl<D: Disk> Server<D> {
             );
         }
         if node.sync_policy() != timer.logged && node.has_caught_up_once() {
-            timer.logged = node.sync_policy();
-            info!("{}", timer.logged.promise());
+            timer.log_change(node.sync_policy(), now);
         }
         if node.owes_sync() {
             let delay = if node.raft().is_leader() { SYNC_DELAY } else { FOLLOWER_SYNC_DELAY };

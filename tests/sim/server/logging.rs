@@ -44,8 +44,9 @@ pub fn keep_lines() {
     LINES.set(Some(Vec::new()));
 }
 
-pub fn has_logged(node: usize, part: &str) -> bool {
-    LINES.with_borrow(|lines| lines.iter().flatten().any(|it| it.0 == node && it.1.contains(part)))
+pub fn times_logged(node: usize, part: &str) -> usize {
+    let has_it = |it: &&(usize, String)| it.0 == node && it.1.contains(part);
+    LINES.with_borrow(|lines| lines.iter().flatten().filter(has_it).count())
 }
 
 pub fn enter(node: usize, now: Micros) {

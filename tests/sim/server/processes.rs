@@ -94,7 +94,11 @@ impl Cluster {
     }
 
     pub fn await_log(&self, node: usize, part: &str) {
-        await_condition(part, || super::logging::has_logged(node, part));
+        await_condition(part, || self.times_logged(node, part) > 0);
+    }
+
+    pub fn times_logged(&self, node: usize, part: &str) -> usize {
+        super::logging::times_logged(node, part)
     }
 
     pub fn pause(&self, node: usize) {

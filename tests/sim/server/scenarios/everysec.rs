@@ -81,6 +81,24 @@ fn a_cluster_commits_by_disks_while_a_voter_hangs() {
 }
 
 #[test]
+fn a_cluster_that_often_falls_back_to_its_disks_logs_it_once_a_minute() {
+    let (cluster, mut client) = started(3);
+    await_in_force(&cluster, "everysec");
+    let leader = cluster.await_leader();
+    let lines = || cluster.times_logged(leader, "until all members are voters that keep up");
+    let before = lines();
+    for (pause_s, logged) in [(0, 1), (0, 1), (0, 1), (60, 2)] {
+        sleep(Duration::from_secs(pause_s));
+        cluster.pause((leader + 1) % 3);
+        client.expect(&[("SET a 1", "+OK")]);
+        assert_eq!(cluster.info(leader).unwrap()["appendfsync_in_force"], "always");
+        cluster.resume((leader + 1) % 3);
+        await_in_force(&cluster, "everysec");
+        assert_eq!(lines() - before, logged);
+    }
+}
+
+#[test]
 fn one_member_with_always_makes_its_cluster_sync_every_write() {
     let (cluster, mut client) = started(3);
     for node in 0..3 {
