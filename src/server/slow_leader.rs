@@ -21,7 +21,8 @@ const SLOW_SYNC: Duration = Duration::from_millis(20);
 /// The disk of a successor is at least so many times as fast.
 const SPEED_FACTOR: u32 = 5;
 const REPORT_EVERY: Duration = Duration::from_millis(250);
-/// So many reports in a row must show a faster disk. One may date from before all disks became slow.
+/// So many reports in a row must show a faster disk, each after another slow sync of the leader. One may
+/// date from before all disks became slow, and equal disks differ by chance while they are busy.
 const REPORTS_NEEDED: u32 = 3;
 /// Writes wait during a transfer, so a node begins no further one for so long.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -30,12 +31,20 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 pub(super) struct DiskSpeeds {
     /// This node's newest syncs of the log.
     syncs: VecDeque<Duration>,
-    /// For each voter, the reports in a row that have shown a far faster disk.
-    faster: VecMap<NodeId, u32>,
+    sync_count: u64,
+    faster: VecMap<NodeId, FasterReports>,
     /// The voters whose last report has shown a far slower disk.
     slower: BTreeSet<NodeId>,
     reported_at: Option<Instant>,
     transferred_at: Option<Instant>,
+}
+
+/// A voter's reports in a row that have shown a far faster disk.
+#[derive(Debug, Default)]
+struct FasterReports {
+    count: u32,
+    /// [`DiskSpeeds::sync_count`] at the last one.
+    sync_count: u64,
 }
 
 impl DiskSpeeds {
@@ -43,6 +52,7 @@ impl DiskSpeeds {
     pub fn note_sync(&mut self, took: Duration) {
         self.syncs.truncate(SYNCS_KEPT - 1);
         self.syncs.push_front(took);
+        self.sync_count += 1;
     }
 
     /// Missing syncs count as fast ones.
@@ -69,13 +79,16 @@ impl DiskSpeeds {
         } else {
             self.slower.remove(&voter);
         }
-        if !is_far_longer(self.median(), time) {
+        if self.syncs.front().is_none_or(|newest| !is_far_longer(self.median().min(*newest), time))
+        {
             self.faster.remove(&voter);
             return false;
         }
         let reports = self.faster.entry(voter).or_default();
-        *reports = reports.saturating_add(1);
-        *reports >= REPORTS_NEEDED
+        let has_synced =
+            std::mem::replace(&mut reports.sync_count, self.sync_count) != self.sync_count;
+        reports.count = reports.count.saturating_add(has_synced.into());
+        reports.count >= REPORTS_NEEDED
     }
 }
 
@@ -126,11 +139,20 @@ impl<D: Disk> Server<D> {
 mod tests {
     use super::*;
 
-    /// The number of the first report after which a leader with these syncs would transfer.
-    fn transfers_at(syncs_ms: &[u64], reports_ms: &[u64]) -> Option<usize> {
+    fn after(syncs_ms: &[u64]) -> DiskSpeeds {
         let mut speeds = DiskSpeeds::default();
         syncs_ms.iter().for_each(|ms| speeds.note_sync(Duration::from_millis(*ms)));
-        reports_ms.iter().position(|ms| speeds.note_report(2, Duration::from_millis(*ms)))
+        speeds
+    }
+
+    /// The number of the first report after which a leader would transfer. Its syncs begin anew after
+    /// each report.
+    fn transfers_at(syncs_ms: &[u64], reports_ms: &[u64]) -> Option<usize> {
+        let mut speeds = DiskSpeeds::default();
+        reports_ms.iter().position(|report_ms| {
+            syncs_ms.iter().for_each(|ms| speeds.note_sync(Duration::from_millis(*ms)));
+            speeds.note_report(2, Duration::from_millis(*report_ms))
+        })
     }
 
     #[test]
@@ -140,5 +162,17 @@ mod tests {
         assert_eq!(transfers_at(&[1, 900, 1, 1, 900, 900, 1, 1, 900], &[1; 9]), None, "outliers");
         assert_eq!(transfers_at(&[10; 9], &[0; 9]), None, "fast enough");
         assert_eq!(transfers_at(&[[100; 9], [1; 9]].concat(), &[1; 9]), None, "it has recovered");
+    }
+
+    #[test]
+    fn a_burst_of_slow_syncs_that_has_ended_does_not_cost_the_leadership() {
+        let fast = Duration::from_millis(4);
+        let mut idle = after(&[35; 9]);
+        assert!(!(0..9).any(|_| idle.note_report(2, fast)));
+        let mut busy = after(&[35; 9]);
+        for _ in 0..9 {
+            assert!(!busy.note_report(2, fast));
+            busy.note_sync(fast);
+        }
     }
 }
