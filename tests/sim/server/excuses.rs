@@ -9,6 +9,7 @@
 //! | the removal of a node that was not stopped first | all three, at that node |
 //! | a full store | `OOM` |
 //! | a planned stop | that this node closes its connections, and subscribers while it starts again |
+//! | the first password | all three at a node that stops, which others cannot dial for its proof |
 //! | other planned work, eviction, a wrong clock | nothing |
 //!
 //! Nothing explains that a client with the right password is denied.
@@ -45,6 +46,7 @@ pub enum Event {
     Removed(usize),
     WrongClock(usize),
     FullStore,
+    FirstPassword,
     /// The network has reset this connection of a client.
     Reset(EndId),
     /// This connection asks for more memory than a node has.
@@ -87,7 +89,7 @@ pub struct Ongoing<'a> {
 impl Drop for Ongoing<'_> {
     fn drop(&mut self) {
         let (event, time) = &mut self.cluster.excuses.borrow_mut().events[self.place];
-        let is_planned = matches!(event, Event::PlannedStop(_));
+        let is_planned = matches!(event, Event::PlannedStop(_) | Event::FirstPassword);
         time.end = self.cluster.now() + if is_planned { HEARTBEAT } else { RECOVERY };
     }
 }
@@ -140,6 +142,7 @@ impl Cluster {
                 return true;
             }
             _ if has(Event::Removed(node)) => return true,
+            _ if has(Event::FirstPassword) && has(Event::PlannedStop(node)) => return true,
             Harm::Silence if length > 3 * request_timeout => {
                 events.retain(|it| !matches!(it.0, Event::FullDisk(_)));
             }
@@ -170,9 +173,9 @@ impl Cluster {
 
 #[test]
 fn only_a_fault_that_concerns_the_client_is_an_excuse() {
-    use Event::{Fault, FullDisk, FullStore, PlannedStop, WrongClock};
+    use Event::{Fault, FirstPassword, FullDisk, FullStore, PlannedStop, WrongClock};
     let (own, leader, other, refusal) = (0, 1, 2, Harm::Refusal("-TRYAGAIN"));
-    let cases: [(&[Event], Harm<'_>, bool); 15] = [
+    let cases: [(&[Event], Harm<'_>, bool); 17] = [
         (&[], Harm::Silence, false),
         (&[Fault(own)], refusal, true),
         (&[Fault(leader)], Harm::Silence, true),
@@ -187,6 +190,8 @@ fn only_a_fault_that_concerns_the_client_is_an_excuse() {
         (&[PlannedStop(own)], Harm::Closed, true),
         (&[PlannedStop(own)], refusal, false),
         (&[PlannedStop(leader)], Harm::Closed, false),
+        (&[FirstPassword], Harm::Silence, false),
+        (&[FirstPassword, PlannedStop(own)], Harm::Silence, true),
         (&[WrongClock(own)], refusal, false),
     ];
     for (events, harm, is_excused) in cases {
