@@ -61,6 +61,8 @@ pub(crate) struct Seen {
     pub has_expired: bool,
     /// What it took in the store before the script, in bytes.
     stored_bytes: usize,
+    /// The elements that it had then.
+    elements: usize,
     /// Its version after the newest command.
     latest: Index,
     /// [`Checkpoint::saved`] has it.
@@ -159,7 +161,7 @@ impl<'a> Keys<'a> {
         pulse: &dyn Fn(),
     ) -> (Vec<Seen>, Vec<Written>, ScriptGrowth) {
         let (mut written, mut growth) = (Vec::new(), ScriptGrowth::default());
-        for (place, Seen { db, key, version, latest, stored_bytes, .. }) in
+        for (place, Seen { db, key, version, latest, stored_bytes, elements, .. }) in
             (1_usize..).zip(&self.seen)
         {
             if place.is_multiple_of(KEYS_PER_PULSE) {
@@ -168,6 +170,7 @@ impl<'a> Keys<'a> {
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
                 growth.add_key(*stored_bytes, bytes_of(key, &held));
+                growth.add_elements(*elements, elements_of(&held));
                 if lists_written {
                     written.push((*db, key.clone(), held));
                 }
@@ -274,6 +277,7 @@ impl<'a> Keys<'a> {
         self.adopted_bytes += stored_bytes;
         self.seen.push(Seen {
             stored_bytes,
+            elements: elements_of(&held),
             db,
             key,
             version,
@@ -465,6 +469,10 @@ pub(super) fn bytes_of(key: &[u8], held: &Held) -> usize {
         }
         Held::Slot(slot) => ITEM_BYTES + key.len() + slot.collection.heap_bytes(),
     }
+}
+
+fn elements_of(held: &Held) -> usize {
+    if let Held::Slot(slot) = held { slot.collection.len() } else { 0 }
 }
 
 impl Keyspace for Keys<'_> {

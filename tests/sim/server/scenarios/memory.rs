@@ -48,6 +48,35 @@ fn a_node_that_has_not_applied_a_delete_refuses_no_write() {
 }
 
 #[test]
+fn workers_reserve_jobs_of_any_size_when_scripts_may_add_nothing_more() {
+    let cluster = Cluster::start(1, &["--memory-limit", "96MiB"]);
+    let mut client = Resp::connect(&cluster, cluster.await_voters(&[0]));
+    let sizes = [5, 300, 3000, 100_000];
+    for size in sizes {
+        for job in 0..30 {
+            let push = format!("RPUSH ready:{size} {job:02}{}", "j".repeat(size));
+            assert_eq!(client.ask(&push), format!(":{}", job + 1));
+        }
+    }
+    client.expect(&[("CONFIG SET maxmemory 1mb", "+OK")]);
+    let add = "redis.call('del','none')return(redis.call('setrange',KEYS[1],ARGV[1],'x'))";
+    let mut keys = 0..;
+    for length in [1_000_000, 10_000, 100, 0] {
+        let mut replies =
+            keys.by_ref().map(|key| client.ask(&format!("EVAL {add} 1 {key} {length}")));
+        let refusal = replies.find(|reply| !reply.starts_with(':')).expect("the keys never end");
+        assert!(refusal.starts_with("-OOM"), "{refusal}");
+    }
+    let reserve = "return(redis.call('zadd',KEYS[2],1,redis.call('rpop',KEYS[1])))";
+    for size in sizes {
+        for _ in 0..30 {
+            client.expect(&[(&format!("EVAL {reserve} 2 ready:{size} reserved:{size}"), ":1")]);
+        }
+    }
+    assert!(client.ask(&format!("EVAL {add} 1 further 0")).starts_with("-OOM"));
+}
+
+#[test]
 fn the_reply_of_a_transaction_that_drains_is_never_given_up() {
     let cluster = Cluster::start(3, &["--memory-limit", "96MiB"]);
     let leader = cluster.await_voters(&[0, 1, 2]);
