@@ -184,6 +184,7 @@ impl Commands<'_, '_> {
             return Err(READ_ONLY.to_owned());
         }
         if !self.may_grow && call.row.has(Flag::DenyOom) {
+            self.scratch.lacks_space = true;
             return Err(format!("{OOM}; the command was not done, delete keys"));
         }
         self.may_grow |= call.row.has(Flag::Write);

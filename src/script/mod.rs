@@ -383,6 +383,7 @@ impl Scripts {
         }
         let may_grow = !scratch.setting.is_full || declared == Declared::AllowsOom;
         if declared == Declared::Writes && !may_grow {
+            scratch.lacks_space = true;
             return Err(format!(
                 "{OOM}, and the script lacks the flag allow-oom; nothing was done"
             ));

@@ -92,6 +92,8 @@ pub(crate) struct Effects {
     pub has_searched: bool,
     /// The libraries are a part of the state, so even a function that uses no key has read.
     pub has_read_functions: bool,
+    /// A script or one of its commands was refused because the store is full.
+    pub lacks_space: bool,
     /// They have to run again when the whole log is applied.
     pub needs_applied_log: bool,
     /// They have to run again when the results of all unapplied entries are known.
@@ -135,6 +137,7 @@ pub(crate) struct Scratch<'a> {
     /// A command was stopped half way, so its script must fail even if it catches the error.
     failure: Option<String>,
     pub(super) has_read_functions: bool,
+    pub(super) lacks_space: bool,
     /// A protected key, and the [`Invocation::holder`] for what the script takes from it.
     pub hold: Option<(&'a [u8], &'a [u8; 32])>,
 }
@@ -163,6 +166,7 @@ impl<'a> Scratch<'a> {
             used,
             failure: None,
             has_read_functions: false,
+            lacks_space: false,
             hold: None,
         }
     }
@@ -209,6 +213,7 @@ impl<'a> Scratch<'a> {
             built_bytes: step_bytes + built.min(peak_bytes).max(loaded_bytes),
             is_certain: step_bytes + worked + replied <= CERTAIN_BYTES,
             needs_replay,
+            lacks_space: self.lacks_space,
             growth,
             peak_bytes,
             is_predictable,
@@ -254,13 +259,17 @@ impl<'a> Scratch<'a> {
     }
 
     /// As in Redis, a full store refuses a transaction with a command that needs space.
-    pub fn check_space(&self, step: &TransactionStep<'_>) -> Result<(), String> {
+    pub fn check_space(&mut self, step: &TransactionStep<'_>) -> Result<(), String> {
         let grows = || match *step {
             TransactionStep::Write(op) => op.grows(),
             TransactionStep::Timed(op) => WriteOp::Timed { stamp: 0, op }.grows(),
             TransactionStep::Read(_) => false,
         };
-        if self.setting.is_full && grows() { Err(OOM.to_owned()) } else { Ok(()) }
+        if self.setting.is_full && grows() {
+            self.lacks_space = true;
+            return Err(OOM.to_owned());
+        }
+        Ok(())
     }
 
     /// Executes a step whose encoding has about these `bytes`. The error is that of a limit.

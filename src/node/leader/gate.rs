@@ -100,6 +100,19 @@ impl Node {
         !(self.is_gate_closed() || (self.is_store_full() && self.await_space(false)))
     }
 
+    /// A script has got that `OOM`. Returns whether it has to run again after the gate has opened.
+    pub(crate) fn await_removals_of(&mut self, source: RequestSource) -> bool {
+        self.writes.has_removal_of(source) && self.await_log()
+    }
+
+    /// The next entry is of this source. If it adds nothing, it may make space in a full store.
+    #[inline]
+    pub(super) fn note_next_write(&mut self, source: RequestSource, checked: &Checked) {
+        if checked.growth_bytes == 0 && self.is_store_full() {
+            self.writes.note_removal(source, self.raft.log().last().index + 1);
+        }
+    }
+
     /// Whether [`Node::release_writes`] would release any request.
     pub(crate) fn may_release_writes(&self) -> bool {
         !self.scripts.turns.is_empty() && !self.is_gate_closed()

@@ -22,15 +22,6 @@ pub(in crate::node) struct PendingWrite {
     pub retry: Option<Retry>,
 }
 
-impl PendingWrite {
-    fn source(&self) -> RequestSource {
-        match self.origin {
-            Origin::Peer { node, client, .. } => (Some(node), client),
-            Origin::Client { .. } => (None, self.retry.as_ref().map_or(0, |it| it.client)),
-        }
-    }
-}
-
 /// By index.
 #[derive(Debug, Default)]
 pub(in crate::node) struct PendingWrites {
@@ -38,7 +29,7 @@ pub(in crate::node) struct PendingWrites {
     /// Sums over all of them.
     work: u64,
     growth_bytes: usize,
-    /// The newest write of each source that may make space in a full store.
+    /// The newest write of each source that may make space in a full store. Some have their answers.
     removals: BTreeMap<RequestSource, Index>,
 }
 
@@ -66,17 +57,20 @@ impl PendingWrites {
         self.writes.insert(index, write);
     }
 
-    pub fn note_removal(&mut self, index: Index) {
-        self.removals.extend(self.writes.get(&index).map(|write| (write.source(), index)));
+    pub fn note_removal(&mut self, source: RequestSource, index: Index) {
+        if self.removals.len() > 2 * self.writes.len() {
+            self.removals.retain(|_, index| self.writes.get(index).is_some());
+        }
+        self.removals.insert(source, index);
     }
 
     pub fn has_removal_of(&self, source: RequestSource) -> bool {
-        self.removals.contains_key(&source)
+        self.removals.get(&source).is_some_and(|index| self.contains(*index))
     }
 
     pub fn remove(&mut self, index: Index) -> Option<PendingWrite> {
         let write = self.writes.remove(&index)?;
-        self.count_out(index, &write);
+        self.count_out(&write);
         Some(write)
     }
 
@@ -86,14 +80,11 @@ impl PendingWrites {
         is_wanted: impl FnMut(&Index, &PendingWrite) -> bool,
     ) -> Vec<(Index, PendingWrite)> {
         let writes: Vec<_> = self.writes.extract(is_wanted);
-        writes.iter().for_each(|(index, write)| self.count_out(*index, write));
+        writes.iter().for_each(|(_, write)| self.count_out(write));
         writes
     }
 
-    fn count_out(&mut self, index: Index, write: &PendingWrite) {
-        if self.removals.get(&write.source()) == Some(&index) {
-            self.removals.remove(&write.source());
-        }
+    fn count_out(&mut self, write: &PendingWrite) {
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
     }

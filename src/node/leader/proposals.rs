@@ -2,7 +2,7 @@
 
 use super::fences::Retry;
 use super::pending_writes::PENDING_WORK_MAX;
-use super::scripts::ScriptRequest;
+use super::scripts::{ScriptRequest, source_of};
 use crate::kv::{
     Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
     LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
@@ -59,6 +59,7 @@ impl Node {
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),
             (_, Request::Write { command }) => {
+                self.note_next_write(source_of(origin, routing), checked);
                 self.propose(origin, command, checked, Caller::of(origin, routing));
             }
             (_, _) => unreachable!("it is a write"),
@@ -122,9 +123,6 @@ impl Node {
                 let growth_bytes = checked.growth_bytes;
                 let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
-                if growth_bytes == 0 && self.is_store_full() {
-                    self.writes.note_removal(position.index);
-                }
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
                     self.note_times(position.index, self.now_ms(), earliest_expiry_ms);

@@ -116,7 +116,7 @@ impl ScriptRequest {
 }
 
 #[inline]
-fn source_of(origin: Origin, routing: Routing) -> RequestSource {
+pub(super) fn source_of(origin: Origin, routing: Routing) -> RequestSource {
     match (origin, routing) {
         (Origin::Peer { node, client, .. }, _) => (Some(node), client),
         (Origin::Client { .. }, Routing::Forward { client, .. }) => (None, client),
@@ -350,7 +350,10 @@ impl Node {
         };
         let origin = self.client_origin(ticket);
         match self.check_command(&command, Writer::Script { growth_bytes: growth.bytes() }) {
-            Ok(checked) => self.propose(origin, command, &checked, caller),
+            Ok(checked) => {
+                self.note_next_write(script.source(), &checked);
+                self.propose(origin, command, &checked, caller);
+            }
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
     }

@@ -79,6 +79,28 @@ fn a_full_store_takes_the_writes_for_which_their_pipeline_has_made_space() {
 }
 
 #[test]
+fn scripts_make_and_use_space_in_a_full_store_as_commands_do() {
+    let cluster = Cluster::start(3, &["--store-bytes-max", "64KiB"]);
+    cluster.await_voters(&[0, 1, 2]);
+    let set = format!("SET k {}", "v".repeat(70_000));
+    let script_set = format!("EVAL return(redis.call('set','k',ARGV[1])) 0 {}", "v".repeat(70_000));
+    let script_del = "EVAL return(redis.call('del',ARGV[1])) 0";
+    Resp::connect(&cluster, 0).expect(&[(&set, "+OK")]);
+    for node in 0..3 {
+        let mut client = Resp::connect(&cluster, node);
+        for del in ["DEL", script_del] {
+            for set in [&set, &script_set] {
+                let replies = client.pipeline(&[&format!("{del} k"), set, "EXISTS k"]);
+                assert_eq!(replies, [":1", "+OK", ":1"], "{del}, {} at {node}", &set[..4]);
+                let replies =
+                    client.pipeline(&[&format!("{del} none"), &set.replace('k', "other")]);
+                assert!(replies[1].starts_with("-OOM"), "{replies:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_waiting_worker_gets_its_job_although_estimates_fill_the_store() {
     let cluster = Cluster::start(3, &["--store-bytes-max", "2MiB"]);
     let leader = cluster.await_voters(&[0, 1, 2]);

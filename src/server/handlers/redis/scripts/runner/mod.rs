@@ -430,6 +430,8 @@ impl ScriptRunner {
             job.runs -= 1;
         } else if *needs_replay {
             self.replay_entries(node, context.pulse);
+        } else if attempt.effects.lacks_space && node.await_removals_of(job.request.source()) {
+            job.runs -= 1;
         } else if let Some(due) = due_keys(&attempt, job.runs, node) {
             job.met_due_key_at = Some(node.now_ms());
             if node.remove_due(due).is_err() {
