@@ -53,8 +53,8 @@ fn workers_reserve_jobs_of_any_size_when_scripts_may_add_nothing_more() {
     let mut client = Resp::connect(&cluster, cluster.await_voters(&[0]));
     let sizes = [5, 300, 3000, 100_000];
     for size in sizes {
-        for job in 0..30 {
-            let push = format!("RPUSH ready:{size} {job:02}{}", "j".repeat(size));
+        for job in 0..200 {
+            let push = format!("RPUSH ready:{size} {job:03}{}", "j".repeat(size));
             assert_eq!(client.ask(&push), format!(":{}", job + 1));
         }
     }
@@ -67,7 +67,7 @@ fn workers_reserve_jobs_of_any_size_when_scripts_may_add_nothing_more() {
         let refusal = replies.find(|reply| !reply.starts_with(':')).expect("the keys never end");
         assert!(refusal.starts_with("-OOM"), "{refusal}");
     }
-    let reserve = "return(redis.call('zadd',KEYS[2],1,redis.call('rpop',KEYS[1])))";
+    let reserve = "return(redis.call('zadd',KEYS[2],1,redis.call('lpop',KEYS[1])))";
     for size in sizes {
         for _ in 0..30 {
             client.expect(&[(&format!("EVAL {reserve} 2 ready:{size} reserved:{size}"), ":1")]);
