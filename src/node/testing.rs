@@ -46,10 +46,15 @@ pub fn leader_at_level_10() -> Node {
 
 /// Returns how many entries it has applied. Every builder counts as large.
 pub fn turn(node: &mut Node) -> Index {
-    let before = node.machine().applied();
     while let Some(builder) = node.release_writes() {
         node.release_builder(builder, None);
     }
+    flush(node)
+}
+
+/// Like [`turn`], but the lanes stay as they are.
+pub fn flush(node: &mut Node) -> Index {
+    let before = node.machine().applied();
     let (ready, _) = node.take_ready(Waits::default());
     node.persisted(ready);
     node.carry_out().unwrap();

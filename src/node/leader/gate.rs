@@ -6,6 +6,8 @@
 //!
 //! - while the pending writes have too much work or too many bytes;
 //! - while the pending writes or evictions decide whether a request has space;
+//! - while scripts or lanes wait and committed entries take further turns. A turn proposes those for a
+//!   fixed time but applies a fixed work, so a fast processor would queue ever more before other clients;
 //! - before and after a large *builder*, which is a command that makes a value out of whole keys.
 //!
 //! Nothing bounds the result of a builder, so the caller tries it on the state at the end of the log. A
@@ -54,6 +56,7 @@ impl Node {
     pub(crate) fn is_gate_closed(&self) -> bool {
         // The other half is for the last write, and for the leader's own entries.
         let is_busy = matches!(self.gate, Gate::Awaits(index) if index > self.machine.applied())
+            || (self.has_backlog && self.has_lanes())
             || self.writes.work() >= PENDING_WORK_MAX
             || self.raft.uncommitted_bytes() >= self.config.raft.uncommitted_bytes_max.div_ceil(2);
         is_busy && self.scripts.is_enabled && !self.is_stalled()
@@ -251,6 +254,24 @@ mod tests {
             );
         }
         assert_eq!([(); 3].map(|()| turn(&mut node)), [1, 40, 1]);
+    }
+
+    #[test]
+    fn small_builders_are_proposed_no_faster_than_they_are_applied() {
+        let mut node = server();
+        add_sorted_sets(&mut node, 1);
+        send_many(&mut node, 400, |it| format!("zunionstore d{it} 1 z0"));
+        let mut most_unapplied = 0;
+        while node.has_lanes() {
+            for _ in 0..40 {
+                let Some(builder) = node.release_writes() else { break };
+                node.release_builder(builder, Some(0));
+            }
+            let unapplied = node.raft().log().last().index - node.machine().applied();
+            most_unapplied = most_unapplied.max(unapplied);
+            assert!(flush(&mut node) < 40, "a turn must not keep up with the proposals");
+        }
+        assert_eq!(most_unapplied, 40);
     }
 
     #[test]
