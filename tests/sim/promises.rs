@@ -6,17 +6,21 @@ use super::faults::Fault;
 use super::image::{Image, newest_snapshot, snapshot_name};
 use super::invariants::{Judge, View};
 use raftkv::node::{DiskSpace, PeerMessage};
-use raftkv::raft::{AppendOutcome, Entry, HardState, Index, Message, NodeId, Position, Term};
+use raftkv::raft::{AppendOutcome, Entry, HardState, Message, NodeId, Position, Term};
 use raftkv::replica::Replica;
 use raftkv::wal::{Recovered, SnapshotKind};
 
 impl Judge {
-    /// What a recovery of the durable bytes has to find. It may find held entries too, up to `last`.
-    pub fn synced(&self, id: NodeId, last: Index) -> Image {
-        let View { durable, unsynced_from, .. } = &self.views[&id];
+    /// What a recovery of the durable bytes has to find. It may find held entries too, or the whole turn
+    /// that waits for disk space, because a refused write can leave all of its bytes.
+    pub fn synced(&self, id: NodeId, found: &Image) -> Image {
+        let View { durable, unsynced_from, held, .. } = &self.views[&id];
+        if held.as_ref() == Some(found) {
+            return found.clone();
+        }
         let mut image = durable.clone();
         if let Some(first) = unsynced_from {
-            image.terms.truncate(last.max(first - 1) as usize);
+            image.terms.truncate(found.last_index().max(first - 1) as usize);
         }
         image
     }

@@ -460,7 +460,7 @@ impl World {
         let config = self.wal_config();
         let recovered = recover(id, image, config).expect("what is synced can be read");
         let found = self.judge.image_of(&recovered);
-        let promised = self.judge.synced(self.known_node_of(id), found.last_index());
+        let promised = self.judge.synced(self.known_node_of(id), &found);
         assert_eq!(found, promised, "node {id}: not on its disk, after a sync");
     }
 
