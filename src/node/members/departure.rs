@@ -16,7 +16,7 @@ use crate::raft::{Index, MembershipChange, NodeId, Raft, Term};
 
 #[derive(Debug, Default)]
 pub(super) struct Departure {
-    is_wanted: bool,
+    pub is_wanted: bool,
     asked: Option<RemovalRequest>,
     /// The last term in which this node led and tried to transfer leadership.
     transferred_in: Term,

@@ -54,6 +54,12 @@ impl Members {
         self.is_leaving
     }
 
+    /// A node that stops refuses connections and has had its handover, so the leader has to try another
+    /// successor. One that leaves for good may lead, because it transfers leadership again.
+    pub fn declines_lead(&self) -> bool {
+        self.is_leaving && !self.departure.is_wanted
+    }
+
     /// Returns whether the leader has answered this node's own request for removal.
     pub fn take_answer(&mut self, id: u64, answer: &Answer) -> bool {
         self.departure.take_answer(id, answer)

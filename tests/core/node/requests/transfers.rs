@@ -113,6 +113,19 @@ fn a_node_that_is_about_to_end_hands_over_and_still_forwards() {
 }
 
 #[test]
+fn a_node_that_is_about_to_end_does_not_take_over() {
+    for (is_stopping, role) in [(false, "candidate"), (true, "follower")] {
+        let mut node = follower();
+        if is_stopping {
+            node.leave();
+        }
+        let term = node.raft().term();
+        hear(&mut node, node_of(2), Message::TimeoutNow { term });
+        assert_eq!(node.raft().role().name(), role);
+    }
+}
+
+#[test]
 fn a_follower_asks_for_votes_soon_if_the_leaders_process_has_ended() {
     let mut node = follower();
     node.peer_unreachable(node_of(2));
