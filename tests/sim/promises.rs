@@ -70,7 +70,12 @@ impl Judge {
         if replica.storage().space == DiskSpace::Full {
             // Nothing of the turn is on disk. The node tries it again, and appends later messages after
             // it.
-            view.held.get_or_insert_with(|| Image::of_memory(replica, committed));
+            view.held.get_or_insert_with(|| {
+                // A postponed flush may propose further entries, which belong to the next turn.
+                let mut image = Image::of_memory(replica, committed);
+                image.terms.truncate(raft.log().last_written().index as usize);
+                image
+            });
         } else {
             if let Some(held) = view.held.take() {
                 view.durable = Image { snapshot: view.durable.snapshot, ..held };
