@@ -7,7 +7,7 @@
 //! - while the pending writes have too much work or too many bytes;
 //! - while the pending writes or evictions decide whether a request has space;
 //! - while scripts or lanes wait and committed entries take further turns. A turn proposes those for a
-//!   fixed time but applies a fixed work, so a fast processor would queue ever more before other clients;
+//!   fixed time but applies a fixed work, so on a fast processor the queue would only grow;
 //! - before and after a large *builder*, which is a command that makes a value out of whole keys.
 //!
 //! Nothing bounds the result of a builder, so the caller tries it on the state at the end of the log. A
