@@ -194,6 +194,7 @@ fn invalid_host_names_are_never_looked_up() {
     }
 }
 
+/// Promise: Lookups follow `ndots` and the search domains.
 #[test]
 fn fewer_dots_than_ndots_search_first() {
     assert_eq!(
@@ -216,6 +217,7 @@ fn enough_dots_or_a_search_domain_at_the_end_ask_for_the_full_name_first() {
     assert_eq!(names_tried("a.b", "search x\nnameserver 10.0.0.10"), ["a.b", "a.b.x"]);
 }
 
+/// Promise: Lookups follow `ndots` and the search domains.
 #[test]
 fn a_trailing_dot_means_only_that_name() {
     assert_eq!(names_tried("raft-0.raft-service.", KUBERNETES), ["raft-0.raft-service"]);
@@ -259,6 +261,7 @@ fn a_missing_second_answer_is_waited_for_only_shortly() {
     assert_eq!(bench.poll(), LookupStep::Done(ips(&["10.1.1.1"])));
 }
 
+/// Promise: Lookups follow `ndots` and the search domains.
 #[test]
 fn no_such_name_and_no_address_go_on_to_the_next_name() {
     let mut bench = Bench::new("raft-0", "search a.example b.example\nnameserver 10.0.0.10");
@@ -280,6 +283,7 @@ fn a_failure_names_what_was_tried_and_what_came_of_it() {
     assert_eq!(reason, "raft-0.a.example: no such name; raft-0: no address");
 }
 
+/// Promise: A failing name server blocks nothing, and is not flooded.
 #[test]
 fn a_server_that_fails_hands_over_to_the_next_one() {
     for code in [RCODE::ServerFailure, RCODE::Refused, RCODE::NotImplemented] {
@@ -378,6 +382,7 @@ fn a_late_answer_of_a_slow_server_still_counts() {
     assert_eq!(bench.poll(), LookupStep::Done(ips(&["10.1.1.1"])));
 }
 
+/// Promise: Unsolicited DNS answers are ignored.
 #[test]
 fn an_answer_counts_only_with_our_id_question_and_server() {
     let mut bench = Bench::new("db.example.", "nameserver 10.0.0.10");
@@ -455,6 +460,7 @@ fn an_alias_without_an_address_is_named() {
     assert_eq!(step, LookupStep::Failed(format!("db.example: {reason}")));
 }
 
+/// Promise: A failing name server blocks nothing, and is not flooded.
 #[test]
 fn a_truncated_answer_is_used_as_far_as_it_goes() {
     let mut bench = Bench::new("db.example.", "nameserver 10.0.0.10");
@@ -520,6 +526,7 @@ fn ask_in_vain(conf: &str, outage: Duration, pause: Duration) -> (usize, Duratio
     (sent, longest)
 }
 
+/// Promise: A failing name server blocks nothing, and is not flooded.
 #[test]
 fn a_resolver_that_is_down_for_a_minute_is_neither_flooded_nor_given_up() {
     let conf = "search a b c\nnameserver 10.0.0.10\nnameserver 10.0.0.11\n";
@@ -553,6 +560,7 @@ fn a_name_with_addresses_of_one_kind_only_is_as_good() {
 }
 
 /// A bad answer about one kind of address does not hide the other kind.
+/// Promise: IPv4 and IPv6 fail independently.
 #[test]
 fn trouble_with_one_kind_of_address_does_not_hide_the_other() {
     let troubles: [fn(&mut Packet); 3] = [
@@ -591,6 +599,7 @@ fn no_such_name_for_ipv6_does_not_hide_ipv4() {
 }
 
 /// The resolver asks for the full name of a pod once, before it tries the search domains.
+/// Promise: Lookups follow `ndots` and the search domains.
 #[test]
 fn a_full_name_in_kubernetes_takes_one_question_of_each_kind() {
     for full in [
@@ -614,6 +623,7 @@ fn damages() -> impl Strategy<Value = Vec<Damage>> {
 
 proptest! {
     /// Whatever arrives, the machine does not panic, and always waits for something.
+    /// Promise: Unsolicited DNS answers are ignored.
     #[test]
     fn garbage_never_panics(
         damages in damages(),

@@ -139,6 +139,8 @@ fn lead_alone(disk: &MemDisk) -> Replica<MemDisk> {
     replica
 }
 
+/// Promise: An operator who names the lost members can turn one directory into a cluster, atomically.
+/// Promise: A lost cluster's sessions and indexes are never valid in its successor.
 #[test]
 fn one_of_three_becomes_a_cluster_of_one_with_all_that_it_had() {
     let disk = folder(members(&[0, 1, 2], &[]));
@@ -161,6 +163,7 @@ fn one_of_three_becomes_a_cluster_of_one_with_all_that_it_had() {
 
 /// A node that joins gets a state that names only the new cluster. With a part of the old log, it would
 /// belong to the old cluster, and be refused after a lost connection.
+/// Promise: An operator who names the lost members can turn one directory into a cluster, atomically.
 #[test]
 fn nodes_that_join_never_hear_of_the_old_cluster() {
     let disk = folder(members(&[0, 1, 2], &[]));
@@ -207,6 +210,7 @@ fn refusal(disk: &MemDisk, accepted: &[&str]) -> String {
     error.to_string()
 }
 
+/// Promise: An operator who names the lost members can turn one directory into a cluster, atomically.
 #[test]
 fn recover_needs_the_name_of_every_lost_member() {
     let disk = folder(members(&[0, 1, 2], &[3]));
@@ -281,6 +285,7 @@ fn is_done(disk: &MemDisk) -> bool {
     true
 }
 
+/// Promise: An operator who names the lost members can turn one directory into a cluster, atomically.
 #[test]
 fn a_crash_at_any_operation_leaves_the_old_cluster_or_the_new_one() {
     let (undone, done) = crash_everywhere(7);
@@ -288,6 +293,7 @@ fn a_crash_at_any_operation_leaves_the_old_cluster_or_the_new_one() {
 }
 
 /// Earlier versions could adopt the last possible term from a message. No node can be elected after it.
+/// Promise: A cluster can be recovered even from the last possible term.
 #[test]
 fn a_folder_in_the_last_possible_term_leads_again_even_after_a_crash() {
     let disk = folder_in_term(TERM_MAX, members(&[0, 1, 2], &[]));

@@ -27,6 +27,7 @@ fn config(line: &str, env: &[(&str, &str)]) -> Config {
     }
 }
 
+/// Promise: Impossible cluster settings are refused at startup.
 #[test]
 fn errors_say_what_is_wrong_and_what_to_do() {
     for (line, hint) in [
@@ -100,6 +101,7 @@ fn flags_of_redis_mean_what_their_counterparts_mean() {
 }
 
 /// None of these can become a cluster whose log a restart can read.
+/// Promise: Impossible cluster settings are refused at startup.
 #[test]
 fn impossible_clusters_are_refused_at_the_start() {
     let peers = |count: usize| {

@@ -5,6 +5,5 @@ mod config;
 mod limits;
 mod manual;
 mod page_policy;
-mod promises;
 mod public_paths;
 mod tidy;

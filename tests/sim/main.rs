@@ -139,6 +139,12 @@ impl Sum {
     }
 }
 
+/// Promise: Operations are linearizable under every fault.
+/// Promise: A connection's requests execute in order across leader changes, and block no other
+/// connection.
+/// Promise: Collections are linearizable in every database, and a retry in a session never executes
+/// twice.
+/// Promise: All promises hold beside a member that sends garbage.
 #[test]
 fn clusters_keep_every_promise_under_every_fault() {
     let mut sum = Sum::default();

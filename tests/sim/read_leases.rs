@@ -178,6 +178,7 @@ fn leader_whose_clock_runs_at(rate: f64, seed: u64) -> (World, Number) {
 
 const SEEDS: std::ops::Range<u64> = 1..5;
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn no_lease_outlasts_its_leader_at_the_greatest_drift_that_is_allowed() {
     for (seed, how) in SEEDS.flat_map(|seed| Deposal::ALL.map(|how| (seed, how))) {

@@ -5,6 +5,7 @@ use raftkv::kv::ITEM_BYTES;
 use raftkv::protocol::redis::store_request;
 
 proptest! {
+    /// Promise: A full store refuses growth, accepts deletes, and recovers.
     #[test]
     fn no_command_grows_the_store_beyond_its_estimate(ops in prop::collection::vec(op(), 1..40)) {
         let mut store = Store::default();

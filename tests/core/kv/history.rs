@@ -50,6 +50,7 @@ fn all(machine: &Machine) -> Vec<String> {
         .collect()
 }
 
+/// Promise: A stream has every effect once, in log order.
 #[test]
 fn only_effects_are_kept_and_all_those_of_an_entry_together() {
     let mut machine = Machine::default();
@@ -166,6 +167,7 @@ fn lengths(machine: &Machine, from: Index) -> Vec<usize> {
 
 const MIB: usize = 1024 * 1024;
 
+/// Promise: A command pays nothing for data that it leaves alone.
 #[test]
 fn appends_to_a_long_value_are_remembered_without_a_copy_of_it_each() {
     let mut machine = Machine::default();
@@ -179,6 +181,7 @@ fn appends_to_a_long_value_are_remembered_without_a_copy_of_it_each() {
     assert!(lengths.into_iter().eq((1..=10_000).map(|appended| MIB + appended)));
 }
 
+/// Promise: An append to a value changes no earlier reply, snapshot or event.
 #[test]
 fn a_change_keeps_its_value_after_a_replacement_delete_or_flush() {
     let replace: [fn(&mut Machine) -> usize; 3] = [
@@ -212,6 +215,7 @@ fn a_change_keeps_its_value_after_a_replacement_delete_or_flush() {
     }
 }
 
+/// Promise: An append to a value changes no earlier reply, snapshot or event.
 #[test]
 fn buffers_that_only_the_history_holds_count_and_are_forgotten_with_their_changes() {
     let mut machine = limited();
@@ -228,6 +232,7 @@ fn buffers_that_only_the_history_holds_count_and_are_forgotten_with_their_change
 }
 
 /// The appended values would need 2 GB of memory.
+/// Promise: An append to a value changes no earlier reply, snapshot or event.
 #[test]
 fn a_flush_of_more_buffers_than_the_history_may_hold_leaves_none() {
     let mut machine = limited();
@@ -250,6 +255,7 @@ fn a_flush_of_more_buffers_than_the_history_may_hold_leaves_none() {
 }
 
 /// A subscriber must not take a part of an entry's changes for all of them.
+/// Promise: Gaps are reported, with the index to resume from.
 #[test]
 fn an_entry_with_more_changes_than_are_kept_leaves_none() {
     let mut machine = limited();
@@ -289,6 +295,7 @@ fn an_undone_transaction_leaves_no_changes_in_the_history() {
     }
 }
 
+/// Promise: Gaps are reported, with the index to resume from.
 #[test]
 fn after_a_snapshot_it_begins_anew() {
     let mut machine = Machine::default();
@@ -313,6 +320,7 @@ fn after_a_snapshot_it_begins_anew() {
 proptest! {
     /// A client that replays all changes has the store, even if it begins in the middle. Each index
     /// comes once, and only if its entry changed something.
+    /// Promise: A stream has every effect once, in log order.
     #[test]
     fn a_replay_from_any_index_leads_to_the_store(
         steps in prop::collection::vec(step(), 0..80),

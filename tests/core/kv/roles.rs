@@ -87,6 +87,7 @@ fn ranges_of_all_roles_count_together() {
 }
 
 /// Otherwise a user that may write one key, and read all, could write all.
+/// Promise: Rules or roles allow a request, never a mixture.
 #[test]
 fn a_request_is_allowed_by_rules_or_by_roles_and_not_by_a_mixture() {
     let mut machine = Machine::default();
@@ -101,6 +102,7 @@ fn a_request_is_allowed_by_rules_or_by_roles_and_not_by_a_mixture() {
     assert!(sets(b"a") && !sets(b"b"));
 }
 
+/// Promise: A change of roles holds everywhere once it is acknowledged.
 #[test]
 fn a_changed_role_changes_its_users_and_a_deleted_one_leaves_them() {
     let mut machine = Machine::default();
@@ -145,6 +147,7 @@ fn each_change_fails_as_in_etcd() {
     }
 }
 
+/// Promise: etcd clients cannot remove `root` while authentication is on.
 #[test]
 fn authentication_needs_root_and_turns_default_off() {
     use AuthAction as Act;

@@ -14,6 +14,7 @@ fn a_session_is_named_by_the_index_that_opened_it() {
 
 /// Thesis 6.3: a retry gets the outcome and index of the first execution, however often it is in the
 /// log.
+/// Promise: A session's retry never executes twice.
 #[test]
 fn a_retry_returns_the_first_outcome_and_index() {
     let mut machine = Machine::default();
@@ -42,6 +43,7 @@ fn a_retry_is_not_affected_by_later_writes() {
 }
 
 /// If a key has changed, the script runs again. Then it may write something else.
+/// Promise: A session's script executes once; retries get its first reply.
 #[test]
 fn a_script_whose_keys_have_changed_keeps_its_number_until_it_is_done() {
     let mut machine = Machine::default();

@@ -37,6 +37,7 @@ fn machine_of(entries: &[Entry]) -> Machine {
 proptest! {
     /// Changes between the pieces do not reach the snapshot. A machine that loads it continues exactly
     /// as the original, with its sessions.
+    /// Promise: A snapshot is the state at its start.
     #[test]
     fn a_snapshot_is_the_state_at_its_beginning(
         steps in prop::collection::vec(step(), 0..120),
@@ -76,6 +77,7 @@ proptest! {
     }
 
     /// A piece may exceed the size by one pair. The first piece also has the sessions.
+    /// Promise: Snapshots proceed in bounded pieces, keep pace with writes, and count only once synced.
     #[test]
     fn pieces_are_bounded(keys in 1usize..200, piece_bytes in 64usize..1000) {
         let mut machine = Machine::default();
@@ -120,6 +122,7 @@ proptest! {
 }
 
 /// Keys that were added after the freeze are not in any piece, but it takes time to skip them.
+/// Promise: Snapshots proceed in bounded pieces, keep pace with writes, and count only once synced.
 #[test]
 fn a_snapshot_skips_newer_keys_a_bounded_number_at_a_time() {
     const NEW_KEYS: usize = 10_000;
@@ -173,6 +176,7 @@ fn a_snapshot_that_is_abandoned_leaves_nothing_behind() {
     assert_eq!(get(restored.store(), "a").as_deref(), Some("2"));
 }
 
+/// Promise: A session's retry never executes twice.
 #[test]
 fn a_session_in_a_snapshot_still_knows_what_it_executed() {
     let mut machine = Machine::default();

@@ -24,6 +24,7 @@ fn expires_at(machine: &Machine, key: &str) -> Option<u64> {
 const DONE: Outcome = Outcome::Changed { done: true, old: None };
 
 /// Whatever time the log has reached, a key stays until an entry removes it.
+/// Promise: Only a log entry expires a key, so all nodes agree.
 #[test]
 fn a_key_is_there_until_an_entry_removes_it() {
     let mut machine = Machine::default();
@@ -38,6 +39,7 @@ fn a_key_is_there_until_an_entry_removes_it() {
 }
 
 /// The new leader's clock is behind that of the old one.
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn time_never_goes_back_when_a_leader_s_clock_is_behind() {
     let mut machine = Machine::default();
@@ -51,6 +53,7 @@ fn time_never_goes_back_when_a_leader_s_clock_is_behind() {
     assert_eq!(remove_expired(&mut machine, 1010), Outcome::Counter(2));
 }
 
+/// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn keys_expire_in_order_and_not_too_many_at_once() {
     let mut machine = Machine::default();
@@ -110,6 +113,7 @@ fn times_beyond_all_limits_are_the_latest_there_is() {
 }
 
 /// A first execution would do something else by now.
+/// Promise: No request meets a key after its expiry time, and an expired key never returns.
 #[test]
 fn a_retry_with_another_stamp_changes_nothing() {
     let mut machine = Machine::default();
@@ -128,6 +132,7 @@ fn a_retry_with_another_stamp_changes_nothing() {
 
 /// A machine that loads the snapshot continues as the original. So the snapshot needs the time of the
 /// log.
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn the_times_and_the_time_of_the_log_are_part_of_a_snapshot() {
     let mut machine = Machine::default();

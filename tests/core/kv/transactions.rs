@@ -51,6 +51,7 @@ fn steps_see_what_earlier_ones_did_and_a_refused_one_stops_none() {
 }
 
 /// This also holds if the value is the same as before: it was written again, at another index.
+/// Promise: Transactions are atomic.
 #[test]
 fn nothing_is_done_if_a_watched_key_has_changed() {
     let mut machine = Machine::default();
@@ -96,6 +97,7 @@ fn a_watched_key_counts_as_changed_after_a_new_expiry_or_an_expiry() {
 }
 
 /// With and without a snapshot under way, and with flushes between the steps.
+/// Promise: Transactions are atomic.
 #[test]
 fn a_transaction_whose_answers_are_too_long_leaves_everything_as_it_was() {
     for (is_frozen, was_flushed) in [(false, false), (true, false), (false, true), (true, true)] {
@@ -137,6 +139,7 @@ fn a_transaction_whose_answers_are_too_long_leaves_everything_as_it_was() {
 }
 
 /// Thesis 6.3 holds for a transaction, too.
+/// Promise: A session's transaction executes once.
 #[test]
 fn a_retried_transaction_is_answered_with_its_first_outcome() {
     let mut machine = Machine::default();
@@ -156,6 +159,7 @@ fn a_retried_transaction_is_answered_with_its_first_outcome() {
     assert_eq!(get(machine.store(), "n").as_deref(), Some("1"));
 }
 
+/// Promise: A flush blocks nobody, and leaves a running snapshot intact.
 #[test]
 fn a_flush_takes_effect_at_once_and_frees_its_memory_in_parts() {
     let mut machine = Machine::default();
@@ -204,6 +208,7 @@ fn a_replaced_state_is_freed_in_parts() {
 }
 
 /// The snapshot is the state at its beginning, and keeps it.
+/// Promise: A flush blocks nobody, and leaves a running snapshot intact.
 #[test]
 fn a_flush_does_not_reach_a_snapshot_that_is_being_taken() {
     let mut machine = Machine::default();

@@ -93,6 +93,7 @@ fn a_range_is_readable_if_one_prefix_has_all_its_keys() {
     assert!(user.may_read_prefix(b"app:x") && !user.may_read_prefix(b"app"));
 }
 
+/// Promise: A change of users is atomic.
 #[test]
 fn a_change_is_made_as_a_whole_or_not_at_all() {
     let mut machine = Machine::default();

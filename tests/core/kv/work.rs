@@ -29,6 +29,7 @@ fn expire(key: &str, expiry: Expiry) -> WriteOp<'_> {
     WriteOp::Timed { stamp: 1, op: TimedOp::Expire { key, expiry, condition, get: true } }
 }
 
+/// Promise: A command pays nothing for data that it leaves alone.
 #[test]
 fn a_command_costs_nothing_for_the_length_of_a_value_that_it_does_not_change() {
     let mut machine = with_long_value("k");
@@ -49,6 +50,7 @@ fn a_command_costs_nothing_for_the_length_of_a_value_that_it_does_not_change() {
     assert!(work_of(&mut machine, delete("k")) <= 2 * short);
 }
 
+/// Promise: A command pays nothing for data that it leaves alone.
 #[test]
 fn an_append_to_a_long_value_costs_what_it_adds() {
     let mut machine = with_long_value("k");
@@ -57,6 +59,7 @@ fn an_append_to_a_long_value_costs_what_it_adds() {
     assert!(first > 100 * next, "{first}, then {next}");
 }
 
+/// Promise: A turn does bounded work.
 #[test]
 fn old_values_are_freed_in_parts() {
     let mut machine = Machine::default();
@@ -83,6 +86,7 @@ fn old_values_are_freed_in_parts() {
     assert_eq!(machine.store().garbage_items(), 1);
 }
 
+/// Promise: A command too expensive to apply is refused before it is proposed.
 #[test]
 fn a_transaction_keeps_each_value_once_however_often_it_changes_it() {
     let mut machine = with_long_value("k");
@@ -96,6 +100,7 @@ fn a_transaction_keeps_each_value_once_however_often_it_changes_it() {
     assert_eq!(machine.store().digest(), before, "it was taken back");
 }
 
+/// Promise: A command too expensive to apply is refused before it is proposed.
 #[test]
 fn a_transaction_is_charged_for_every_long_value_that_it_appends_to() {
     let mut machine = Machine::default();
@@ -110,6 +115,7 @@ fn a_transaction_is_charged_for_every_long_value_that_it_appends_to() {
     assert_eq!((needs.work - without_values.work, needs.copies), (10 * MIB as u64 / 4, 0));
 }
 
+/// Promise: Searches inside transactions are metered too.
 #[test]
 fn the_cost_of_searches_in_a_transaction_is_known_before() {
     let mut machine = Machine::default();
@@ -189,6 +195,7 @@ fn command(op: &Op) -> Command<'_> {
 
 proptest! {
     /// Whatever happened before, and even if a snapshot or an answer shares the values.
+    /// Promise: A command too expensive to apply is refused before it is proposed.
     #[test]
     fn no_entry_costs_more_than_its_estimate(
         ops in prop::collection::vec((op(), any::<bool>()), 1..60),
@@ -209,6 +216,7 @@ proptest! {
     }
 }
 
+/// Promise: An append to a value changes no earlier reply, snapshot or event.
 #[test]
 fn a_read_of_a_value_that_grows_is_not_touched_by_the_next_append() {
     let mut machine = with_long_value("k");

@@ -374,6 +374,7 @@ fn history_of(sketches: &[Sketch]) -> Vec<Op> {
     ops
 }
 
+/// Promise: Operations are linearizable under every fault.
 #[test]
 fn small_histories_are_judged_as_by_trying_all_orders() {
     let (possible, impossible) = (Cell::new(0), Cell::new(0));

@@ -143,6 +143,7 @@ fn pipelined_requests_are_read_one_after_the_other() {
     assert_eq!(asked(stream), [get("/a"), request(Some("n"), "/b", true, AfterAnswer::Keep)]);
 }
 
+/// Promise: Ambiguous or oversized HTTP is refused.
 #[test]
 fn ambiguous_or_unsupported_requests_are_refused() {
     let (bad, method) = (Status::BadRequest, Status::MethodNotAllowed);
@@ -178,6 +179,7 @@ fn ambiguous_or_unsupported_requests_are_refused() {
     }
 }
 
+/// Promise: Ambiguous or oversized HTTP is refused.
 #[test]
 fn a_head_may_be_as_long_as_the_limit_and_no_longer() {
     let head = |fill: usize| {
@@ -297,6 +299,7 @@ fn a_decimal_has_the_digits_that_it_needs() {
     assert_eq!(sum.to_string(), "18446744073709551617.001");
 }
 
+/// Promise: Metrics count every operation, in valid format.
 #[test]
 fn metrics_are_written_as_prometheus_reads_them() {
     let ms = |ms| Decimal::seconds(Duration::from_millis(ms));

@@ -779,6 +779,7 @@ fn every_example_is_encoded_and_decoded_as_the_document_says() {
     assert!(by_name.is_empty(), "examples that nothing checks: {:?}", by_name.keys());
 }
 
+/// Promise: The members' smallest key and value limits apply; larger, earlier values still replicate.
 #[test]
 fn every_message_type_has_an_example_and_a_row() {
     let examples = documented();

@@ -22,6 +22,7 @@ fn log(upto: Index) -> Vec<Entry> {
     log
 }
 
+/// Promise: A diverged replica says so, stops serving, and fetches the state again.
 #[test]
 fn a_follower_that_differs_drops_its_state_and_is_whole_once_it_has_it_again() {
     let disk = MemDisk::default();
@@ -72,6 +73,7 @@ fn a_follower_that_differs_drops_its_state_and_is_whole_once_it_has_it_again() {
     assert_eq!(replica.wal().damaged(), None);
 }
 
+/// Promise: A diverged replica says so, stops serving, and fetches the state again.
 #[test]
 fn a_leader_that_differs_from_its_followers_steps_down_and_drops_its_state() {
     let mut replica = leader(&MemDisk::default(), 32 << 10);
@@ -164,6 +166,7 @@ fn reports_about_later_points_do_not_make_a_leader_forget_the_present_one() {
 
 /// Somebody has replaced a follower's folder by an older copy. So the last entries that it acknowledged
 /// are gone.
+/// Promise: A follower restored from an old copy is detected and reloaded.
 #[test]
 fn a_follower_whose_folder_is_an_older_copy_drops_its_vote_and_its_state() {
     let disk = MemDisk::default();
@@ -202,6 +205,7 @@ fn turn_of(replica: &mut Replica<MemDisk>, message: Message) -> AppendOutcome {
     outcome.expect("every append is answered")
 }
 
+/// Promise: A follower restored from an old copy is detected and reloaded.
 #[test]
 fn a_leader_tells_a_follower_what_it_has_forgotten_and_sends_it_again() {
     let mut replica = leader(&MemDisk::default(), 32 << 10);

@@ -115,6 +115,7 @@ fn a_leader_that_cannot_read_its_log_takes_a_snapshot_for_its_followers() {
 
 /// The log between two snapshots may have a quarter of the state's size, which is far more than memory
 /// may hold.
+/// Promise: Log, snapshots and memory stay bounded under endless writes.
 #[test]
 fn a_start_leaves_the_older_part_of_a_long_log_on_disk_and_applies_it_from_there() {
     let disk = MemDisk::default();
@@ -150,6 +151,7 @@ fn a_start_leaves_the_older_part_of_a_long_log_on_disk_and_applies_it_from_there
 
 /// After a start, a node does not know what is committed. Another leader may replace its entries, even
 /// those that it has only on disk.
+/// Promise: Log, snapshots and memory stay bounded under endless writes.
 #[test]
 fn another_leader_can_replace_entries_that_a_start_left_on_disk() {
     let value = |term: u8| vec![term; VALUE_BYTES];

@@ -25,6 +25,7 @@ fn value_of<D: Disk>(replica: &mut Replica<D>, key: &str) -> Option<Vec<u8>> {
     }
 }
 
+/// Promise: A full leader refuses growth, but serves reads and deletes.
 #[test]
 fn a_full_leader_refuses_growth_and_deletes_make_room() {
     let disk = SmallDisk::of(600 << 10);
@@ -74,6 +75,7 @@ fn a_full_leader_refuses_growth_and_deletes_make_room() {
 }
 
 /// A snapshot lets the node remove old log, and so makes room.
+/// Promise: A full leader refuses growth, but serves reads and deletes.
 #[test]
 fn a_snapshot_is_taken_as_soon_as_it_fits() {
     const KEYS: usize = 100;
@@ -102,6 +104,7 @@ fn a_snapshot_is_taken_as_soon_as_it_fits() {
     assert!(replica.wal().segments() <= 2, "{} segments", replica.wal().segments());
 }
 
+/// Promise: A node resumes when disk space returns.
 #[test]
 fn a_full_leader_continues_by_itself_when_it_has_room_again() {
     let disk = SmallDisk::of(400 << 10);
@@ -121,6 +124,7 @@ fn a_full_leader_continues_by_itself_when_it_has_room_again() {
 }
 
 /// On btrfs, overwriting needs room, too. So there may be none for a write into reserved space.
+/// Promise: A node resumes when disk space returns.
 #[test]
 fn a_leader_whose_writes_find_no_room_acknowledges_nothing_until_there_is_room() {
     let disk = MemDisk::default();
@@ -161,6 +165,8 @@ fn accepted_upto(messages: &[(NodeId, PeerMessage)]) -> bool {
 }
 
 /// It acknowledges nothing, but its clients' requests go to the leader.
+/// Promise: A node without space for its log acknowledges nothing, and closes its clients after
+/// `--request-timeout`.
 #[test]
 fn a_full_follower_acknowledges_nothing_and_passes_requests_on() {
     let disk = MemDisk::default();
@@ -212,6 +218,8 @@ fn writes_that_wait_for_room_do_not_count_as_written() {
 }
 
 /// A follower does not refuse what its leader can do.
+/// Promise: A node without space for its log acknowledges nothing, and closes its clients after
+/// `--request-timeout`.
 #[test]
 fn a_follower_with_little_room_refuses_nothing() {
     let disk = MemDisk::default();

@@ -23,6 +23,7 @@ fn all_accept(replica: &mut Replica<MemDisk>) {
 
 /// After such a snapshot, a restart would begin an empty log. If the snapshot is then damaged, the older
 /// one and the log do not replace it.
+/// Promise: A damaged snapshot is detected, and loses nothing.
 #[test]
 fn no_snapshot_is_ahead_of_a_log_that_is_late() {
     let disk = MemDisk::default();

@@ -27,6 +27,7 @@ impl Seen {
     }
 }
 
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn messages_of_any_content_and_order_end_no_node() {
     let first = number_of("LIARS_SEED").unwrap_or(1);
@@ -64,6 +65,7 @@ fn a_node_joins_no_cluster_without_an_id() {
     }
 }
 
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn a_snapshot_that_no_log_can_have_is_refused() {
     let mut replica = follower(&MemDisk::default());
@@ -105,6 +107,7 @@ fn members(cluster_id: u64, is_voter: bool) -> Membership {
     Membership { cluster_id, members: [(2, member)].into(), ..Membership::default() }
 }
 
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn an_entry_that_cannot_be_applied_gets_into_no_log() {
     let mut replica = follower(&MemDisk::default());
@@ -122,6 +125,7 @@ fn an_entry_that_cannot_be_applied_gets_into_no_log() {
     assert!(accepts(&mut replica, append(1, (0, 0), 1, entry(Payload::Noop))));
 }
 
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn who_contradicts_what_is_committed_is_not_believed() {
     let mut replica = follower(&MemDisk::default());
@@ -138,6 +142,7 @@ fn who_contradicts_what_is_committed_is_not_believed() {
     }
 }
 
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn a_snapshot_of_no_voter_or_of_another_cluster_changes_nothing() {
     let mut replica = follower(&MemDisk::default());

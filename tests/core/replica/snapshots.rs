@@ -82,6 +82,7 @@ fn is_at(replica: &Replica<MemDisk>, snapshot: &(SnapshotFile, Vec<u8>)) -> bool
     machine.applied() == snapshot.0.position.index
 }
 
+/// Promise: Stale and repeated snapshots do no harm.
 #[test]
 fn pieces_that_arrive_twice_or_too_early_are_written_once() {
     let source = Source::new();
@@ -104,6 +105,7 @@ fn pieces_that_arrive_twice_or_too_early_are_written_once() {
     assert_eq!(replica.wal().snapshots().len(), 1);
 }
 
+/// Promise: Stale and repeated snapshots do no harm.
 #[test]
 fn an_older_snapshot_that_arrives_late_or_in_the_middle_of_a_newer_one_changes_nothing() {
     let source = Source::new();
@@ -124,6 +126,7 @@ fn an_older_snapshot_that_arrives_late_or_in_the_middle_of_a_newer_one_changes_n
     assert_eq!(replica.wal().snapshots(), [newer.0], "installed once, and nothing else");
 }
 
+/// Promise: A new leader restarts a transfer.
 #[test]
 fn a_newer_snapshot_replaces_one_that_is_being_received() {
     let source = Source::new();
@@ -137,6 +140,7 @@ fn a_newer_snapshot_replaces_one_that_is_being_received() {
 }
 
 /// Two leaders' snapshots of one state may differ in their bytes.
+/// Promise: A new leader restarts a transfer.
 #[test]
 fn a_new_leader_begins_the_transfer_anew() {
     let source = Source::new();
@@ -156,6 +160,7 @@ fn a_new_leader_begins_the_transfer_anew() {
 }
 
 /// An immediate attempt might fail again.
+/// Promise: A follower behind the log gets a snapshot.
 #[test]
 fn a_damaged_snapshot_transfer_begins_again_after_a_pause() {
     let source = Source::new();
@@ -204,6 +209,7 @@ fn a_leaders_snapshot_that_finds_no_room_is_taken_when_there_is_some() {
 /// Entries must not wait for a snapshot. While entries arrive, the node writes two pieces in each tick,
 /// and between ticks twice as many bytes as it logs. After a while without entries, it writes a piece in
 /// every turn.
+/// Promise: Snapshots proceed in bounded pieces, keep pace with writes, and count only once synced.
 #[test]
 fn a_snapshot_keeps_a_pace_while_entries_arrive() {
     const PER_TICK: u64 = 8 << 10;

@@ -22,6 +22,7 @@ fn leader_at(unix_ms: u64) -> Replica<MemDisk> {
     replica
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn the_time_is_that_of_the_leader_and_not_of_a_client() {
     let mut replica = leader_at(10_000);
@@ -49,6 +50,7 @@ fn the_time_is_that_of_the_leader_and_not_of_a_client() {
     assert_eq!(expires_at(&replica, b"a"), Some(10_017));
 }
 
+/// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn one_entry_removes_the_expired_keys_and_no_other_follows() {
     let mut replica = leader_at(10_000);
@@ -66,6 +68,7 @@ fn one_entry_removes_the_expired_keys_and_no_other_follows() {
     assert_eq!(replica.node().tally().expired, 2);
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn a_leader_whose_clock_was_set_back_continues_from_the_time_of_the_log() {
     let mut replica = leader_at(10_000);
@@ -89,6 +92,7 @@ fn a_leader_whose_clock_was_set_back_continues_from_the_time_of_the_log() {
 }
 
 /// A follower's clock may be years ahead.
+/// Promise: Only a log entry expires a key, so all nodes agree.
 #[test]
 fn a_follower_uses_the_times_in_the_log_and_not_its_own_clock() {
     let mut replica = follower(&MemDisk::default());
@@ -106,6 +110,7 @@ fn a_follower_uses_the_times_in_the_log_and_not_its_own_clock() {
 }
 
 /// Only an entry removes a key. So the server does not answer a read of a due key in this way.
+/// Promise: Only a log entry expires a key, so all nodes agree.
 #[test]
 fn the_local_state_has_every_key_whatever_the_clock_says() {
     let mut replica = leader_at(10_000);

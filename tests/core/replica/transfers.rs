@@ -116,6 +116,7 @@ fn leader_with_snapshot<D: Disk + Clone>(disk: &D) -> Replica<D> {
 
 /// The follower accepts some pieces, drops them, and repeats that for ever. It answers each time, but
 /// makes no progress.
+/// Promise: Log, snapshots and memory stay bounded under endless writes.
 #[test]
 fn a_follower_without_room_for_a_snapshot_does_not_fill_its_leaders_disk() {
     let mut replica = leader_with_snapshot(&MemDisk::default());
@@ -167,6 +168,7 @@ fn a_follower_that_claims_more_of_a_snapshot_than_there_is_gets_all_of_it_again(
 }
 
 /// Each backup wants a new snapshot. The second one would replace the file that is being sent.
+/// Promise: A follower behind the log gets a snapshot.
 #[test]
 fn a_follower_finishes_its_snapshot_however_often_backups_begin() {
     let mut replica = leader_with_snapshot(&MemDisk::default());

@@ -119,6 +119,7 @@ fn segments_of_another_size_than_now_configured_are_read_and_filled() {
     assert_eq!(wal.bytes_on_disk(), sizes.iter().sum::<usize>() as u64);
 }
 
+/// Promise: A failed write or sync is never retried.
 #[test]
 fn a_failed_write_or_sync_is_final() {
     // A small batch is a write and a sync. If it needs a new segment, five more operations come first.
@@ -157,6 +158,7 @@ fn a_failed_write_or_sync_is_final() {
 
 /// The kernel may have marked data as written that it could not write. Then a second sync would succeed,
 /// and lie.
+/// Promise: A failed write or sync is never retried.
 #[test]
 fn a_sync_that_fails_is_not_tried_again() {
     let disk = MemDisk::default();

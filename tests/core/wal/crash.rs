@@ -56,6 +56,7 @@ fn run(disk: &MemDisk, promise: &mut Promise, most: usize, rng: &mut fastrand::R
 
 /// Random histories. Each run ends at a random operation: the process dies, a sync fails and the kernel
 /// forgets the data, or a power cut keeps any part of the unsynced data.
+/// Promise: Recovery drops torn writes, and nothing acknowledged.
 #[test]
 fn no_crash_loses_what_was_acknowledged_or_finds_what_was_not_written() {
     for seed in 0..3000 {
@@ -80,6 +81,7 @@ fn no_crash_loses_what_was_acknowledged_or_finds_what_was_not_written() {
 }
 
 /// Recovery cuts off a torn batch. The power fails at every operation of the recovery itself.
+/// Promise: Recovery may be interrupted and repeated.
 #[test]
 fn recovery_may_be_cut_short_at_every_operation_and_repeated() {
     for seed in 0..200 {

@@ -182,6 +182,7 @@ fn an_older_segment_cut_at_any_byte_is_damage_unless_nothing_was_there() {
 }
 
 /// A crash can lose whole sectors. So the log looks as if they were never written.
+/// Promise: Recovery drops torn writes, and nothing acknowledged.
 #[test]
 fn a_last_segment_that_is_zero_from_a_sector_on_is_torn_there() {
     let batches: Vec<Batch> = (1..=8)
@@ -205,6 +206,7 @@ fn a_last_segment_that_is_zero_from_a_sector_on_is_torn_there() {
 
 /// The rule on which everything rests. After any flipped bit, even in the last batch, recovery returns
 /// all that was acknowledged, or reports that data is missing. It never returns an older hard state.
+/// Promise: Any flipped bit is detected, and never mistaken for a crash.
 #[test]
 fn any_flipped_bit_is_harmless_or_reported_as_damage() {
     let written = Written::small();
@@ -263,6 +265,7 @@ fn any_flipped_bit_of_a_torn_log_is_harmless_or_reported_as_damage() {
 
 /// If the batch with the hard state is lost, its copy still has it. Without both, nobody knows how the
 /// node voted.
+/// Promise: A node that may have lost its vote does not start.
 #[test]
 fn a_node_that_may_have_lost_a_vote_does_not_start() {
     let batches = [
@@ -291,6 +294,7 @@ fn a_node_that_may_have_lost_a_vote_does_not_start() {
 }
 
 /// The sectors of the last batch reach the disk in any order, so any of them may be missing.
+/// Promise: The sectors of a sync may land in any order.
 #[test]
 fn a_last_batch_with_any_sectors_missing_is_cut() {
     let mut rng = fastrand::Rng::with_seed(11);
@@ -325,6 +329,7 @@ fn a_last_batch_with_any_sectors_missing_is_cut() {
 }
 
 /// The header of a batch lies in two sectors, and a crash kept only the first.
+/// Promise: The sectors of a sync may land in any order.
 #[test]
 fn a_header_of_which_one_half_is_missing_is_cut() {
     for reach in 1..BATCH_HEADER_BYTES {
@@ -343,6 +348,7 @@ fn a_header_of_which_one_half_is_missing_is_cut() {
     }
 }
 
+/// Promise: Any flipped bit is detected, and never mistaken for a crash.
 #[test]
 fn a_missing_sector_in_the_middle_is_damage() {
     let batches: Vec<Batch> = (1..=8)

@@ -127,6 +127,7 @@ fn snapshots_on_a_real_disk_replace_the_log_before_them() {
 }
 
 /// To free all pages of a large file at once would take as long as an election.
+/// Promise: Snapshots proceed in bounded pieces, keep pace with writes, and count only once synced.
 #[test]
 fn the_room_of_a_large_snapshot_is_freed_in_parts() {
     const PIECE_BYTES: usize = 1 << 20;
@@ -174,6 +175,7 @@ fn room_for_a_segment_is_set_aside_before_it_is_used() {
     assert!(metadata.blocks() * 512 >= 1 << 20, "{} blocks", metadata.blocks());
 }
 
+/// Promise: One process at a time uses a data directory.
 #[test]
 fn a_folder_in_use_is_refused_until_it_is_free() {
     let folder = folder("lock");
@@ -212,6 +214,7 @@ fn an_identity_stays_as_it_was_first_given() {
     assert!(!folder.join("identity.tmp").exists());
 }
 
+/// Promise: Another node's or cluster's directory is refused.
 #[test]
 fn the_folder_of_another_node_or_cluster_is_refused_and_says_whose_it_is() {
     let disk = MemDisk::default();
@@ -313,6 +316,7 @@ fn an_identity_is_there_as_a_whole_or_not_at_all() {
 
 /// The node was removed, and leaves. Wherever it ends, the folder is that of the whole member or of a
 /// new node. The next start may end early, too.
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn a_folder_is_given_up_as_a_whole_or_not_at_all() {
     let start = |disk: &MemDisk, drawn| {

@@ -189,6 +189,7 @@ fn a_new_segment_begins_as_documented() {
     assert_eq!(files, segment(sealed_sector(expected), copy((0, None)), &[]));
 }
 
+/// Promise: Unknown formats are refused.
 #[test]
 fn a_newer_format_version_is_refused_as_such() {
     for batches in [vec![], vec![vec![1; 100]]] {
@@ -197,6 +198,7 @@ fn a_newer_format_version_is_refused_as_such() {
 }
 
 /// This version would misread its contents.
+/// Promise: Unknown formats are refused.
 #[test]
 fn an_older_format_version_is_refused_as_such() {
     assert_refused(VERSION - 1, &[batch(1, 0, (1, None), &[entry(1, 1, None)]).0]);

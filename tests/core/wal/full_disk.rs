@@ -23,6 +23,7 @@ fn reserves(disk: &MemDisk) -> usize {
     disk.files().keys().filter(|name| name.starts_with("reserve")).count()
 }
 
+/// Promise: A node resumes when disk space returns.
 #[test]
 fn the_reserve_becomes_the_next_segment_and_is_made_again() {
     let disk = MemDisk::default();
@@ -160,6 +161,7 @@ fn is_one_of(recovered: &Recovered, attempts: &[Model]) -> bool {
 }
 
 /// The disk is full from any operation on. Nothing is acknowledged, and the same call works later.
+/// Promise: A full leader refuses growth, but serves reads and deletes.
 #[test]
 fn a_disk_that_fills_up_at_any_operation_costs_nothing_acknowledged() {
     let mut retried = 0;
@@ -197,6 +199,7 @@ fn a_disk_that_fills_up_at_any_operation_costs_nothing_acknowledged() {
 }
 
 /// On btrfs, reserved room is used up by the first write to it.
+/// Promise: A node resumes when disk space returns.
 #[test]
 fn a_write_into_reserved_room_may_fail_and_succeeds_once_there_is_room() {
     let disk = MemDisk::default();
@@ -225,6 +228,7 @@ fn a_write_into_reserved_room_may_fail_and_succeeds_once_there_is_room() {
 
 /// A batch grows while it waits, so the next attempt may go into another segment. A crash may follow any
 /// attempt, and keep any of its sectors.
+/// Promise: A full leader refuses growth, but serves reads and deletes.
 #[test]
 fn the_remains_of_writes_without_room_never_count_as_damage() {
     let (mut rng, mut crashes) = (fastrand::Rng::with_seed(1), 0);

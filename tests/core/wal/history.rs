@@ -279,6 +279,7 @@ fn damage_newest_snapshot(disk: &MemDisk, promise: &mut Promise, rng: &mut fastr
     true
 }
 
+/// Promise: A log that contradicts an installed snapshot is discarded.
 #[test]
 fn no_crash_loses_a_snapshot_or_what_follows_it() {
     let mut damaged = 0;
@@ -312,6 +313,7 @@ fn no_crash_loses_a_snapshot_or_what_follows_it() {
 }
 
 /// One history with everything in it. The power fails at every single operation.
+/// Promise: Recovery may be interrupted and repeated.
 #[test]
 fn a_history_may_be_cut_short_at_every_operation() {
     for passing in 0.. {

@@ -126,6 +126,7 @@ proptest! {
 
 /// No sync is large, and not every piece needs one. The kernel has already written most of what a sync
 /// waits for. The snapshot gets its name after everything is synced.
+/// Promise: Snapshots proceed in bounded pieces, keep pace with writes, and count only once synced.
 #[test]
 fn the_unsynced_part_of_a_snapshot_is_bounded() {
     let disk = MemDisk::default();
@@ -314,6 +315,7 @@ fn to_replace_what_a_reset_made_final_is_a_bug_of_the_caller() {
 
 /// If a crash comes between the end of a snapshot and the reset of the log, the next start resets the
 /// log.
+/// Promise: A log that contradicts an installed snapshot is discarded.
 #[test]
 fn a_log_that_ends_before_the_snapshot_or_disagrees_with_it_is_void() {
     for at in [position(50, 4), position(11, 3), position(10, 4), position(6, 3)] {
@@ -344,6 +346,7 @@ fn damage(disk: &MemDisk, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> MemD
     MemDisk::holding(&files)
 }
 
+/// Promise: A damaged snapshot is detected, and loses nothing.
 #[test]
 fn any_flipped_bit_and_any_cut_of_a_snapshot_is_noticed_and_costs_nothing() {
     let (disk, entries) = two_snapshots();

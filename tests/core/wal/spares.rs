@@ -38,6 +38,7 @@ fn turn(wal: &mut Wal<MemDisk>, index: Index) {
     wal.prepare_spare(true).unwrap();
 }
 
+/// Promise: A reused log file never returns its old contents.
 #[test]
 fn a_log_prepares_its_next_segment_while_it_fills() {
     let disk = MemDisk::default();
@@ -93,6 +94,7 @@ fn a_batch_longer_than_a_segment_takes_no_file_of_the_usual_length() {
     assert_eq!(model::open(&disk, SEGMENT_BYTES).unwrap().1.entries, [long]);
 }
 
+/// Promise: A reused log file never returns its old contents.
 #[test]
 fn the_old_contents_of_a_reused_file_are_never_found() {
     let disk = MemDisk::default();
@@ -114,6 +116,7 @@ fn the_old_contents_of_a_reused_file_are_never_found() {
 
 /// Where sectors of a batch are missing, the file still has its old contents. The log continues before
 /// them.
+/// Promise: A reused log file never returns its old contents.
 #[test]
 fn a_crash_in_a_file_that_was_used_before_is_told_from_damage() {
     let mut rng = fastrand::Rng::with_seed(1);

@@ -193,6 +193,8 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
 
 /// Random histories. The process ends at any operation, also one of recovery, and the disk may be full
 /// from any operation on.
+/// Promise: With `appendfsync everysec`, nothing is lost unless all voters lose power, and then about a
+/// second at most, unless a script runs for longer.
 #[test]
 fn a_kill_loses_nothing_and_a_power_cut_only_the_end_of_what_was_held() {
     for seed in 0..3000 {

@@ -72,6 +72,7 @@ fn log_in(cluster: &Cluster, node: usize, user: &str) -> Resp {
     client
 }
 
+/// Promise: A password's hash is not enough to log in.
 #[test]
 fn a_token_works_at_every_node_and_none_follows_from_the_hash() {
     let (cluster, leader) = start_with_users(&[]);
@@ -127,6 +128,7 @@ fn the_tokens_of_older_nodes_count_only_while_such_a_member_is_connected() {
 
 const NO_ACCESS: &str = "-NOPERM No permissions to access a key of the lease; nothing was done";
 
+/// Promise: Operations and leases need the same rights in every protocol.
 #[test]
 fn a_lease_is_checked_when_it_is_used_however_the_key_gets_it() {
     let (cluster, leader) = start_with_users(&[("bob", "%R~* ~mine/* +@all")]);
@@ -148,6 +150,7 @@ fn a_lease_is_checked_when_it_is_used_however_the_key_gets_it() {
     }
 }
 
+/// Promise: Operations and leases need the same rights in every protocol.
 #[test]
 fn a_follower_that_is_behind_does_not_take_a_lease_for_empty() {
     let (cluster, leader) = start_with_users(&[("bob", "~mine/* +@all")]);

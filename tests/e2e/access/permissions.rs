@@ -321,6 +321,7 @@ fn all_protocols_allow_the_same_at_the_leader() {
     run_matrix(true);
 }
 
+/// Promise: Operations and leases need the same rights in every protocol.
 #[test]
 fn all_protocols_allow_the_same_at_a_follower() {
     run_matrix(false);

@@ -61,6 +61,7 @@ fn text<'a>(json: &'a str, name: &str) -> &'a str {
 }
 
 /// The backup fits into the pipe, so no write fails.
+/// Promise: A backup is one moment, with every write acknowledged before it.
 #[test]
 fn a_backup_fails_if_its_reader_exits_half_way() {
     let cluster = Cluster::start(1, &[]);
@@ -73,6 +74,7 @@ fn a_backup_fails_if_its_reader_exits_half_way() {
 }
 
 /// Each writer writes two keys in one command. So they are equal in every state that ever existed.
+/// Promise: A backup is one moment, with every write acknowledged before it.
 #[test]
 fn a_backup_under_load_is_of_one_moment_and_has_every_acknowledged_write() {
     const WRITERS: usize = 8;
@@ -138,6 +140,7 @@ fn a_backup_under_load_is_of_one_moment_and_has_every_acknowledged_write() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
+/// Promise: A restore detects damage before it writes.
 #[test]
 fn every_damaged_byte_and_every_missing_end_is_noticed() {
     let cluster = Cluster::start(1, &[]);
@@ -296,6 +299,7 @@ fn expiry_times_are_restored() {
     assert_eq!(run(&mut cltraft(&fresh, &["ttl", "x"])).0, Some(1));
 }
 
+/// Promise: `restore --replace` leaves exactly the backup, and clients wait until it has.
 #[test]
 fn a_replacing_restore_leaves_exactly_the_keys_and_leases_of_the_backup() {
     let cluster = Cluster::start(3, &[]);
@@ -329,6 +333,7 @@ fn a_replacing_restore_leaves_exactly_the_keys_and_leases_of_the_backup() {
     assert_eq!(client.digest().unwrap().digest, digest);
 }
 
+/// Promise: `restore --replace` leaves exactly the backup, and clients wait until it has.
 #[test]
 fn a_replacing_restore_that_was_killed_is_run_again() {
     let cluster = Cluster::start(1, &[]);

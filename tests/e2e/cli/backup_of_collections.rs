@@ -24,6 +24,7 @@ fn digest(cluster: &Cluster) -> (u64, u64) {
     cluster.client().digest().map(|it| (it.keys, it.digest)).expect("it answers")
 }
 
+/// Promise: `restore --replace` leaves exactly the backup, and clients wait until it has.
 #[test]
 fn every_form_of_a_restore_brings_all_types_and_databases() {
     let ((source, mut original), (mut cluster, mut client)) = (started(), started());

@@ -726,6 +726,7 @@ fn pipe_without_reader() -> Stdio {
 }
 
 /// A script that reads "not done" would repeat the write.
+/// Promise: "Not done" is reported only when it is certain.
 #[test]
 fn a_write_whose_answer_cannot_be_printed_is_not_called_not_done() {
     let (mock, store) = store();

@@ -152,6 +152,7 @@ fn holders_and_waiters_end_when_their_lease_or_key_is_removed() {
     }
 }
 
+/// Promise: Nothing that `cltraft lock` started outlives its lease.
 #[test]
 fn nothing_of_a_command_is_left_for_the_next_holder_whatever_happens_to_cltraft() {
     let faults: [fn(Pid, i32); 6] = [

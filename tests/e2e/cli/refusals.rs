@@ -33,6 +33,7 @@ fn is_refused(cluster: &Cluster, words: &[&str], reason: &str) {
     assert_eq!(cluster.info(0).expect("it answers")["restore_unfinished"], "0");
 }
 
+/// Promise: `restore --replace` leaves exactly the backup, and clients wait until it has.
 #[test]
 fn data_beyond_a_limit_are_refused_before_the_first_change() {
     let long_key = format!("SET {} 1", "k".repeat(2000));

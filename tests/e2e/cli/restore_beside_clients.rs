@@ -81,6 +81,7 @@ fn finish((link, mut child): (Link, Child), status: i32) -> String {
 
 const OLD: [&str; 4] = ["RPUSH big @", "RPUSH jobs old", "RPUSH mail letter", "SET counter 900"];
 
+/// Promise: `restore --replace` leaves exactly the backup, and clients wait until it has.
 #[test]
 fn clients_are_held_during_a_replacing_restore_and_then_meet_the_old_state() {
     let mut scene = Scene::new(3, &["--request-timeout", "60s"], &OLD);

@@ -66,6 +66,7 @@ fn assert_found(status: Option<i32>, text: &str) {
 
 const LIARS: [&str; 8] = ["--duration", "30s", "--clients", "4", "--keys", "2", "--seed", "5"];
 
+/// Promise: `cltraft verify` finds stale reads, lost and doubled writes, without false alarms.
 #[test]
 fn a_stale_read_is_found() {
     let mut store = Store::default();
@@ -90,6 +91,7 @@ fn a_stale_read_is_found() {
     assert_found(status, &text);
 }
 
+/// Promise: `cltraft verify` finds stale reads, lost and doubled writes, without false alarms.
 #[test]
 fn a_lost_write_is_found() {
     let mut store = Store::default();
@@ -105,6 +107,7 @@ fn a_lost_write_is_found() {
     assert_found(status, &text);
 }
 
+/// Promise: `cltraft verify` finds stale reads, lost and doubled writes, without false alarms.
 #[test]
 fn a_write_done_twice_is_found() {
     let mut store = Store::default();
@@ -126,6 +129,7 @@ fn a_write_done_twice_is_found() {
 }
 
 /// A missing answer is no violation, whether or not the write was carried out.
+/// Promise: `cltraft verify` finds stale reads, lost and doubled writes, without false alarms.
 #[test]
 fn unknown_outcomes_are_no_false_alarm() {
     let mut store = Store::default();

@@ -250,6 +250,7 @@ fn each_server_has_its_reason() {
     assert_eq!(reasons[2], format!("{}: refused: Busy: 1000 connections [2J", refusing.address()));
 }
 
+/// Promise: "Not done" is reported only when it is certain.
 #[test]
 fn a_write_that_never_left_is_not_done_and_one_that_did_is_unknown() {
     let error = hasty(&[nobody()]).put(b"k", b"v").unwrap_err();
@@ -393,6 +394,7 @@ fn another_cluster_is_not_mixed_up_with_ours() {
 }
 
 /// The other cluster may have given the same session to another client.
+/// Promise: A lost cluster's sessions and indexes are never valid in its successor.
 #[test]
 fn a_session_is_not_taken_to_a_cluster_that_was_founded_separately() {
     let before = Mock::start(|seen, _| match seen {

@@ -73,6 +73,7 @@ fn until(client: &mut Client, from: Option<u64>, last: u64) -> Result<Vec<String
 }
 
 /// The client asks again only for changes that it has not received completely.
+/// Promise: A stream resumes at any node.
 #[test]
 fn a_stream_continues_at_another_server_after_the_last_complete_index() {
     let one = Mock::start(|_, _| {
@@ -175,6 +176,7 @@ fn without_any_server_it_ends_within_the_total_timeout() {
     assert_eq!(error.servers()[0].reason, "connection refused");
 }
 
+/// Promise: A lost cluster's sessions and indexes are never valid in its successor.
 #[test]
 fn an_index_of_another_cluster_is_refused_and_both_are_named() {
     let ours = Mock::start(|_, _| Step::Stream(vec![begun(3), changed(3, "a", false)], true));

@@ -52,6 +52,7 @@ fn await_links(cluster: &Cluster) {
 }
 
 /// The nodes take turns. The leader and the nodes that only wait to be dialled are among them.
+/// Promise: A node with a new address is found by its name.
 #[test]
 fn nodes_that_return_with_another_address_are_found_under_load() {
     let (mut cluster, names, _files) = pods(["127.0.1.1", "127.0.1.2", "127.0.1.3"]);
@@ -72,6 +73,7 @@ fn nodes_that_return_with_another_address_are_found_under_load() {
 }
 
 /// Another pod has got the old address. It says who it is, so nobody takes it for the member.
+/// Promise: A wrong DNS answer replaces no member.
 #[test]
 fn names_that_lead_to_the_wrong_node_replace_no_member() {
     let hosts = ["127.0.3.1", "127.0.3.2", "127.0.3.3"];
@@ -97,6 +99,7 @@ fn names_that_lead_to_the_wrong_node_replace_no_member() {
 }
 
 /// Existing connections need no names. New look-ups wait, and succeed later.
+/// Promise: A failing name server blocks nothing, and is not flooded.
 #[test]
 fn a_name_server_that_is_down_stops_no_cluster_that_runs() {
     for mood in [Mood::Silent, Mood::Fails] {
@@ -123,6 +126,7 @@ fn a_name_server_that_is_down_stops_no_cluster_that_runs() {
 }
 
 /// The nodes that were connected to it remember its address, whichever side dials.
+/// Promise: Nodes that restart in place need no name server while a peer runs.
 #[test]
 fn nodes_that_restart_where_they_were_need_no_name_server() {
     // As in pods, connections come from the address where the node listens.
@@ -154,6 +158,7 @@ fn a_cluster_that_starts_without_a_name_server_is_founded_when_there_is_one() {
 
 /// The others dial the node with the lowest number. If they cannot, it dials them, and says who is
 /// missing and why.
+/// Promise: A node whose own name does not resolve dials the others.
 #[test]
 fn a_node_whose_name_leads_nowhere_dials_the_others_itself() {
     let hosts = ["127.0.6.1", "127.0.6.2", "127.0.6.3"];
@@ -166,6 +171,7 @@ fn a_node_whose_name_leads_nowhere_dials_the_others_itself() {
     cluster.await_voters(&ALL);
 }
 
+/// Promise: IPv4 and IPv6 fail independently.
 #[test]
 fn a_cluster_with_ipv6_addresses_only_is_founded_and_survives_its_leader() {
     if TcpListener::bind("[::1]:0").is_err() {
@@ -188,6 +194,7 @@ fn a_cluster_with_ipv6_addresses_only_is_founded_and_survives_its_leader() {
 
 /// The nodes listen on IPv4 and IPv6. One name has only an IPv4 address, one only an IPv6 address, and
 /// one has both.
+/// Promise: IPv4 and IPv6 fail independently.
 #[test]
 fn nodes_with_different_kinds_of_addresses_make_one_cluster() {
     if TcpListener::bind("[::]:0").is_err() {

@@ -13,6 +13,7 @@ fn number(info: &processes::Info, name: &str) -> u64 {
     info[name].parse().unwrap_or_else(|_| panic!("{name} is a number: {}", info[name]))
 }
 
+/// Promise: Nodes that start together elect a stable leader within two seconds.
 #[test]
 fn three_nodes_elect_one_leader_and_keep_it_while_idle() {
     let cluster = Cluster::start(3, &["--heartbeat", "50ms", "--election", "1s"]);
@@ -69,6 +70,7 @@ fn a_half_closed_connection_gets_the_whole_answer() {
     }
 }
 
+/// Promise: A killed leader is replaced, and returns as a follower.
 #[test]
 fn kills_of_the_leader_under_load_lose_and_double_nothing() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -107,6 +109,7 @@ fn a_restart_of_all_nodes_keeps_everything() {
     check_told(&cluster, &told);
 }
 
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn a_paused_leader_never_serves_an_old_value_when_it_wakes() {
     let cluster = Cluster::start(3, &QUICK);
@@ -135,6 +138,7 @@ fn a_paused_leader_never_serves_an_old_value_when_it_wakes() {
     }
 }
 
+/// Promise: Without a majority nothing is acknowledged; with one, service resumes.
 #[test]
 fn without_a_majority_nothing_is_written_and_it_recovers_with_one() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -189,6 +193,7 @@ fn a_killed_leader_is_replaced_without_waiting_for_the_election_timeout() {
     assert!(killed.elapsed() < shortest_timeout, "took {:?}", killed.elapsed());
 }
 
+/// Promise: One process at a time uses a data directory.
 #[test]
 fn a_second_process_on_a_data_folder_is_refused() {
     let cluster = Cluster::start(3, &QUICK);
@@ -200,6 +205,7 @@ fn a_second_process_on_a_data_folder_is_refused() {
     assert!(errors.contains("in use by another process"), "{errors}");
 }
 
+/// Promise: Another node's or cluster's directory is refused.
 #[test]
 fn a_port_in_use_and_a_foreign_data_folder_are_refused_with_a_reason() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -243,6 +249,7 @@ fn a_node_of_another_cluster_is_refused_and_both_say_so() {
     });
 }
 
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
 #[test]
 fn garbage_and_silence_on_the_port_do_not_disturb_others() {
     let cluster = Cluster::start(3, &QUICK);
@@ -267,6 +274,7 @@ fn garbage_and_silence_on_the_port_do_not_disturb_others() {
     cluster.client().put(b"a", b"1").expect("writes go on");
 }
 
+/// Promise: Large entries and backlogs are split or refused.
 #[test]
 fn too_large_values_are_refused_and_the_connection_stays_usable() {
     let cluster = Cluster::start(3, &["--value-bytes-max", "64KiB", "--key-bytes-max", "100B"]);
@@ -287,6 +295,7 @@ fn too_large_values_are_refused_and_the_connection_stays_usable() {
     assert!(answer.ends_with("+OK\r\n$1\r\n7\r\n"), "{answer}");
 }
 
+/// Promise: A connection's requests are answered in order.
 #[test]
 fn pipelined_text_commands_are_answered_in_order() {
     let cluster = Cluster::start(3, &QUICK);
@@ -314,6 +323,7 @@ fn pipelined_text_commands_are_executed_in_order() {
     }
 }
 
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
 #[test]
 fn a_client_that_never_reads_is_held_back_and_others_are_served() {
     let cluster = Cluster::start(1, &["--client-outbox-bytes-max", "64KiB"]);
@@ -340,6 +350,9 @@ fn a_client_that_never_reads_is_held_back_and_others_are_served() {
     assert!(kib < 100 * 1024, "{line}");
 }
 
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
+/// Promise: Connection memory is bounded.
+/// Promise: Unread streams cost little memory.
 #[test]
 fn clients_that_never_read_are_closed_before_they_need_too_much_memory() {
     const CLIENTS: usize = 60;
@@ -365,6 +378,7 @@ fn clients_that_never_read_are_closed_before_they_need_too_much_memory() {
 }
 
 /// After a PROXY header, every reply would belong to the command before it.
+/// Promise: Foreign protocols are disconnected; typos are not.
 #[test]
 fn other_protocols_are_closed_and_mistyped_commands_are_not() {
     let cluster = Cluster::start(1, &[]);

@@ -46,6 +46,7 @@ fn transaction_of(command: &str, times: usize) -> String {
     format!("MULTI\n{}EXEC\n", format!("{command}\n").repeat(times))
 }
 
+/// Promise: A command too expensive to apply is refused before it is proposed.
 #[test]
 fn a_small_transaction_that_appends_very_often_to_a_long_value_kills_no_node() {
     let mut cluster = Cluster::start(3, &STEADY);
@@ -67,6 +68,7 @@ fn a_small_transaction_that_appends_very_often_to_a_long_value_kills_no_node() {
     assert!((0..3).all(|node| cluster.peak_mib(node) < MEMORY_MAX));
 }
 
+/// Promise: A command too expensive to apply is refused before it is proposed.
 #[test]
 fn a_transaction_appends_to_more_values_than_could_be_copied() {
     let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "192MiB"]].concat());
@@ -82,6 +84,7 @@ fn a_transaction_appends_to_more_values_than_could_be_copied() {
     assert_eq!(last_reply(&cluster, leader, &transaction_of("APPEND 00 x", 70)), ":1000071");
 }
 
+/// Promise: A command pays nothing for data that it leaves alone.
 #[test]
 fn many_commands_on_a_long_value_do_not_cost_the_leader_its_leadership() {
     let cluster = Cluster::start(3, &STEADY);
@@ -110,6 +113,7 @@ fn with_many_keys() -> (Cluster, usize) {
     (cluster, leader)
 }
 
+/// Promise: Searches inside transactions are metered too.
 #[test]
 fn searches_in_transactions_do_not_cost_the_leader_its_leadership() {
     let (cluster, leader) = with_many_keys();
@@ -136,6 +140,7 @@ fn searches_in_transactions_do_not_cost_the_leader_its_leadership() {
 }
 
 /// If a client limits the length of its answer, the search still costs the same.
+/// Promise: Searches inside transactions are metered too.
 #[test]
 fn searches_with_a_short_answer_cost_as_much_as_others() {
     const TRANSACTIONS: u64 = 100;

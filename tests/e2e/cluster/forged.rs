@@ -77,6 +77,7 @@ fn forged(end: End) -> Vec<(Message, &'static str)> {
 }
 
 /// Nobody can tell the forger from the member, which is away: the cluster has no secret and no TLS.
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn no_message_in_the_name_of_a_member_ends_a_node_or_a_cluster() {
     let mut cluster = Cluster::start(3, &STEADY);
@@ -109,6 +110,7 @@ fn no_message_in_the_name_of_a_member_ends_a_node_or_a_cluster() {
 }
 
 /// The same, strangers that want to join, and a flood of hellos, while all members are there.
+/// Promise: With a secret, only nodes that know it join; it changes online.
 #[test]
 fn a_cluster_with_a_secret_hears_nobody_who_does_not_know_it() {
     const STRANGERS: u64 = 1000;

@@ -152,6 +152,7 @@ fn wants_to_leave(folder: &Path) -> bool {
     is_there
 }
 
+/// Promise: In Kubernetes, only scaled-down pods leave, and only the leader is labelled.
 #[test]
 fn only_a_pod_that_the_set_will_not_start_again_leaves() {
     for host in ["127.0.0.1", "::1"] {
@@ -177,6 +178,7 @@ fn only_a_pod_that_the_set_will_not_start_again_leaves() {
     }
 }
 
+/// Promise: In Kubernetes, only scaled-down pods leave, and only the leader is labelled.
 #[test]
 fn an_api_that_hangs_or_is_somebody_else_changes_nothing() {
     let stand_in = StandIn::start("127.0.0.1", "hangs");
@@ -197,6 +199,7 @@ fn an_api_that_hangs_or_is_somebody_else_changes_nothing() {
     assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
 }
 
+/// Promise: In Kubernetes, only scaled-down pods leave, and only the leader is labelled.
 #[test]
 fn the_hook_succeeds_where_there_is_no_api() {
     let mut hook = Command::new(env!("CARGO_BIN_EXE_srvraft"));
@@ -206,6 +209,7 @@ fn the_hook_succeeds_where_there_is_no_api() {
     assert!(said.starts_with("raft-3 stays a member: "), "{said}");
 }
 
+/// Promise: In Kubernetes, only scaled-down pods leave, and only the leader is labelled.
 #[test]
 fn the_pod_of_the_leader_has_the_label_and_no_other_pod() {
     // As with nodes that have no `/leader`, the client has to find the leader.

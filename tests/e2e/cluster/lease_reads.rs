@@ -22,6 +22,7 @@ fn is_stopped(cluster: &Cluster, node: usize) -> bool {
     status.expect("the process exists").contains("(stopped)")
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn a_paused_leader_does_not_answer_from_its_old_lease() {
     let cluster = Cluster::start(3, &[&QUICK[..], &ON].concat());
@@ -49,6 +50,7 @@ fn a_paused_leader_does_not_answer_from_its_old_lease() {
     }
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn a_paused_follower_does_not_answer_from_its_old_lease() {
     let cluster = Cluster::start(3, &["--lease-reads", "all", "--election", "2s"]);

@@ -46,6 +46,7 @@ fn files(cluster: &Cluster, node: usize) -> Vec<String> {
     files.map(|file| file.expect("a file").file_name().into_string().expect("a name")).collect()
 }
 
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn five_shrink_to_three_under_load_and_grow_again_with_the_same_folders() {
     let mut cluster = five_voters(&[]);
@@ -64,6 +65,7 @@ fn five_shrink_to_three_under_load_and_grow_again_with_the_same_folders() {
     cluster.await_same_applied();
 }
 
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn five_shrink_to_one_at_once_and_nothing_is_lost() {
     let mut cluster = five_voters(&[]);
@@ -76,6 +78,7 @@ fn five_shrink_to_one_at_once_and_nothing_is_lost() {
     check_told(&cluster, &told);
 }
 
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn a_node_that_cannot_be_removed_ends_and_stays_a_member() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -95,6 +98,7 @@ fn a_node_that_cannot_be_removed_ends_and_stays_a_member() {
     assert_eq!(cluster.client().get(b"a").expect("it is read").value, Some(b"1".to_vec()));
 }
 
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn the_last_voter_ends_at_once_and_keeps_its_data() {
     let mut cluster = Cluster::start(1, &QUICK);
@@ -109,6 +113,7 @@ fn the_last_voter_ends_at_once_and_keeps_its_data() {
     assert_eq!(cluster.client().get(b"a").expect("it is read").value, Some(b"1".to_vec()));
 }
 
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn a_node_that_is_only_stopped_stays_a_member_even_with_a_stale_wish() {
     let mut cluster = Cluster::start(3, &STEADY);
@@ -130,6 +135,7 @@ fn a_node_that_is_only_stopped_stays_a_member_even_with_a_stale_wish() {
 
 /// The node is killed between its removal and the end of its work. Its folder is that of a former
 /// member.
+/// Promise: Nodes leave only on request, never half-way, and without losing the majority or a write.
 #[test]
 fn a_node_that_was_killed_while_it_left_finishes_that_and_joins_again() {
     let mut cluster = Cluster::with_joiners(4, 3, &QUICK);

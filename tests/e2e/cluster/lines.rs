@@ -78,6 +78,7 @@ fn node_that_says_it_to(output: OwnedFd) -> Cluster {
     cluster
 }
 
+/// Promise: Unwritable log lines are dropped and counted.
 #[test]
 fn a_node_whose_log_is_on_a_full_disk_continues_and_counts_the_missing_lines() {
     let mut cluster = node_that_says_it_to(full_disk());
@@ -95,6 +96,7 @@ fn a_node_whose_log_is_on_a_full_disk_continues_and_counts_the_missing_lines() {
     assert_eq!(cluster.nc(0, "GET a\n"), "$1\r\n1\r\n");
 }
 
+/// Promise: Unwritable log lines are dropped and counted.
 #[test]
 fn a_node_whose_logs_reader_has_exited_continues() {
     let mut cluster = node_that_says_it_to(pipe_without_reader());
@@ -102,6 +104,7 @@ fn a_node_whose_logs_reader_has_exited_continues() {
     assert_eq!(cluster.terminate(0).code(), Some(0));
 }
 
+/// Promise: Unwritable log lines are dropped and counted.
 #[test]
 fn a_node_whose_log_nobody_reads_continues_and_later_reports_the_missing_lines() {
     let (mut reader, output) = full_pipe();
@@ -138,6 +141,7 @@ fn a_node_whose_log_nobody_reads_continues_and_later_reports_the_missing_lines()
     assert_eq!(cluster.terminate(0).code(), Some(0));
 }
 
+/// Promise: Unwritable log lines are dropped and counted.
 #[test]
 fn a_node_whose_log_may_not_grow_continues() {
     let mut cluster = Cluster::stopped(1, &QUICK);
@@ -155,6 +159,7 @@ fn a_node_whose_log_may_not_grow_continues() {
 }
 
 /// A disk leaves such a line if it was full when the node was killed.
+/// Promise: Neither input nor a full disk splits or joins log lines.
 #[test]
 fn half_a_line_of_a_killed_node_is_not_joined_to_the_next() {
     let mut cluster = Cluster::stopped(1, &QUICK);
@@ -168,6 +173,7 @@ fn half_a_line_of_a_killed_node_is_not_joined_to_the_next() {
 }
 
 /// Anybody can send any name in a hello.
+/// Promise: Neither input nor a full disk splits or joins log lines.
 #[test]
 fn names_from_strangers_stay_one_log_line_without_control_characters() {
     let cluster = Cluster::start(3, &["--log-level", "debug", "--cluster", "test"]);
@@ -219,6 +225,7 @@ fn panics(error: Stdio) -> Child {
         .expect("it starts")
 }
 
+/// Promise: Unwritable log lines are dropped and counted.
 #[test]
 fn a_panic_is_one_line_and_waits_for_no_reader() {
     let (_reader, writer) = full_pipe();
@@ -311,6 +318,7 @@ impl MainJob {
     }
 }
 
+/// Promise: The demo client survives blocked output; data is never dropped silently.
 #[test]
 fn the_main_job_keeps_verifying_when_its_lines_cannot_be_written() {
     let cluster = Cluster::start(1, &QUICK);
@@ -333,6 +341,7 @@ fn the_main_job_keeps_verifying_when_its_lines_cannot_be_written() {
     }
 }
 
+/// Promise: The demo client survives blocked output; data is never dropped silently.
 #[test]
 fn the_main_jobs_reader_learns_where_lines_are_missing() {
     let cluster = Cluster::start(1, &QUICK);
@@ -362,6 +371,7 @@ fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
     cltraft_at(&cluster.address(0), words)
 }
 
+/// Promise: The demo client survives blocked output; data is never dropped silently.
 #[test]
 fn changes_wait_for_their_reader_and_none_is_missing() {
     const COUNT: usize = 3000;
@@ -407,6 +417,7 @@ fn a_signal_ends_changes_that_wait_for_their_reader() {
     }
 }
 
+/// Promise: The demo client survives blocked output; data is never dropped silently.
 #[test]
 fn data_that_cannot_be_written_is_an_error() {
     let cluster = Cluster::start(1, &QUICK);
@@ -423,6 +434,7 @@ fn data_that_cannot_be_written_is_an_error() {
     assert!(said.contains("no backup was made"), "{said}");
 }
 
+/// Promise: The demo client survives blocked output; data is never dropped silently.
 #[test]
 fn verify_ends_in_time_even_if_nobody_reads_its_progress() {
     let cluster = Cluster::start(1, &QUICK);

@@ -51,6 +51,7 @@ fn remove(cluster: &Cluster, node: usize) {
 
 // Restarts and lost disks under load.
 
+/// Promise: A rolling restart loses and doubles nothing.
 #[test]
 fn a_rolling_restart_of_all_nodes_under_load_loses_and_doubles_nothing() {
     let mut cluster = Cluster::start(3, &[]);
@@ -70,6 +71,7 @@ fn a_rolling_restart_of_all_nodes_under_load_loses_and_doubles_nothing() {
     cluster.await_same_applied();
 }
 
+/// Promise: A node that lost its disk rejoins by itself.
 #[test]
 fn nodes_that_lose_their_disks_under_load_join_again_by_themselves() {
     let mut cluster = Cluster::start(3, &[]);
@@ -92,6 +94,7 @@ fn nodes_that_lose_their_disks_under_load_join_again_by_themselves() {
     cluster.await_same_applied();
 }
 
+/// Promise: A cluster grows and shrinks under load.
 #[test]
 fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
     let mut cluster = Cluster::with_joiners(5, 3, &[]);
@@ -118,6 +121,7 @@ fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
 
 // Founding.
 
+/// Promise: Nodes bootstrap in any order, and only if all are empty.
 #[test]
 fn a_cluster_is_founded_in_whatever_order_and_however_late_its_nodes_start() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
@@ -144,6 +148,7 @@ fn a_cluster_is_founded_in_whatever_order_and_however_late_its_nodes_start() {
     }
 }
 
+/// Promise: Nodes bootstrap in any order, and only if all are empty.
 #[test]
 fn two_wiped_disks_of_three_never_found_a_cluster_and_all_say_what_they_wait_for() {
     let mut cluster = Cluster::start(3, &["--heartbeat", "10ms", "--election", "100ms"]);
@@ -177,6 +182,7 @@ fn two_wiped_disks_of_three_never_found_a_cluster_and_all_say_what_they_wait_for
 }
 
 /// The founder relies on it.
+/// Promise: Nodes bootstrap in any order, and only if all are empty.
 #[test]
 fn a_node_with_data_says_so_in_its_first_hello() {
     let mut cluster = Cluster::start(3, &[]);
@@ -207,6 +213,7 @@ fn a_node_with_data_says_so_in_its_first_hello() {
 
 /// The nodes are removed, wiped and started in turn. In the end raft-2 has the only copy of the data,
 /// and every initial member has said at some time that it is empty.
+/// Promise: No second cluster bootstraps beside existing data.
 #[test]
 fn removed_and_wiped_nodes_found_no_cluster_beside_the_last_member() {
     let mut cluster = Cluster::start(3, &["--auto-members", "off"]);
@@ -255,6 +262,7 @@ fn take_in(cluster: &Cluster, node: usize) {
 }
 
 /// Somebody restores the volume of a member while the cluster runs.
+/// Promise: A follower restored from an old copy is detected and reloaded.
 #[test]
 fn an_older_copy_of_a_followers_folder_is_noticed_and_replaced() {
     let mut cluster = Cluster::start(3, &[]);
@@ -288,6 +296,7 @@ fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
+/// Promise: A lost cluster's sessions and indexes are never valid in its successor.
 #[test]
 fn a_text_client_can_ask_for_the_cluster_that_it_knows() {
     let cluster = Cluster::start(1, &[]);
@@ -309,6 +318,7 @@ fn a_text_client_can_ask_for_the_cluster_that_it_knows() {
 }
 
 /// The message has 26 bytes, and its sender is no member.
+/// Promise: Nodes from outside the cluster take no part in consensus.
 #[test]
 fn a_stranger_with_the_last_possible_term_does_not_depose_the_leader() {
     let cluster = Cluster::start(3, &STEADY);
@@ -364,6 +374,7 @@ fn recover_and_refuse_old_folders(cluster: &mut Cluster, founded: &str, kept: &s
 
 // Nodes that are refused.
 
+/// Promise: Foreign directories and duplicate names are refused, with a reason.
 #[test]
 fn a_data_folder_of_a_cluster_founded_separately_is_refused_and_both_say_why() {
     let mut ours = Cluster::start(3, &[]);
@@ -408,6 +419,7 @@ fn start_twin(cluster: &mut Cluster) {
 }
 
 /// The second process connects first. The others must not take it for a replacement after a lost disk.
+/// Promise: A restarted member displaces a duplicate of its name.
 #[test]
 fn a_restarted_member_comes_before_a_second_process_of_its_name() {
     // With this timeout, the member does not count as lost.
@@ -436,6 +448,8 @@ fn a_restarted_member_comes_before_a_second_process_of_its_name() {
     assert_eq!(field(&cluster, 3, "raft_role"), "waiting");
 }
 
+/// Promise: Foreign directories and duplicate names are refused, with a reason.
+/// Promise: A restarted member displaces a duplicate of its name.
 #[test]
 fn a_second_process_under_the_name_of_a_member_is_refused_and_the_first_stays() {
     let mut cluster = Cluster::with_joiners(4, 3, &[]);
@@ -463,6 +477,7 @@ fn a_second_process_under_the_name_of_a_member_is_refused_and_the_first_stays() 
 }
 
 /// Any cluster of its name accepts a node with an empty folder. The node must end up in only one.
+/// Promise: Foreign directories and duplicate names are refused, with a reason.
 #[test]
 fn a_node_that_meets_two_clusters_belongs_to_the_one_that_admits_it() {
     let mut cluster = Cluster::with_joiners(5, 4, &[]);
@@ -524,6 +539,7 @@ fn a_node_that_stays_a_learner_reads_and_votes_only_when_somebody_promotes_it() 
 
 // Members that leave.
 
+/// Promise: A removed node, even the leader, disturbs nobody.
 #[test]
 fn a_removed_node_that_did_not_hear_of_it_is_told_and_disturbs_nobody() {
     let mut cluster = Cluster::with_joiners(4, 3, &STEADY);
@@ -551,6 +567,7 @@ fn a_removed_node_that_did_not_hear_of_it_is_told_and_disturbs_nobody() {
     cluster.await_voters(&[0, 1, 2, 3]);
 }
 
+/// Promise: A removed node, even the leader, disturbs nobody.
 #[test]
 fn a_leader_removes_itself_and_the_others_continue() {
     let cluster = Cluster::start(3, &[]);
@@ -595,6 +612,7 @@ fn without_auto_members_the_operator_adds_a_node() {
 
 // Handing over.
 
+/// Promise: Stopping a leader, or `transfer`, moves leadership without an election timeout.
 #[test]
 fn leadership_goes_to_the_node_that_is_named() {
     let mut cluster = Cluster::start(3, &STEADY);
@@ -631,6 +649,7 @@ fn leadership_goes_to_the_node_that_is_named() {
     assert_eq!(field(&cluster, successor, "raft_term"), term);
 }
 
+/// Promise: Stopping a leader, or `transfer`, moves leadership without an election timeout.
 #[test]
 fn a_leader_that_is_stopped_hands_over_within_a_term_and_without_a_timeout() {
     // No election timeout ends before that.
@@ -649,6 +668,7 @@ fn a_leader_that_is_stopped_hands_over_within_a_term_and_without_a_timeout() {
     assert!(cluster.log(leader).contains("hands over and stops: SIGTERM"));
 }
 
+/// Promise: Stopping a leader, or `transfer`, moves leadership without an election timeout.
 #[test]
 fn a_second_signal_ends_a_leader_that_cannot_hand_over_at_once() {
     let mut cluster = Cluster::start(3, &["--heartbeat", "50ms", "--election", "10s"]);

@@ -80,6 +80,8 @@ fn answers(peer: &mut Forger, count: usize) -> Vec<Answer> {
 }
 
 /// Together, their requests are longer than the outbox of the connection to the leader.
+/// Promise: Clients cannot cost a follower its connection to the leader; what it did not forward is not
+/// done.
 #[test]
 fn a_followers_clients_wait_for_the_leader_and_never_cost_it_its_connection() {
     const CLIENTS: usize = 100;
@@ -137,6 +139,7 @@ fn an_overloaded_node_refuses_no_worker_of_a_queue() {
 }
 
 /// The follower asks for very much and reads nothing, as if its machine were too slow.
+/// Promise: Replies that peers leave unread are bounded.
 #[test]
 fn replies_that_a_peer_does_not_read_are_bounded_until_it_hangs() {
     const ASKED: u64 = 200;
@@ -191,6 +194,7 @@ fn a_peer_that_asks_for_far_more_than_its_clients_may_is_refused() {
 }
 
 /// As many as a cluster may have beside its three nodes.
+/// Promise: Replies that peers leave unread are bounded.
 #[test]
 fn replies_that_many_peers_do_not_read_share_a_limit_and_cost_no_leadership() {
     const PEERS: u64 = MEMBERS_MAX as u64 - 3;
@@ -221,6 +225,7 @@ fn replies_that_many_peers_do_not_read_share_a_limit_and_cost_no_leadership() {
     assert_eq!(field(&cluster, leader, "raft_term"), term, "the leader keeps its place");
 }
 
+/// Promise: Connection memory is bounded.
 #[test]
 fn memory_for_what_clients_collect_is_bounded_for_all_together() {
     let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
@@ -306,6 +311,8 @@ fn long_transactions_are_done_or_refused_whole_and_the_refused_ones_keep_no_memo
     clients[0].expect(&[("LLEN jobs", &format!(":{}", done * COMMANDS))]);
 }
 
+/// Promise: Few non-members may connect, and they leave nothing behind.
+/// Promise: A hello alone creates no member and no log line.
 #[test]
 fn strangers_are_few_and_leave_nothing_behind() {
     const MAX: usize = 32;
@@ -342,6 +349,7 @@ fn strangers_are_few_and_leave_nothing_behind() {
 }
 
 /// Each kind of memory stays within its own limit, and all together within the common one.
+/// Promise: Connection memory is bounded.
 #[test]
 fn all_kinds_of_client_memory_together_stay_within_memory_needed_max() {
     const MAX: u64 = 64 * MIB;

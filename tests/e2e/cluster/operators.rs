@@ -50,6 +50,7 @@ fn told(mut child: Child) -> String {
     told
 }
 
+/// Promise: A backup seeds at most one cluster.
 #[test]
 fn a_new_cluster_begins_with_a_backup_and_only_once() {
     let mut cluster = Cluster::stopped(3, &[]);
@@ -89,6 +90,7 @@ fn a_new_cluster_begins_with_a_backup_and_only_once() {
 }
 
 /// The cluster lives on in raft-2, which is down. The two others have lost their disks.
+/// Promise: A backup seeds at most one cluster.
 #[test]
 fn no_cluster_begins_while_a_founder_is_silent() {
     let mut cluster = Cluster::start(3, &[]);
@@ -113,6 +115,7 @@ fn no_cluster_begins_while_a_founder_is_silent() {
 }
 
 /// All founders have lost their disks, and two members that joined later have the data.
+/// Promise: A backup seeds at most one cluster.
 #[test]
 fn no_cluster_begins_while_later_members_have_one() {
     let all = [0, 1, 2, 3, 4];
@@ -133,6 +136,7 @@ fn no_cluster_begins_while_later_members_have_one() {
     assert_eq!(told, "nothing was done: raft-1 knows a cluster already\n");
 }
 
+/// Promise: A backup seeds at most one cluster.
 #[test]
 fn a_wrong_list_of_founders_begins_nothing() {
     let mut cluster = Cluster::stopped(3, &[]);
@@ -255,6 +259,7 @@ fn recover(cluster: &Cluster, node: usize, accepted: &str) -> (Option<i32>, Stri
 
 /// Two of three pods without volumes are gone, and others with empty folders have their names. The
 /// folder of the third one ends with its pod, so nobody can stop it and work on the folder.
+/// Promise: An operator who names the lost members can turn one directory into a cluster, atomically.
 #[test]
 fn a_running_survivor_becomes_a_cluster_when_it_is_told_what_is_lost() {
     let mut cluster = Cluster::start(3, &processes::QUICK);

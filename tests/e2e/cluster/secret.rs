@@ -31,6 +31,7 @@ fn start_with_secret(cluster: &mut Cluster, node: usize, text: &str, flags: &[&s
     cluster.start_command(node, command);
 }
 
+/// Promise: With a secret, only nodes that know it join; it changes online.
 #[test]
 fn only_nodes_that_know_the_secret_get_in() {
     let mut cluster = Cluster::with_joiners(5, 3, &[]);
@@ -51,6 +52,7 @@ fn only_nodes_that_know_the_secret_get_in() {
 }
 
 /// It forges a member, and guesses. `tests/e2e/cluster/forged.rs` has those that prove nothing.
+/// Promise: With a secret, only nodes that know it join; it changes online.
 #[test]
 fn who_proves_another_secret_is_refused_before_its_first_message() {
     let mut cluster = Cluster::stopped(3, &STEADY);
@@ -88,6 +90,7 @@ fn who_proves_another_secret_is_refused_before_its_first_message() {
     }
 }
 
+/// Promise: With a secret, only nodes that know it join; it changes online.
 #[test]
 fn a_running_cluster_gets_a_secret_and_changes_it_while_clients_write() {
     let mut cluster = Cluster::start(3, &[]);
@@ -134,6 +137,7 @@ fn a_node_does_not_start_with_a_secret_that_it_cannot_use() {
     assert!(!log.contains("letmein"), "{log}");
 }
 
+/// Promise: With a secret, only nodes that know it join; it changes online.
 #[test]
 fn a_comment_lets_no_node_in() {
     const COMMENT: &str = "# The secret of the cluster. Do not share it.";

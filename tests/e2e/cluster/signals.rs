@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn each_signal_that_asks_a_node_to_stop_stops_it_gracefully() {
     let stopping = [
@@ -38,6 +39,7 @@ fn await_leader_with_successor(cluster: &Cluster) -> usize {
     cluster.await_leader()
 }
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn a_leader_hands_over_when_the_terminals_quit_key_stops_it() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -50,6 +52,7 @@ fn a_leader_hands_over_when_the_terminals_quit_key_stops_it() {
 }
 
 /// Each client sends its next command as soon as it gets a reply.
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn busy_clients_do_not_keep_a_node_from_stopping() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -83,6 +86,7 @@ fn busy_clients_do_not_keep_a_node_from_stopping() {
     }
 }
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn sighup_reloads_nothing_and_says_so() {
     let mut cluster = Cluster::start(1, &QUICK);
@@ -95,6 +99,7 @@ fn sighup_reloads_nothing_and_says_so() {
     assert_eq!(cluster.terminate(0).code(), Some(0));
 }
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn sigusr1_writes_the_state_into_the_log() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -119,6 +124,7 @@ fn sigusr1_writes_the_state_into_the_log() {
     assert_eq!(cluster.nc(node, "SET a 1\n"), "+OK\r\n");
 }
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn sigusr1_does_not_end_a_stopping_node_at_once() {
     let mut cluster = Cluster::start(2, &["--heartbeat", "20ms", "--election", "1s"]);
@@ -158,6 +164,7 @@ fn start_in_terminal(cluster: &mut Cluster, terminal: OwnedFd, words: &[&str], l
     cluster.start_with_output(0, command, log.into());
 }
 
+/// Promise: Handled signals are logged, and never stop a node abruptly.
 #[test]
 fn a_node_that_loses_its_terminal_stops_gracefully_unless_it_was_told_to_ignore_that() {
     let mut cluster = Cluster::stopped(1, &QUICK);

@@ -57,6 +57,7 @@ fn files(cluster: &Cluster, node: usize, prefix: &str) -> Vec<PathBuf> {
     paths
 }
 
+/// Promise: Log, snapshots and memory stay bounded under endless writes.
 #[test]
 fn log_and_snapshots_stay_bounded_while_few_keys_are_overwritten() {
     let cluster = Cluster::start(3, &SMALL);
@@ -75,6 +76,7 @@ fn log_and_snapshots_stay_bounded_while_few_keys_are_overwritten() {
     assert!(number(&info, "raft_log_first_index") > 2000, "{info:?}");
 }
 
+/// Promise: A follower behind the log gets a snapshot.
 #[test]
 fn a_follower_that_was_away_for_long_is_sent_a_snapshot() {
     let mut cluster = Cluster::start(3, &SMALL);
@@ -111,6 +113,7 @@ fn a_restart_loads_the_snapshot_and_the_log_after_it() {
     assert_eq!(value, format!("{:0100}", 1499).into_bytes());
 }
 
+/// Promise: A damaged snapshot is detected, and loses nothing.
 #[test]
 fn a_corrupt_newest_snapshot_falls_back_to_the_older_one_and_the_log() {
     let mut cluster = Cluster::start(3, &SMALL);
@@ -137,6 +140,7 @@ fn flip_a_bit(path: &PathBuf, at: usize) {
     fs::write(path, bytes).expect("the file is ours");
 }
 
+/// Promise: A node that lost acknowledged entries does not vote until it is repaired.
 #[test]
 fn a_log_that_rotted_is_repaired_from_the_peers() {
     // There are no snapshots, so only the log has the data.
@@ -159,6 +163,7 @@ fn a_log_that_rotted_is_repaired_from_the_peers() {
     overwrite(&cluster, 10);
 }
 
+/// Promise: A damaged majority elects nobody, and says why.
 #[test]
 fn with_a_majority_damaged_nobody_is_elected_and_the_nodes_say_why() {
     let mut cluster = Cluster::start(3, &["--heartbeat", "20ms", "--election", "150ms"]);
@@ -254,6 +259,7 @@ fn falsify_state(cluster: &Cluster, node: usize) {
     wal.finish_snapshot(SnapshotKind::Own).expect("room");
 }
 
+/// Promise: A diverged replica says so, stops serving, and fetches the state again.
 #[test]
 fn a_replica_whose_state_differs_says_so_and_fetches_it_again() {
     let mut cluster = Cluster::start(3, &SMALL);

@@ -109,6 +109,7 @@ fn check_returns(cluster: &mut Cluster, leader: &mut BufReader<TcpStream>) {
     }
 }
 
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
 #[test]
 fn members_connect_through_a_storm_of_connections_and_the_leader_stays() {
     let mut cluster = Cluster::start(3, &STEADY);

@@ -61,6 +61,8 @@ fn many_requests_for_a_large_value_cost_neither_memory_nor_leadership() {
 
 /// Many clients announce the longest value, and keep its last byte back. Their cost is bounded, and
 /// others are served meanwhile. Each of them is answered once its request is complete.
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
+/// Promise: Connection memory is bounded.
 #[test]
 fn half_requests_of_many_clients_need_bounded_memory() {
     const CLIENTS: usize = 100;
@@ -111,6 +113,7 @@ fn half_requests_of_many_clients_need_bounded_memory() {
 }
 
 /// As in Redis with `maxmemory` and `noeviction`. The node recovers by itself.
+/// Promise: A full store refuses growth, accepts deletes, and recovers.
 #[test]
 fn a_full_store_says_so_everywhere_and_accepts_deletes() {
     let cluster = Cluster::start(3, &[&QUICK[..], &["--store-bytes-max", "1MiB"]].concat());
@@ -177,6 +180,7 @@ fn set(cluster: &Cluster, node: usize, bytes: usize) -> String {
 }
 
 /// This happens while somebody changes the limits node by node.
+/// Promise: The members' smallest key and value limits apply; larger, earlier values still replicate.
 #[test]
 fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
     const LARGER: [&str; 2] = ["--value-bytes-max", "4MiB"];
@@ -238,6 +242,7 @@ fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
     assert!(status.1.contains("raft-1 takes 1572864") || status.2.contains("raft-1 takes 1572864"));
 }
 
+/// Promise: Closed connections leak nothing.
 #[test]
 fn connections_that_have_ended_cost_nothing() {
     const COUNT: usize = 10_000;
@@ -284,6 +289,7 @@ fn connections_that_have_ended_cost_nothing() {
     }
 }
 
+/// Promise: The idle timeout spares subscribers.
 #[test]
 fn a_client_that_asks_nothing_is_closed_if_that_is_wanted() {
     let cluster = Cluster::start(1, &["--client-idle-timeout", "1s"]);
@@ -309,6 +315,7 @@ fn a_client_that_asks_nothing_is_closed_if_that_is_wanted() {
 }
 
 /// The cluster remembers a limited number, and forgets those of others for them.
+/// Promise: Opening sessions is rate-limited per address.
 #[test]
 fn a_client_that_opens_sessions_without_end_has_to_wait_and_others_do_not_notice() {
     const ASKED: usize = 2000;

@@ -342,6 +342,7 @@ fn empty_nodes_with_the_names_of_voters_restore_no_redundancy() {
 }
 
 /// After `kill -STOP`, the leader's connections stay open, and followers have nothing to ask each other.
+/// Promise: Every member reports one that hangs.
 #[test]
 fn every_other_node_reports_a_leader_that_hangs() {
     let cluster = Cluster::start(3, &QUICK);

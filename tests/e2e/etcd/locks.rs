@@ -89,6 +89,7 @@ fn fail_with_unknown_outcome() -> (Cluster, usize) {
     (cluster, leader)
 }
 
+/// Promise: A failed lock call leaves the queue, and removes no holder.
 #[test]
 fn a_key_that_is_committed_after_its_call_has_failed_is_removed() {
     let (mut cluster, leader) = fail_with_unknown_outcome();
@@ -114,6 +115,7 @@ fn a_key_that_two_failed_calls_have_written_is_removed() {
     await_queue(&cluster, &[]);
 }
 
+/// Promise: A failed lock call leaves the queue, and removes no holder.
 #[test]
 fn a_failed_call_leaves_the_key_with_which_its_retry_holds_the_lock() {
     let (mut cluster, former) = fail_with_unknown_outcome();
@@ -232,6 +234,7 @@ fn a_node_that_stops_gives_a_free_lock_but_lets_nobody_wait() {
     await_queue(&cluster, &["l/1"]);
 }
 
+/// Promise: A lock has one holder across all protocols, and its tokens rise.
 #[test]
 fn writing_a_key_again_moves_nobody_in_an_election() {
     let (cluster, _) = with_leases(1, &QUICK);

@@ -221,6 +221,7 @@ impl Drop for Ends<'_> {
     }
 }
 
+/// Promise: A lock has one holder across all protocols, and its tokens rise.
 #[test]
 fn clients_of_all_protocols_hold_a_lock_one_at_a_time_under_faults() {
     let cluster = Cluster::start(3, &QUICK);

@@ -931,6 +931,7 @@ fn enable(cluster: &Cluster) {
     }
 }
 
+/// Promise: All protocols and backups have the same users.
 #[test]
 fn users_and_roles_of_etcds_clients_are_those_of_all_protocols() {
     let cluster = Cluster::start(3, &QUICK);
@@ -970,6 +971,7 @@ fn users_and_roles_of_etcds_clients_are_those_of_all_protocols() {
     assert_eq!(Resp::connect(&cluster, 1).ask("SET b 1"), "+OK");
 }
 
+/// Promise: A change of roles holds everywhere once it is acknowledged.
 #[test]
 fn a_changed_role_holds_at_all_nodes_and_for_open_connections() {
     let cluster = Cluster::start(3, &QUICK);
@@ -1073,6 +1075,7 @@ fn nobody_without_a_name_sees_members_or_status_and_only_operators_see_hashes() 
     }
 }
 
+/// Promise: All protocols and backups have the same users.
 #[test]
 fn a_backup_has_the_roles_and_restores_them() {
     let cluster = Cluster::start(1, &QUICK);

@@ -32,6 +32,7 @@ fn values(stream: &mut BufReader<TcpStream>, count: usize) -> Vec<String> {
     values
 }
 
+/// Promise: Past revisions survive a restart and a snapshot from the leader.
 #[test]
 fn nodes_that_restart_or_are_sent_a_snapshot_serve_the_revisions_before_it() {
     let flags = [&STEADY[..], &["--snapshot-log-bytes", "16KiB"]].concat();

@@ -73,6 +73,7 @@ fn role(cluster: &Cluster, node: usize) -> String {
     roles[0].to_string()
 }
 
+/// Promise: Ready means able to serve; alive needs no leader.
 #[test]
 fn a_node_is_alive_without_a_leader_and_ready_only_with_one() {
     let mut cluster = Cluster::stopped(3, &QUICK);
@@ -97,6 +98,7 @@ fn a_node_is_alive_without_a_leader_and_ready_only_with_one() {
     await_condition("two to be ready", || [alone, leader].iter().all(|n| is_ready(&cluster, *n)));
 }
 
+/// Promise: Ready means able to serve; alive needs no leader.
 #[test]
 fn a_leader_that_is_cut_off_is_not_ready_and_alive() {
     let cluster = Cluster::start(3, &QUICK);
@@ -108,6 +110,7 @@ fn a_leader_that_is_cut_off_is_not_ready_and_alive() {
     await_condition("all to be ready again", || (0..3).all(|node| is_ready(&cluster, node)));
 }
 
+/// Promise: Ready means able to serve; alive needs no leader.
 #[test]
 fn a_node_that_stops_is_not_ready_before_it_ends() {
     let mut cluster = Cluster::start(1, &["--stop-delay", "60s"]);
@@ -118,6 +121,7 @@ fn a_node_that_stops_is_not_ready_before_it_ends() {
     assert_eq!(cluster.terminate(0).code(), Some(0));
 }
 
+/// Promise: Ready means able to serve; alive needs no leader.
 #[test]
 fn a_node_that_was_removed_is_not_ready() {
     let cluster = Cluster::start(3, &QUICK);
@@ -131,6 +135,7 @@ fn a_node_that_was_removed_is_not_ready() {
     assert_eq!(metrics(&cluster, leader)["raftkv_members{counts_as=\"voter\"}"], 2.0);
 }
 
+/// Promise: Ready means able to serve; alive needs no leader.
 #[test]
 fn a_node_whose_disk_lost_data_is_not_ready() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -185,6 +190,7 @@ fn requests_on_one_connection_are_answered_in_order_and_others_close_it() {
     assert_eq!(stream.read(&mut [0]).expect("its end"), 0);
 }
 
+/// Promise: Ambiguous or oversized HTTP is refused.
 #[test]
 fn invalid_http_requests_get_their_status_or_are_closed() {
     let cluster = Cluster::start(1, &QUICK);
@@ -226,6 +232,7 @@ fn a_page_of_another_site_cannot_send_commands() {
 }
 
 /// DNS may lead the name of any site to a node, and its pages could then read what the node answers.
+/// Promise: DNS rebinding exposes neither the dashboard nor data.
 #[test]
 fn only_names_that_no_other_site_has_get_more_than_probes_and_metrics() {
     let cluster = Cluster::start(1, &["--http-hosts", "raft.example.org"]);
@@ -281,6 +288,7 @@ fn a_key_may_look_like_a_path() {
     assert!(answer.starts_with("$-1\r\n+OK\r\n$1\r\n1\r\n-ERR "), "{answer}");
 }
 
+/// Promise: Health checks work at the connection limit.
 #[test]
 fn a_probe_is_answered_even_with_too_many_clients() {
     let cluster = Cluster::start(1, &["--connections-max", "8"]);
@@ -306,6 +314,7 @@ fn a_probe_is_answered_even_with_too_many_clients() {
     assert_eq!(stream.read(&mut [0]).expect("its end"), 0);
 }
 
+/// Promise: Ambiguous or oversized HTTP is refused.
 #[test]
 fn only_a_connection_with_half_a_request_is_closed_for_its_silence() {
     let certificates = Certificates::new();
@@ -374,6 +383,7 @@ fn probe(address: &str) -> Answer {
     read_answer(&mut stream, false)
 }
 
+/// Promise: Idle connections cannot exhaust the `--http` port.
 #[test]
 fn clients_and_silent_connections_do_not_keep_probes_out_of_the_port_for_http() {
     let cluster = Cluster::start(1, &["--connections-max", "50", "--http", "127.0.0.1:0"]);

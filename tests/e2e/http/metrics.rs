@@ -16,6 +16,7 @@ const ETCD_GAUGES: [&str; 5] = [
     "etcd_debugging_mvcc_watch_stream_total",
 ];
 
+/// Promise: Metrics count every operation, in valid format.
 #[test]
 fn metrics_count_every_operation() {
     let cluster = Cluster::start(3, &QUICK);
@@ -57,6 +58,7 @@ fn metrics_count_every_operation() {
     assert_eq!(at_follower["raftkv_term"], after["raftkv_term"]);
 }
 
+/// Promise: Metrics count every operation, in valid format.
 #[test]
 fn every_metric_has_help_and_a_type_and_stands_once() {
     let cluster = Cluster::start(3, &QUICK);

@@ -370,6 +370,7 @@ fn closing_one_connection_of_a_batch_leaves_no_event_of_it() {
     assert!(letters.contains(&&b"a"[..]) && letters.contains(&&b"c"[..]));
 }
 
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
 #[test]
 fn a_storm_beyond_the_limit_is_turned_away_and_the_rest_served() {
     let mut node = Node::start(NetConfig { connections_max: 4, ..config(None) });

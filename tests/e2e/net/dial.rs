@@ -156,6 +156,7 @@ fn a_peer_that_does_not_answer_is_given_up_and_tried_again() {
 }
 
 /// Each socket tries at once. The first one that finds room in the queue is kept.
+/// Promise: Garbage, stalls and floods on a connection stop no other client.
 #[test]
 fn a_peer_that_does_not_answer_is_asked_by_more_and_more_sockets() {
     let (socket, address) = taken_port();
@@ -270,6 +271,7 @@ fn a_peer_is_refused_only_if_all_its_addresses_refuse() {
 
 /// The name server refuses questions, cuts answers short, or says nothing. The dialer finds the peer as
 /// soon as it gets the address.
+/// Promise: A failing name server blocks nothing, and is not flooded.
 #[test]
 fn a_name_server_in_trouble_is_asked_until_it_answers() {
     for mood in [Mood::Fails, Mood::Truncates, Mood::Silent] {
@@ -290,6 +292,7 @@ fn a_name_server_in_trouble_is_asked_until_it_answers() {
 }
 
 /// Nobody listens at the first wrong address. At the second one, a listener never answers.
+/// Promise: A wrong DNS answer replaces no member.
 #[test]
 fn a_name_that_leads_to_a_wrong_address_for_a_while_is_looked_up_again() {
     let (void, taken) = taken_port();
@@ -320,6 +323,7 @@ fn a_name_that_leads_to_a_wrong_address_for_a_while_is_looked_up_again() {
 }
 
 /// A pod is replaced: its old address never works again, but its name stays.
+/// Promise: A node with a new address is found by its name.
 #[test]
 fn a_peer_that_returns_with_another_address_is_found_by_its_name() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -342,6 +346,7 @@ fn a_peer_that_returns_with_another_address_is_found_by_its_name() {
 }
 
 /// The peer has an IPv4 and an IPv6 address. Either may lead nowhere.
+/// Promise: IPv4 and IPv6 fail independently.
 #[test]
 fn a_peer_with_both_kinds_of_addresses_is_reached_by_the_one_that_works() {
     let Ok(six) = TcpListener::bind("[::1]:0") else {

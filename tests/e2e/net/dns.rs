@@ -22,6 +22,7 @@ fn blocking_look_up_of_addresses_and_hosts_asks_nobody() {
 }
 
 /// A pipe makes its reader wait for a writer, and `/dev/zero` never ends.
+/// Promise: Resolver files must be regular files.
 #[test]
 fn only_regular_files_are_read_also_where_a_link_leads() {
     let files = ResolverFiles::new("nameserver 127.0.0.1:1\n", "10.9.9.9 raft-7\n");

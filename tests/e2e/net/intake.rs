@@ -141,6 +141,7 @@ fn unfinished_messages_are_forgotten_with_their_client() {
 }
 
 /// Ten thousand idle clients would keep much memory if each kept some.
+/// Promise: Connection memory is bounded.
 #[test]
 fn memory_that_idle_clients_keep_is_bounded() {
     const KEPT: usize = 3 * 10_000;

@@ -36,6 +36,7 @@ fn blocked(cluster: &Cluster, node: usize, lines: &str) -> Resp {
     client
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn nothing_is_lost_to_a_client_that_has_left_or_timed_out() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
@@ -73,6 +74,8 @@ fn work(mut client: Resp, node: usize, replies: mpsc::Sender<(usize, String)>) {
     }
 }
 
+/// Promise: Waiting costs no log entry. The oldest waiter of all nodes is served before the next
+/// command.
 #[test]
 fn the_waiters_of_all_nodes_get_a_fair_share() {
     let (cluster, nodes) = three_nodes(&["--heartbeat", "400ms", "--election", "2s"]);
@@ -95,6 +98,10 @@ fn the_waiters_of_all_nodes_get_a_fair_share() {
     workers.into_iter().for_each(|worker| worker.join().expect("it ends"));
 }
 
+/// Promise: An element is not lost to a waiting client that has disconnected or timed out, or whose node
+/// fails before the reply. It reaches at most one client, unless that node fails between the reply and
+/// its report to the leader. `BLMOVE`, `BRPOPLPUSH` and `XREADGROUP` stay done if their reply may have
+/// left.
 #[test]
 fn an_element_reaches_at_most_one_client_while_leaders_are_deposed() {
     const JOBS: usize = 600;

@@ -31,6 +31,7 @@ fn begin(cluster: &Cluster, node: usize, command: &str) -> Resp {
     stream
 }
 
+/// Promise: A stream has every effect once, in log order.
 #[test]
 fn every_node_streams_effects_and_nothing_else_in_both_versions() {
     let cluster = Cluster::start(3, &QUICK);
@@ -117,6 +118,7 @@ fn a_change_stream_accepts_few_commands_and_reset_ends_it() {
 
 /// A client writes, and another one reads the stream of a node. When that node dies, the stream
 /// continues at another one.
+/// Promise: A stream resumes at any node.
 #[test]
 fn a_resumed_stream_has_every_write_once_and_in_order_though_a_leader_dies() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -174,6 +176,7 @@ fn resident_bytes(cluster: &Cluster, node: usize) -> u64 {
 }
 
 /// What the client has not read is in the history and in one small outbox.
+/// Promise: Unread streams cost little memory.
 #[test]
 fn a_stream_that_is_not_read_ends_with_compacted_and_costs_little() {
     // Little log stays in memory, so that it does not distort the measurement.
@@ -230,6 +233,7 @@ fn a_stream_that_is_not_read_ends_with_compacted_and_costs_little() {
 }
 
 /// After a snapshot, the node does not know the changes that it skipped.
+/// Promise: Gaps are reported, with the index to resume from.
 #[test]
 fn a_snapshot_from_the_leader_ends_a_stream() {
     let small = ["--snapshot-log-bytes", "--segment-bytes", "--inflight-bytes-max"];
@@ -274,6 +278,7 @@ fn a_snapshot_from_the_leader_ends_a_stream() {
 
 /// The streams need more work than fits into a turn, so they take turns. The node forgets nothing
 /// meanwhile.
+/// Promise: Streams share the node fairly, and miss nothing.
 #[test]
 fn many_streams_that_are_far_behind_each_get_everything() {
     const CHANGES: u64 = 4000;
@@ -309,6 +314,7 @@ fn many_streams_that_are_far_behind_each_get_everything() {
 }
 
 /// No message would show that the client has gone, and the kernel asks only after a minute.
+/// Promise: Closed connections leak nothing.
 #[test]
 fn a_stream_whose_client_has_gone_is_closed_although_nothing_changes() {
     let cluster = Cluster::start(1, &QUICK);

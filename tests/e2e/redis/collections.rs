@@ -76,6 +76,7 @@ fn each_type_is_as_in_redis_at_every_node() {
     }
 }
 
+/// Promise: An undone transaction, a wrong type or a bad argument leaves nothing.
 #[test]
 fn a_wrong_type_or_argument_changes_nothing() {
     let (cluster, _) = start(1, &[]);
@@ -95,6 +96,7 @@ fn a_wrong_type_or_argument_changes_nothing() {
     client.expect(READS);
 }
 
+/// Promise: Collections survive restarts and snapshots, and the digest covers them.
 #[test]
 fn collections_survive_a_restart_and_reach_a_node_by_snapshot() {
     let small = ["--snapshot-log-bytes", "64KiB", "--segment-bytes", "64KiB"];
@@ -131,6 +133,8 @@ fn collections_survive_a_restart_and_reach_a_node_by_snapshot() {
     (0..3).for_each(|node| check(&cluster, node));
 }
 
+/// Promise: Collections are linearizable in every database, and a retry in a session never executes
+/// twice.
 #[test]
 fn a_session_pushes_and_pops_once_across_a_failover() {
     let (mut cluster, leader) = start(3, &[]);
@@ -155,6 +159,7 @@ fn a_session_pushes_and_pops_once_across_a_failover() {
     ]);
 }
 
+/// Promise: ACL rules and the store's limit cover collections; a full store still pops.
 #[test]
 fn rules_cover_every_key_that_a_command_touches() {
     let (cluster, _) = start(1, &[]);
@@ -191,6 +196,7 @@ fn rules_cover_every_key_that_a_command_touches() {
     }
 }
 
+/// Promise: ACL rules and the store's limit cover collections; a full store still pops.
 #[test]
 fn a_full_store_refuses_growth_and_lets_consumers_go_on() {
     let (cluster, _) = start(1, &["--store-bytes-max", "64KiB"]);
@@ -259,6 +265,8 @@ fn a_command_takes_a_hundred_thousand_arguments_at_a_follower() {
 }
 
 /// The leader does not send such a reply. The follower makes it when it applies the entry.
+/// Promise: Collections are linearizable in every database, and a retry in a session never executes
+/// twice.
 #[test]
 fn a_long_reply_of_a_write_reaches_a_client_at_a_follower() {
     let (cluster, leader) = start(3, &[]);

@@ -15,6 +15,8 @@ fn cltraft(cluster: &Cluster, args: &[&str]) -> String {
     out
 }
 
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
 #[test]
 fn each_rule_has_its_confirmation_and_other_keys_have_none() {
     let cluster = Cluster::start(1, &STEADY);

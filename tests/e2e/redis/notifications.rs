@@ -30,6 +30,8 @@ fn await_setting(cluster: &Cluster, node: usize, letters: &str) {
     await_condition("the node has the setting", || client.ask("CONFIG GET notify*") == wanted);
 }
 
+/// Promise: A subscriber gets each message and notification once and in log order, or loses its
+/// connection.
 #[test]
 fn every_node_notifies_once_and_in_order_after_one_was_configured() {
     let cluster = started(3, &[]);
@@ -57,6 +59,8 @@ fn every_node_notifies_once_and_in_order_after_one_was_configured() {
     subscribers.iter_mut().for_each(|it| assert_eq!(it.hear(), "[pmessage * end now]"));
 }
 
+/// Promise: A subscriber gets each message and notification once and in log order, or loses its
+/// connection.
 #[test]
 fn a_restarted_node_learns_the_setting_and_does_not_repeat_old_events() {
     let mut cluster = started(3, &["--notify-keyspace-events", "Kl"]);
@@ -130,6 +134,7 @@ fn a_user_is_notified_only_on_its_channels() {
     assert_eq!(ann.hear(), "[pmessage __keyspace@0__:own* __keyspace@0__:own hset]");
 }
 
+/// Promise: Every change of a tracked key is told, whatever its type and database.
 #[test]
 fn a_cached_collection_is_invalidated_by_every_change_in_any_database() {
     let cluster = started(1, &[]);

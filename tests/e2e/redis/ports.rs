@@ -237,6 +237,7 @@ fn a_sentinel_speaks_no_other_protocol_and_takes_no_long_command() {
     assert!(answer_to(b"*2\r\n$4\r\nPING\r\n$100000\r\n").starts_with("-ERR "));
 }
 
+/// Promise: Sentinel clients get the current leader or none.
 #[test]
 fn a_sentinel_tells_of_a_failover_and_of_nothing_that_concerns_the_data() {
     let mut nodes = Nodes::start(3, &[&STEADY[..], &["--notify-keyspace-events", "KEA"]].concat());

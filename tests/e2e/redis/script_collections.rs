@@ -74,6 +74,7 @@ fn a_search_sees_the_state_and_what_its_script_has_written() {
     client.expect(&[("KEYS *", "[e]")]);
 }
 
+/// Promise: Scripts are atomic and isolated; one that fails writes nothing.
 #[test]
 fn a_transaction_with_scripts_is_one_entry_and_a_failing_one_is_undone() {
     let (cluster, leader, mut client) = start();

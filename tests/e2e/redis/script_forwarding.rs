@@ -65,6 +65,7 @@ fn with_clients<T: Send>(
     })
 }
 
+/// Promise: A script runs once, replies alike at every node, and reports true errors in a failover.
 #[test]
 fn a_script_gives_the_same_reply_at_every_node() {
     let cluster = Cluster::start(3, &STEADY);
@@ -239,6 +240,7 @@ fn the_commands_of_a_connection_keep_their_order_around_scripts() {
 }
 
 /// A second run would need a second entry.
+/// Promise: A script runs once, replies alike at every node, and reports true errors in a failover.
 #[test]
 fn each_script_is_one_entry_although_plain_writes_hit_its_key() {
     const CLIENTS: usize = 12;
@@ -326,6 +328,7 @@ fn stall_the_log(cluster: &Cluster, leader: usize) -> (Resp, [usize; 2]) {
 
 /// The write comes last. It overtakes scripts only if the leader ends its turn after a slow one, which
 /// is also when heartbeats leave.
+/// Promise: A script runs once, replies alike at every node, and reports true errors in a failover.
 #[test]
 fn waiting_scripts_run_in_order_and_a_slow_one_ends_the_turn() {
     let flags = ["--election", "4s", "--request-timeout", "60s", "--script-timeout", "50ms"];
@@ -404,6 +407,7 @@ fn while_the_leader_is_killed<T: Send>(
 
 /// Each run sets a key of its own. So the store shows afterwards which runs have taken effect, and how
 /// often.
+/// Promise: A script runs once, replies alike at every node, and reports true errors in a failover.
 #[test]
 fn errors_of_scripts_are_true_when_the_leader_is_killed() {
     const MARK: &str = "redis.call('incr', KEYS[1]) return redis.call('incr', 'all')";

@@ -66,6 +66,7 @@ fn a_script_without_keys_needs_no_entry_of_the_log() {
 
 /// Two keys always have the same number, although every script reads and writes each of them by itself,
 /// and finds the second one only when it runs.
+/// Promise: Scripts are atomic and isolated; one that fails writes nothing.
 #[test]
 fn scripts_at_all_nodes_take_effect_one_after_the_other_and_as_a_whole() {
     const RUNS: usize = 60;
@@ -92,6 +93,7 @@ fn scripts_at_all_nodes_take_effect_one_after_the_other_and_as_a_whole() {
 }
 
 /// What a script would do now does not matter to a retry, nor does the node.
+/// Promise: A session's script executes once; retries get its first reply.
 #[test]
 fn a_retry_in_a_session_gets_the_first_reply_and_nothing_is_done_again() {
     let cluster = Cluster::start(3, &QUICK);
@@ -132,6 +134,7 @@ fn a_retry_in_a_session_gets_the_first_reply_and_nothing_is_done_again() {
 
 /// Each client counts by a script. If it does not know whether its script has run, it sends it again
 /// with the same number.
+/// Promise: A session's script executes once; retries get its first reply.
 #[test]
 fn scripts_of_sessions_take_effect_once_although_the_leader_dies() {
     const COUNT: &str = "
@@ -209,6 +212,7 @@ fn a_script_publishes_once_when_it_has_taken_effect() {
 }
 
 /// The leader knows what the one before will write. Otherwise most of them would find the key changed.
+/// Promise: Scripts are atomic and isolated; one that fails writes nothing.
 #[test]
 fn scripts_of_many_clients_on_one_key_go_on_from_each_other() {
     const CLIENTS: usize = 32;
@@ -233,6 +237,7 @@ fn scripts_of_many_clients_on_one_key_go_on_from_each_other() {
     assert_eq!(client.ask("GET hot"), (CLIENTS * RUNS).to_string());
 }
 
+/// Promise: Scripts are atomic and isolated; one that fails writes nothing.
 #[test]
 fn a_script_ends_in_time_and_does_nothing_then() {
     let cluster = Cluster::start(1, &[&QUICK[..], &SHORT_SCRIPTS].concat());
@@ -271,6 +276,7 @@ fn arguments_with_one_hash_count_towards_the_time_of_their_script() {
     assert_eq!(eval(&mut client, "return #ARGV", &words[..10]), ":9");
 }
 
+/// Promise: Scripts stay inside their sandbox and their user's permissions.
 #[test]
 fn a_script_leaves_nothing_behind_for_others_and_has_no_way_out() {
     let cluster = Cluster::start(1, &QUICK);
@@ -312,6 +318,7 @@ fn a_script_leaves_nothing_behind_for_others_and_has_no_way_out() {
     assert_eq!(said, r#"["é\n",true]"#);
 }
 
+/// Promise: Scripts stay inside their sandbox and their user's permissions.
 #[test]
 fn a_script_may_do_what_its_user_may_do() {
     let cluster = Cluster::start(1, &QUICK);

@@ -88,6 +88,7 @@ fn the_user_sentinel_is_told_that_a_node_is_a_sentinel() {
 }
 
 /// The nodes do not announce a leader that is lost.
+/// Promise: Sentinel clients get the current leader or none.
 #[test]
 fn without_a_majority_there_is_no_master() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -108,6 +109,7 @@ fn without_a_majority_there_is_no_master() {
     assert!(client.ask("SENTINEL replicas mymaster").contains("slave,s_down,disconnected"));
 }
 
+/// Promise: Sentinel clients get the current leader or none.
 #[test]
 fn subscribers_hear_when_another_member_leads() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -158,6 +160,7 @@ fn subscriptions_are_as_in_redis() {
 }
 
 /// A subscriber that closes its side looks like one that has gone. Redis closes both.
+/// Promise: Closed connections leak nothing.
 #[test]
 fn a_subscriber_that_closes_its_side_is_closed_after_its_replies() {
     let cluster = Cluster::start(1, &QUICK);
@@ -186,6 +189,7 @@ fn a_subscriber_that_closes_its_side_is_closed_after_its_replies() {
 }
 
 /// In RESP3, a subscriber may send any command.
+/// Promise: Closed connections leak nothing.
 #[test]
 fn a_subscribers_connection_ends_like_any_other() {
     let cluster = Cluster::start(1, &QUICK);

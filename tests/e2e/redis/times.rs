@@ -87,6 +87,8 @@ fn expiry_times_are_as_in_redis_at_every_node() {
 
 /// The leader that stamped the time dies before it comes. The next leader removes the key. Nobody ever
 /// sees it again, even after all nodes have restarted.
+/// Promise: No request meets a key or a field after its expiry time, within the clocks' tolerance, also
+/// across failovers, and an expired key never returns.
 #[test]
 fn a_key_expires_on_time_though_the_leader_died_and_never_comes_back() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -133,6 +135,7 @@ fn a_key_expires_on_time_though_the_leader_died_and_never_comes_back() {
 }
 
 /// One entry cannot remove all of them.
+/// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn thousands_of_keys_expire_at_once() {
     let cluster = Cluster::start(1, &QUICK);
@@ -298,6 +301,7 @@ fn a_watched_key_that_changes_aborts_a_transaction() {
 }
 
 /// Several clients count by reading, watching and writing.
+/// Promise: Transactions are atomic.
 #[test]
 fn counting_with_watches_loses_nothing() {
     const ROUNDS: usize = 30;
@@ -365,6 +369,7 @@ fn a_flush_removes_everything_at_once() {
 }
 
 /// This holds at any node, even if the leader that carried it out is dead.
+/// Promise: A session's transaction executes once.
 #[test]
 fn a_numbered_command_in_a_session_happens_once() {
     let mut cluster = Cluster::start(3, &QUICK);

@@ -29,6 +29,7 @@ fn lock(client: &mut Resp) {
     ]);
 }
 
+/// Promise: A change of users holds everywhere once it is acknowledged.
 #[test]
 fn a_change_holds_at_all_nodes_and_for_open_connections() {
     let cluster = Cluster::start(3, &QUICK);
@@ -70,6 +71,7 @@ fn a_change_holds_at_all_nodes_and_for_open_connections() {
     assert!(app.is_over(), "its user is gone");
 }
 
+/// Promise: A restart never suspends authentication.
 #[test]
 fn users_survive_a_restart_a_snapshot_and_a_flush() {
     let flags = [&QUICK[..], &["--snapshot-log-bytes", "64KiB"]].concat();
@@ -134,6 +136,7 @@ fn a_transaction_and_a_session_do_no_more_than_their_commands() {
     assert_eq!(root.ask("GET app:a"), "1");
 }
 
+/// Promise: A change of users holds everywhere once it is acknowledged.
 #[test]
 fn who_listens_hears_nothing_more_once_it_may_not() {
     let cluster = Cluster::start(1, &QUICK);
@@ -218,6 +221,7 @@ fn cltraft(cluster: &Cluster, user: Option<(&str, &str)>, words: &[&str]) -> (Op
     (status, out + &err)
 }
 
+/// Promise: All protocols and backups have the same users.
 #[test]
 fn cltraft_and_http_have_the_same_users() {
     let cluster = Cluster::start(1, &QUICK);
@@ -263,6 +267,7 @@ fn cltraft_and_http_have_the_same_users() {
     assert!(cluster.log(0).contains("wrong password for user app from 127.0.0.1"));
 }
 
+/// Promise: All protocols and backups have the same users.
 #[test]
 fn a_backup_has_the_users_and_restores_them() {
     let cluster = Cluster::start(1, &QUICK);

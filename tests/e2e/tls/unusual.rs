@@ -51,6 +51,7 @@ fn credentials(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<TlsCredentia
     TlsCredentials::new(&Pem { ca, own: Some((certificate, key)) })
 }
 
+/// Promise: A client certificate admits no new node.
 #[test]
 fn certificates_without_key_usage_keep_their_members_and_bring_no_new_one() {
     let (files, ca) = (Certificates::new(), ca("root", 900, None));

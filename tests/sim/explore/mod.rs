@@ -124,6 +124,7 @@ fn three_voters_and_a_power_cut() {
 }
 
 /// As many restarts as voters could lose a write.
+/// Promise: With `everysec`, nothing is lost unless all voters lose power.
 #[test]
 fn voters_commit_from_memory() {
     let notices = Notices::Holds;

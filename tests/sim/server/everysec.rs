@@ -245,6 +245,8 @@ fn run(seed: u64, is_told: bool) -> Counts {
     run.counts
 }
 
+/// Promise: With `everysec`, nothing is lost unless all voters lose power.
+/// Promise: No revision repeats after unsynced writes were lost.
 #[test]
 fn a_single_node_loses_only_the_last_second_and_only_in_a_power_cut() {
     let mut sum = Counts::new();

@@ -191,6 +191,7 @@ fn run(seed: u64, is_told: bool) -> Counts {
     run.counts
 }
 
+/// Promise: With `everysec`, nothing is lost unless all voters lose power.
 #[test]
 fn a_cluster_loses_only_the_last_second_and_only_if_all_voters_lose_power() {
     let mut sum = Counts::new();

@@ -58,6 +58,7 @@ fn calls_to_free(machine: &mut Machine) -> usize {
 }
 
 /// Each command gets copies of the keys in another database.
+/// Promise: Large collections are changed, expired, saved and freed in bounded steps.
 #[test]
 fn a_command_pauses_as_often_as_it_passes_members() {
     let long = "lrange l 0 -1; lpop l 9999; ltrim l 0 0; lrem l 0 a; linsert l after a b; lpos l a; \
@@ -85,6 +86,7 @@ fn a_command_pauses_as_often_as_it_passes_members() {
     }
 }
 
+/// Promise: Large collections are changed, expired, saved and freed in bounded steps.
 #[test]
 fn what_is_deleted_replaced_or_expired_is_freed_over_many_calls() {
     let ways = "DEL l; SET l v; FLUSHDB; FLUSHALL; PEXPIRE l 1; ltrim l 1 0; rename other l; \
@@ -146,6 +148,7 @@ fn a_change_of_a_large_map_counts_as_more_work_than_one_of_a_list() {
     }
 }
 
+/// Promise: Large collections are changed, expired, saved and freed in bounded steps.
 #[test]
 fn an_entry_expires_a_bounded_number_of_fields() {
     let mut machine = Machine::default();
@@ -159,6 +162,7 @@ fn an_entry_expires_a_bounded_number_of_fields() {
     assert_eq!((machine.store().total_keys(), machine.store().next_expiry()), (0, None));
 }
 
+/// Promise: Large collections are changed, expired, saved and freed in bounded steps.
 #[test]
 fn a_snapshot_has_bounded_pieces_and_frees_slowly_what_only_it_has_kept() {
     const PIECE_BYTES: usize = 4096;

@@ -26,6 +26,7 @@ fn odd_line(rng: &mut fastrand::Rng) -> Line {
     (db, words.join(" "))
 }
 
+/// Promise: No command or restored element crashes a node.
 #[test]
 fn wrong_words_never_panic_and_an_error_changes_nothing() {
     let mut errors = 0;
@@ -65,6 +66,7 @@ fn malformed(sound: &Collection, rng: &mut fastrand::Rng) -> Collection {
     collection
 }
 
+/// Promise: No command or restored element crashes a node.
 #[test]
 fn malformed_elements_never_panic() {
     let mut replies = 0;

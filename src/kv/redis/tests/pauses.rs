@@ -9,6 +9,7 @@ fn events(machine: &mut Machine) -> String {
 }
 
 /// The second machine also restarts from snapshots, which packs collections that were trees.
+/// Promise: A command does the same wherever it pauses; a long read sees one moment.
 #[test]
 fn an_entry_does_the_same_wherever_it_pauses() {
     let mut pauses = 0;
@@ -37,6 +38,7 @@ fn an_entry_does_the_same_wherever_it_pauses() {
 }
 
 /// A snapshot that began before the transaction goes on between its slices, and may end there.
+/// Promise: An undone transaction, a wrong type or a bad argument leaves nothing.
 #[test]
 fn a_transaction_that_is_undone_leaves_nothing() {
     for seed in 0..120 {
@@ -83,6 +85,7 @@ fn a_transaction_that_is_undone_leaves_nothing() {
     }
 }
 
+/// Promise: A command does the same wherever it pauses; a long read sees one moment.
 #[test]
 fn a_long_read_sees_one_moment_while_writes_go_on() {
     let reads = "lrange l 0 -1; hgetall h; sunion s s2; sdiff s s2; zunion 2 z s withscores; \

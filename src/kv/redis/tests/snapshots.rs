@@ -103,6 +103,8 @@ fn a_node_that_restarts_often_has_the_outcomes_and_the_snapshots_of_one_that_nev
     }
 }
 
+/// Promise: Collections survive restarts and snapshots. The digest covers their elements, and the order
+/// of a list.
 #[test]
 fn a_snapshot_in_pieces_is_the_state_at_its_start_and_loads_cut_anywhere() {
     for seed in 0..30 {
@@ -132,6 +134,7 @@ fn a_snapshot_in_pieces_is_the_state_at_its_start_and_loads_cut_anywhere() {
 }
 
 /// The file's checksums find all damage. The digest covers neither users nor the indexes of changes.
+/// Promise: Collections survive restarts and snapshots, and the digest covers them.
 #[test]
 fn a_damaged_snapshot_is_refused_or_has_the_same_elements() {
     let mut machine = Machine::default();

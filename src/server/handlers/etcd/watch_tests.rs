@@ -205,6 +205,8 @@ fn at(revision: Index, keys: &[Vec<u8>]) -> Events {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
+    /// Promise: A watch gets every event once, in order and in whole revisions, even of a delete larger
+    /// than the history.
     #[test]
     fn each_watch_gets_every_change_once_and_in_order(
         steps in prop::collection::vec((0..9_u8, 0..4_u8, 1..30_000_usize, any::<u8>()), 1..60),
@@ -234,6 +236,7 @@ proptest! {
     }
 }
 
+/// Promise: A watch gets every event once, in order and in whole revisions.
 #[test]
 fn a_delete_larger_than_the_history_reaches_its_watchers_whole_or_in_fragments() {
     let (mut bench, keys) = (Bench::new(), keys("k", 20_000));

@@ -109,6 +109,7 @@ fn conditions_of_nested_transactions_are_about_the_state_before_all_of_it() {
     assert_eq!(texts(&machine, 0), Ok(vec!["a=1".to_owned(), "b=absent".to_owned()]));
 }
 
+/// Promise: etcd transactions are atomic.
 #[test]
 fn a_transaction_is_refused_as_a_whole() {
     let mut machine = founded();
@@ -215,6 +216,7 @@ fn a_transaction_has_few_levels_and_few_parts() {
     }
 }
 
+/// Promise: All nodes agree on revisions and compactions.
 #[test]
 fn a_compaction_takes_the_revisions_before_it_from_all_nodes() {
     let mut machine = founded();
@@ -252,6 +254,7 @@ fn another_cluster_has_no_revisions_of_the_first_one() {
 }
 
 /// A flush does not say which keys it removes.
+/// Promise: A past revision always reads the same, or is reported as compacted.
 #[test]
 fn old_revisions_end_at_a_flush_and_a_refused_one_ends_nothing() {
     let mut machine = founded();
@@ -297,6 +300,7 @@ fn a_deletion_of_very_many_keys_is_one_step_if_it_is_of_all() {
     }
 }
 
+/// Promise: All nodes agree on revisions and compactions.
 #[test]
 fn nothing_works_until_the_members_count_versions_and_then_all_begin_at_one_revision() {
     let mut machine = Machine::default();

@@ -184,6 +184,8 @@ fn compare_reads(machine: &Machine, states: &BTreeMap<Index, State>, asked: &Ran
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
+    /// Promise: A past revision always reads the same, or is reported as compacted.
+    /// Promise: Events lead from each revision to the next.
     #[test]
     fn every_revision_that_is_there_reads_as_it_was_and_events_lead_from_each_to_the_next(
         steps in prop::collection::vec(step(), 1..40),

@@ -280,6 +280,7 @@ fn new_nodes_join_one_by_one() {
 }
 
 /// It says hello, as a port scanner may, and has gone before an election timeout is over.
+/// Promise: A hello alone creates no member and no log line.
 #[test]
 fn a_node_that_only_says_hello_becomes_no_member() {
     let mut room = Room::new();
@@ -334,6 +335,7 @@ fn a_founding_is_repeated_until_there_is_a_leader() {
 }
 
 /// All initial members have lost their disks, but a later member has not.
+/// Promise: No second cluster bootstraps beside existing data.
 #[test]
 fn no_cluster_is_founded_beside_a_member_of_one() {
     let mut room = Room::new();
@@ -399,6 +401,7 @@ fn a_cluster_is_founded_only_with_nodes_that_are_connected_now() {
 
 /// raft-2 has told raft-0 that it is empty. Then it joins a cluster, and raft-0 does not hear of that.
 /// Now raft-2 has the only copy of the data, and raft-1 starts with an empty disk, too.
+/// Promise: No second cluster bootstraps beside existing data.
 #[test]
 fn an_outdated_hello_founds_no_cluster() {
     let mut room = Room::new();

@@ -13,6 +13,7 @@ fn a_write_is_answered_once_it_is_committed() {
     assert_eq!(node.requests_pending(), 0);
 }
 
+/// Promise: "Not done" is reported only when it is certain.
 #[test]
 fn a_write_is_unknown_as_soon_as_leadership_is_lost() {
     let mut node = leader();
@@ -25,6 +26,7 @@ fn a_write_is_unknown_as_soon_as_leadership_is_lost() {
 
 /// A leader was paused. One message from its successor replaces its entries, and says that the new ones
 /// are committed.
+/// Promise: "Not done" is reported only when it is certain.
 #[test]
 fn a_write_whose_log_index_has_another_entry_is_unknown() {
     for payload in [Payload::Noop, Payload::Command(Command::OpenSession.to_bytes().into())] {
@@ -93,6 +95,7 @@ pub fn values(outgoing: &Outgoing) -> Vec<(Ticket, Vec<u8>)> {
 }
 
 /// Until then, the state may lack writes that an earlier leader has acknowledged.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn a_new_leader_looks_nothing_up_before_it_has_applied_what_is_committed() {
     const ENTRIES: u64 = 10_000;

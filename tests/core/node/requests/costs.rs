@@ -41,6 +41,7 @@ fn leader_with_many_keys() -> Node {
     node
 }
 
+/// Promise: A turn does bounded work.
 #[test]
 fn a_turn_applies_only_a_part_of_expensive_entries() {
     let mut node = leader_with_many_keys();
@@ -55,6 +56,7 @@ fn a_turn_applies_only_a_part_of_expensive_entries() {
     }
 }
 
+/// Promise: A turn does bounded work.
 #[test]
 fn writes_that_would_take_too_long_together_are_refused_as_not_done() {
     let mut node = leader_with_many_keys();
@@ -83,6 +85,7 @@ fn writes_that_would_take_too_long_together_are_refused_as_not_done() {
     assert_eq!(node.requests_pending(), 0);
 }
 
+/// Promise: A command too expensive to apply is refused before it is proposed.
 #[test]
 fn an_entry_that_would_keep_a_turn_too_long_is_refused_before_it_is_proposed() {
     let mut node = leader();

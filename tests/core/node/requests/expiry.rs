@@ -58,6 +58,7 @@ fn with_due_key(mut node: Node) -> Node {
     node
 }
 
+/// Promise: No request meets a key after its expiry time, and an expired key never returns.
 #[test]
 fn a_write_after_the_expiry_time_makes_a_new_key_that_stays() {
     let mut node = with_due_key(leader());
@@ -72,6 +73,7 @@ fn a_write_after_the_expiry_time_makes_a_new_key_that_stays() {
     assert_eq!(node.tally().expired, 1);
 }
 
+/// Promise: No request meets a key after its expiry time, and an expired key never returns.
 #[test]
 fn an_expiry_time_counts_before_its_own_entry_is_applied() {
     let mut node = leader();
@@ -86,6 +88,7 @@ fn an_expiry_time_counts_before_its_own_entry_is_applied() {
     assert_eq!(outcome(&answers[2]), &Outcome::Counter(1));
 }
 
+/// Promise: No request meets a key after its expiry time, and an expired key never returns.
 #[test]
 fn a_new_leader_honours_the_expiry_times_in_entries_that_it_has_not_applied() {
     let mut node = follower();
@@ -109,6 +112,7 @@ fn a_clock_that_steps_back_hides_no_expiry_time_that_the_log_has_passed() {
 }
 
 /// If the read were answered sooner, another leader whose clock is behind could bring the key back.
+/// Promise: Only a log entry expires a key, so all nodes agree.
 #[test]
 fn a_read_of_a_due_key_waits_until_its_removal_is_committed_and_later_reads_wait_behind_it() {
     let mut node = with_due_key(leader());
@@ -149,6 +153,7 @@ fn with_backlog(mut node: Node) -> Node {
     with_due_key(node)
 }
 
+/// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn amid_very_many_due_keys_a_request_waits_only_for_its_own() {
     let mut node = with_backlog(leader_at_newest_level());
@@ -175,6 +180,7 @@ fn below_level_8_and_for_a_search_all_due_keys_go_first_in_entries_that_every_re
     }
 }
 
+/// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn a_sweep_of_many_keys_takes_several_turns() {
     let mut node = leader();

@@ -51,6 +51,7 @@ fn a_request_waits_a_moment_for_the_next_leader() {
     assert_eq!(failures(&turn(&mut node)), [(8, FailureCode::NoLeader)], "nobody waits any more");
 }
 
+/// Promise: A forwarded command executes once, and never loops.
 #[test]
 fn only_the_asked_leader_answers_and_once() {
     let mut node = follower();
@@ -107,6 +108,8 @@ pub fn follow_another(node: &mut Node) {
 }
 
 /// The old leader may hang for long. So only clients that have asked it wait.
+/// Promise: A connection's requests execute in order across leader changes, and block no other
+/// connection.
 #[test]
 fn a_request_waits_for_earlier_ones_at_a_former_leader() {
     let mut node = follower();
@@ -133,6 +136,8 @@ fn a_request_waits_for_earlier_ones_at_a_former_leader() {
 }
 
 /// The node was elected again between the two requests. It is too late for the first one.
+/// Promise: A connection's requests execute in order across leader changes, and block no other
+/// connection.
 #[test]
 fn a_request_is_not_done_if_a_later_one_of_its_client_was_done_before_it() {
     let mut node = follower();
@@ -152,6 +157,8 @@ fn a_request_is_not_done_if_a_later_one_of_its_client_was_done_before_it() {
 }
 
 /// The later request gets its answer, whatever happens to the earlier one.
+/// Promise: A connection's requests execute in order across leader changes, and block no other
+/// connection.
 #[test]
 fn a_request_that_waits_for_a_failed_one_continues() {
     let by_time = |node: &mut Node, _| (0..FORWARD_TIMEOUT_TICKS).for_each(|_| node.tick());
@@ -171,6 +178,7 @@ fn a_request_that_waits_for_a_failed_one_continues() {
     }
 }
 
+/// Promise: A forwarded command executes once, and never loops.
 #[test]
 fn a_forwarded_request_is_not_forwarded_again() {
     let mut node = follower();
@@ -186,6 +194,8 @@ fn a_forwarded_request_is_not_forwarded_again() {
 }
 
 /// This holds even if the node held a request back, and its own vote was the last one that it needed.
+/// Promise: A connection's requests execute in order across leader changes, and block no other
+/// connection.
 #[test]
 fn requests_that_were_held_back_continue_in_the_turn_of_the_election() {
     let mut node = elected_with_a_write_held_back();
@@ -207,6 +217,7 @@ fn requests_that_were_held_back_continue_in_the_turn_of_the_election() {
 }
 
 /// The node was a follower when it accepted the request, and did not check the leader's limits then.
+/// Promise: A full leader refuses growth, but serves reads and deletes.
 #[test]
 fn a_new_leader_checks_the_requests_that_it_held_back() {
     let mut node = elected_with_a_write_held_back();
@@ -237,6 +248,7 @@ fn elected_with_a_write_held_back() -> Node {
 }
 
 /// The request waited until it could go to the leader, and never could.
+/// Promise: Clients cannot cost a follower its connection to the leader.
 #[test]
 fn a_request_that_never_left_for_the_leader_is_not_done() {
     let mut node = follower();
@@ -250,6 +262,7 @@ fn a_request_that_never_left_for_the_leader_is_not_done() {
     assert_eq!(failures(&turn(&mut node)), [(8, FailureCode::OutcomeUnknown)], "once");
 }
 
+/// Promise: Clients cannot cost a follower its connection to the leader.
 #[test]
 fn requests_of_a_peer_count_with_their_answers_until_they_are_answered() {
     let mut node = leader();

@@ -10,6 +10,7 @@ fn meets(node: &mut Node, number: u64, limits: Option<(u32, u32)>) {
     node.peer_connected(Peer { limits, ..peer(number) });
 }
 
+/// Promise: The members' smallest key and value limits apply; larger, earlier values still replicate.
 #[test]
 fn a_write_beyond_another_members_limits_is_refused_and_names_it() {
     let mut node = leader();
@@ -90,6 +91,7 @@ fn a_node_that_joins_brings_its_limits() {
     assert!(refusal(&mut node, put(&[0; 1000])).is_some());
 }
 
+/// Promise: The members' smallest key and value limits apply; larger, earlier values still replicate.
 #[test]
 fn a_transaction_is_no_way_around_the_limits_of_another_member() {
     let mut node = leader();
@@ -115,6 +117,7 @@ fn a_transaction_is_no_way_around_the_limits_of_another_member() {
     assert!(failure.message.starts_with("command of 300"), "{}", failure.message);
 }
 
+/// Promise: A full store refuses growth, accepts deletes, and recovers.
 #[test]
 fn a_full_store_refuses_growth_and_accepts_everything_else() {
     let mut node = leader();
@@ -165,6 +168,7 @@ fn a_full_store_refuses_growth_and_accepts_everything_else() {
     assert_eq!(refusal(&mut node, put(b"f", b"")), None);
 }
 
+/// Promise: A full store refuses growth, accepts deletes, and recovers.
 #[test]
 fn a_full_store_does_not_call_a_retry_not_done() {
     let mut node = leader();
@@ -256,6 +260,7 @@ fn is_told_to_take_over(node: &mut Node, ticks: u32) -> bool {
     })
 }
 
+/// Promise: A nearly full leader transfers leadership, without flapping.
 #[test]
 fn a_leader_without_room_on_its_disk_hands_over_to_a_voter_with_room() {
     const LONG: u32 = 10 * common::core::ELECTION_TICKS_MAX;
@@ -279,6 +284,7 @@ fn a_leader_without_room_on_its_disk_hands_over_to_a_voter_with_room() {
     assert_eq!(node.gave_way_to(), Some((1, node_of(2))));
 }
 
+/// Promise: A nearly full leader transfers leadership, without flapping.
 #[test]
 fn a_new_leader_waits_before_it_hands_over_for_lack_of_room() {
     let mut node = leader();

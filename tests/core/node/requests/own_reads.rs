@@ -64,6 +64,7 @@ fn only_the_leader_that_was_asked_can_say_how_far_a_read_must_see() {
 }
 
 /// Between question and answer, this node may have helped another leader, which has committed more.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn an_answer_counts_only_in_the_term_of_its_question() {
     let mut node = follower_with_state();
@@ -78,6 +79,7 @@ fn an_answer_counts_only_in_the_term_of_its_question() {
 }
 
 /// A node without a state passes the same question on for a client.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn the_same_question_of_a_client_needs_the_same_proof() {
     for term in [1, 2] {
@@ -356,6 +358,7 @@ fn of_overlapping_questions_an_answer_counts_for_its_own_and_the_earlier_ones() 
     assert_eq!(turn(&mut node).answers, [], "and counts for nothing if it still comes");
 }
 
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn overlapping_questions_are_asked_again_in_a_new_term() {
     let (mut node, asked) = follower_with_overlapping_questions();

@@ -3,6 +3,7 @@
 use super::*;
 use raftkv::raft::Membership;
 
+/// Promise: Few non-members may connect, and they leave nothing behind.
 #[test]
 fn nothing_is_done_for_a_node_that_is_no_member() {
     let mut node = leader();
@@ -19,6 +20,8 @@ fn nothing_is_done_for_a_node_that_is_no_member() {
 
 /// A stranger asks for votes, as a leader's successor may. Members may do so, and nodes of the same
 /// cluster that this one does not know yet.
+/// Promise: Nodes from outside the cluster take no part in consensus.
+/// Promise: No second cluster bootstraps beside existing data.
 #[test]
 fn a_node_that_is_no_member_takes_no_part_in_consensus() {
     let ask_for_votes = |term| {

@@ -27,6 +27,7 @@ fn locks() -> Request {
     Request::Write { command: lock().into() }
 }
 
+/// Promise: Users change only when all members support them.
 #[test]
 fn the_first_change_of_users_needs_all_members_and_each_has_to_know_users() {
     let mut node = leader();
@@ -121,6 +122,7 @@ fn a_leader_that_has_yet_to_apply_entries_takes_what_needs_versions() {
     assert_eq!(node.raft().log().last().index, 3, "it is proposed");
 }
 
+/// Promise: A change of users holds everywhere once it is acknowledged.
 #[test]
 fn a_leader_refuses_what_only_older_users_have_allowed() {
     let mut node = leader();
@@ -144,6 +146,7 @@ fn a_leader_refuses_what_only_older_users_have_allowed() {
 }
 
 /// Otherwise a restart of all nodes would let everybody in for a moment.
+/// Promise: A restart never suspends authentication.
 #[test]
 fn a_new_leader_applies_changes_of_users_before_it_takes_requests() {
     let payload = Payload::Command(lock().into());

@@ -111,6 +111,7 @@ fn nobody_is_refused_for_a_removal_that_is_not_committed() {
     assert!(judge(&hello, &us(&peers)).is_err());
 }
 
+/// Promise: Unknown formats are refused.
 #[test]
 fn hellos_that_do_not_fit_are_refused_with_the_reason() {
     let peers = known();

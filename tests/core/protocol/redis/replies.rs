@@ -79,6 +79,7 @@ fn answers_become_the_replies_of_redis() {
 }
 
 /// Another node has answered, perhaps one that lies.
+/// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn an_answer_to_another_transaction_is_an_error() {
     let planned = [Planned::Step(Shape::Plain), Planned::Ready(b"+PONG\r\n".to_vec())];

@@ -8,6 +8,7 @@ use raftkv::raft::Waits;
 use std::collections::BTreeSet;
 
 /// With the default timing, each follower gets 20 heartbeats a second.
+/// Promise: An idle cluster exchanges only heartbeats.
 #[test]
 fn an_idle_cluster_exchanges_heartbeats_only() {
     let mut cluster =
@@ -87,6 +88,7 @@ fn five_nodes_survive_two() {
 }
 
 /// With the default timeouts. A tick has 10 ms.
+/// Promise: Nodes that start together elect a stable leader within two seconds.
 #[test]
 fn three_nodes_that_start_together_have_a_leader_within_two_seconds() {
     for seed in 0..200 {

@@ -20,6 +20,7 @@ fn followers_can_be_a_majority_without_the_leaders_disk() {
 
 /// A leader may let its disk be late as long as the followers are a majority. Until it has written an
 /// entry, its own copy does not count. The next turn that writes has all of them.
+/// Promise: A leader's disk may lag only while its followers form a majority.
 #[test]
 fn a_leader_whose_disk_is_late_does_not_count_itself() {
     let wanted = Waits { sending: false, own_disk: true };
@@ -46,6 +47,7 @@ fn a_leader_whose_disk_is_late_does_not_count_itself() {
 }
 
 /// If too few followers answer, the majority needs the leader's disk at once.
+/// Promise: A leader's disk may lag only while its followers form a majority.
 #[test]
 fn a_leader_that_is_needed_for_the_majority_writes_at_once() {
     let wanted = Waits { sending: false, own_disk: true };
@@ -76,6 +78,7 @@ fn a_follower_keeps_up_while_it_answers_every_second_heartbeat() {
 
 /// The leader neither sends nor writes entries that it gathers. Everything else continues. Then they go
 /// together.
+/// Promise: A leader's disk may lag only while its followers form a majority.
 #[test]
 fn entries_that_gather_leave_in_one_message() {
     let wanted = Waits { sending: true, own_disk: true };
@@ -117,6 +120,7 @@ fn entries_after_take_ready_are_not_durable_with_it() {
 }
 
 /// The ABA problem: a sync does not cover the entries that replaced its own meanwhile.
+/// Promise: A sync acknowledges only what it wrote.
 #[test]
 fn a_sync_does_not_acknowledge_entries_that_replaced_its_own() {
     let mut raft = settled_leader(1, 3, 1, &[]);
@@ -135,6 +139,7 @@ fn a_sync_does_not_acknowledge_entries_that_replaced_its_own() {
 }
 
 /// The same, but the new log is shorter, and the end of what was synced is gone.
+/// Promise: A sync acknowledges only what it wrote.
 #[test]
 fn a_sync_does_not_acknowledge_entries_that_are_gone() {
     let mut raft = settled_leader(1, 3, 1, &[]);

@@ -110,6 +110,7 @@ fn a_pre_candidate_learns_a_newer_term_from_a_refusal() {
 }
 
 /// Answers from an earlier round, or about another term, do not count.
+/// Promise: Votes from past terms are ignored.
 #[test]
 fn late_pre_votes_are_ignored() {
     let mut raft = follower(1, 5, 3, &[]);
@@ -129,6 +130,7 @@ fn late_pre_votes_are_ignored() {
 }
 
 /// These are votes of an earlier term, and pre-votes that arrive after the candidate stopped asking.
+/// Promise: Votes from past terms are ignored.
 #[test]
 fn late_votes_are_ignored() {
     let mut raft = candidate(1, 3, 3, &[]);
@@ -145,6 +147,7 @@ fn late_votes_are_ignored() {
 }
 
 /// It returns with its old term.
+/// Promise: A node that returns from a partition deposes no leader.
 #[test]
 fn a_node_that_was_cut_off_does_not_disturb_when_it_returns() {
     let mut cluster = Cluster::new(3);
@@ -165,6 +168,7 @@ fn a_node_that_was_cut_off_does_not_disturb_when_it_returns() {
 }
 
 /// Only one direction is cut. The follower hears the leader, but nobody hears the follower.
+/// Promise: A follower that can only receive does not campaign.
 #[test]
 fn a_follower_that_cannot_send_does_not_campaign() {
     let mut cluster = Cluster::new(3);
@@ -198,6 +202,7 @@ fn a_follower_that_cannot_hear_does_not_unseat_the_leader() {
 
 /// Two of five answer so late that all their votes are for an earlier term. The others still elect a
 /// leader.
+/// Promise: A slow minority blocks no election.
 #[test]
 fn slow_voters_do_not_keep_the_others_from_electing() {
     let mut cluster = Cluster::new(5);
@@ -229,6 +234,7 @@ fn slow_voters_do_not_keep_the_others_from_electing() {
 
 /// Each election raises the term by one. After a message with the last possible term, no node could ever
 /// campaign again.
+/// Promise: Impossible terms are not adopted.
 #[test]
 fn a_term_that_no_election_can_reach_is_not_adopted() {
     use raftkv::raft::{AppendOutcome, Distrust, Message, TERM_JUMP_MAX};

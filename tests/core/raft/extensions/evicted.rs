@@ -92,6 +92,7 @@ fn while_a_follower_waits_for_the_first_snapshot_the_leader_has_no_work() {
 }
 
 /// The follower would accept it and still need one, again and again, as fast as the network allows.
+/// Promise: Transfers neither multiply pieces nor send useless snapshots.
 #[test]
 fn a_snapshot_is_not_sent_if_the_log_after_it_is_lost() {
     let mut raft = leader_with_evicted();

@@ -88,6 +88,7 @@ fn a_failed_handover_ends_within_the_longest_election_timeout() {
 
 /// A successor that has lost entries may not campaign. The leader asks it once more, because it may have
 /// them back by then.
+/// Promise: Stopping a leader, or `transfer`, moves leadership without an election timeout.
 #[test]
 fn a_successor_that_keeps_following_is_skipped_at_once() {
     let mut raft = settled_leader(1, 3, 1, &[]);

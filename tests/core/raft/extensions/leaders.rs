@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 /// Thesis 6.2: "a leader in Raft steps down if an election timeout elapses without a successful
 /// round of heartbeats to a majority of its cluster".
+/// Promise: A leader without a majority steps down.
 #[test]
 fn a_leader_without_a_majority_steps_down() {
     for (voters, answering, stays) in
@@ -111,6 +112,7 @@ fn a_leader_in_the_minority_steps_down_and_follows_the_new_one() {
     }
 }
 
+/// Promise: Without a majority nothing is acknowledged; with one, service resumes.
 #[test]
 fn a_cluster_without_a_majority_recovers_when_it_is_back() {
     let mut cluster = Cluster::new(3);
@@ -128,6 +130,7 @@ fn a_cluster_without_a_majority_recovers_when_it_is_back() {
 }
 
 /// The others elect a new leader. When the old one returns, it follows without another election.
+/// Promise: A killed leader is replaced, and returns as a follower.
 #[test]
 fn a_killed_leader_returns_as_a_follower() {
     let mut cluster = Cluster::new(3);

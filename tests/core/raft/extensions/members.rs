@@ -164,6 +164,7 @@ fn the_number_of_remembered_removals_is_limited() {
     assert!(!raft.membership().was_removed(3) && raft.membership().was_removed(4));
 }
 
+/// Promise: A removed node, even the leader, disturbs nobody.
 #[test]
 fn a_leader_remembers_the_same_removals_as_those_who_read_its_entry() {
     let mut raft = alone();

@@ -49,6 +49,7 @@ fn a_large_backlog_is_split() {
     assert_eq!(spans(&sent_to(&mut raft, 2)), [(2, 3), (4, 5), (6, 6)]);
 }
 
+/// Promise: Large entries and backlogs are split or refused.
 #[test]
 fn an_entry_beyond_the_limit_of_a_message_goes_alone() {
     let mut raft = paced_leader(|config| config.append_bytes_max = 2 * cost(100));
@@ -78,6 +79,7 @@ fn the_window_of_messages_is_bounded_and_opens_on_acknowledgements() {
     assert_eq!(spans(&sent_to(&mut raft, 2)), [(12, 12)]);
 }
 
+/// Promise: A slow follower costs the others neither memory nor time.
 #[test]
 fn the_window_of_bytes_is_bounded_and_opens_on_acknowledgements() {
     let mut raft = paced_leader(|config| {
@@ -250,6 +252,7 @@ fn only_a_leader_takes_proposals() {
 }
 
 /// Its disk hangs. The others commit without it, and it catches up later.
+/// Promise: A slow follower costs the others neither memory nor time.
 #[test]
 fn a_slow_follower_slows_nobody() {
     let mut cluster = Cluster::with(3, |config| config.inflight_messages_max = 2);

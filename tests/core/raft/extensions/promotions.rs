@@ -24,6 +24,7 @@ fn log_with(term: Term, payload: Payload) -> Vec<Entry> {
 }
 
 /// Node 1 is down. Node 2 needs the learner's vote, and node 3 needs that of node 2.
+/// Promise: An overwritten promotion blocks no election.
 #[test]
 fn a_learner_whose_vote_is_needed_leads_until_a_voter_can() {
     let promoted = log_with(1, promotion());
@@ -63,6 +64,7 @@ fn a_learner_campaigns_only_if_its_log_blocks_a_candidate() {
     assert_eq!(asked(ELECTION_TICKS_MAX, (2, 1), 1).role(), Role::Learner, "it has lost data");
 }
 
+/// Promise: An overwritten promotion blocks no election.
 #[test]
 fn a_learner_that_leads_counts_neither_its_vote_nor_its_disk() {
     let mut raft = asked(ELECTION_TICKS_MAX, (2, 1), 0);

@@ -97,6 +97,8 @@ fn a_new_leader_has_no_lease_before_its_first_commit() {
     assert!(raft.has_read_lease());
 }
 
+/// Promise: Lease reads are linearizable across pauses, restarts and transfers, if no clock runs over
+/// 10% faster than another.
 #[test]
 fn a_lease_counts_from_the_request_and_leaves_a_margin_for_drift() {
     let mut raft = with_clock(settled_leader(1, 3, 1, &[]));
@@ -118,6 +120,7 @@ fn promises_that_no_correct_node_makes_do_not_lengthen_a_lease() {
     assert!(!raft.has_read_lease_at(NOW + PROMISE_MAX));
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn a_leader_that_has_told_a_successor_has_no_lease_for_the_rest_of_its_term() {
     let mut raft = leader_with_lease();
@@ -160,6 +163,7 @@ fn a_promise_lasts_by_the_clock_and_not_by_ticks() {
     assert_free(&mut raft);
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn the_fast_election_waits_for_the_end_of_a_promise() {
     let mut raft = bound_voter();
@@ -171,6 +175,7 @@ fn the_fast_election_waits_for_the_end_of_a_promise() {
     assert_eq!(sent_to(&mut raft, 3), [request_pre_vote(2, (1, 1))]);
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn a_restarted_voter_keeps_the_longest_promise_even_without_the_option() {
     let mut raft = follower(2, 3, 1, &[1]);

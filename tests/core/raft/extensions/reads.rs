@@ -34,6 +34,7 @@ fn a_read_is_confirmed_by_a_majority() {
     assert_eq!(confirmed(&mut raft), [(7, 1)]);
 }
 
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn a_voter_that_asks_vouches_for_a_leader_of_three_only_and_after_its_noop() {
     assert_eq!(
@@ -74,6 +75,7 @@ fn followers_hear_of_the_last_commit_with_the_next_tick() {
 }
 
 /// Before its no-op is committed, a new leader does not know what is committed (section 8).
+/// Promise: A new leader serves reads only after its first commit.
 #[test]
 fn a_read_at_a_new_leader_waits_for_its_noop() {
     let mut raft = leader(1, 3, 3, &[1, 2]);
@@ -93,6 +95,7 @@ fn a_read_at_a_new_leader_waits_for_its_noop() {
 }
 
 /// A reply to an older message does not prove that the leader still led when the read arrived.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn replies_of_earlier_rounds_and_terms_confirm_nothing() {
     let mut raft = settled_leader(1, 3, 1, &[]);
@@ -122,6 +125,7 @@ fn replies_of_earlier_rounds_and_terms_confirm_nothing() {
 }
 
 /// The replies may have left before the read arrived, and another leader may have committed since.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn a_round_under_way_does_not_confirm_a_read_that_arrives_during_it() {
     let mut raft = settled_leader(1, 3, 1, &[]);
@@ -159,6 +163,7 @@ fn reads_that_wait_share_a_round() {
 }
 
 /// A reply confirms its own round and those before it, and none that began after its request left.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn rounds_that_overlap_are_confirmed_each_by_its_own_or_a_later_reply() {
     let mut raft = settled_leader(1, 3, 1, &[]);
@@ -353,6 +358,7 @@ fn reads_are_given_up_when_leadership_is_lost() {
 
 /// A leader was paused, and another one replaced it. Whatever old replies arrive, and in whatever order,
 /// none confirms its read.
+/// Promise: No earlier round or term confirms a read.
 #[test]
 fn a_paused_leader_that_was_replaced_confirms_no_read() {
     let mut cluster = Cluster::new(3);

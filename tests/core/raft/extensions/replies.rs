@@ -31,6 +31,7 @@ fn rejections_until_caught_up(leader: &mut Raft, follower: &mut Raft) -> usize {
 }
 
 /// A deposed leader left 50 entries. To replace them takes two round trips, not 50.
+/// Promise: Many conflicting entries cost few round trips.
 #[test]
 fn fifty_conflicting_entries_are_passed_in_few_round_trips() {
     let common = [1; 10];
@@ -108,6 +109,7 @@ fn an_old_message_below_the_commit_index_is_accepted_and_changes_nothing() {
 }
 
 /// The follower has caught up meanwhile.
+/// Promise: Late rejections change nothing.
 #[test]
 fn a_late_rejection_is_ignored() {
     let mut raft = leader(1, 3, 3, &[1, 2, 2]);
@@ -128,6 +130,7 @@ fn a_late_rejection_is_ignored() {
 }
 
 /// The leader never repeats entries that the follower has acknowledged, whatever the rejection hints.
+/// Promise: Late rejections change nothing.
 #[test]
 fn a_rejection_does_not_go_back_behind_the_match() {
     let mut raft = settled_leader(1, 3, 3, &[1, 2, 2]);
@@ -140,6 +143,7 @@ fn a_rejection_does_not_go_back_behind_the_match() {
 }
 
 /// Otherwise it would confirm all later reads of this leader, even after it has stopped answering.
+/// Promise: A leader believes no answer to what it never sent.
 #[test]
 fn an_answer_to_a_read_round_that_has_not_begun_is_refused() {
     let mut raft = leader(1, 3, 1, &[]);
@@ -164,6 +168,7 @@ fn a_commit_index_that_a_leader_has_invented_ends_with_its_term() {
 }
 
 /// An entry that no node has cannot be committed.
+/// Promise: A leader believes no answer to what it never sent.
 #[test]
 fn an_acknowledgement_beyond_the_log_is_not_believed() {
     let mut raft = leader(1, 3, 1, &[]);

@@ -92,6 +92,7 @@ fn a_follower_that_the_log_still_reaches_gets_no_snapshot() {
     assert_eq!(spans(&appends), [(5, 6)]);
 }
 
+/// Promise: A follower behind the log gets a snapshot.
 #[test]
 fn a_transfer_continues_after_a_lost_connection_and_repeats_lost_pieces() {
     let mut raft = compacted_leader();
@@ -137,6 +138,7 @@ fn a_late_answer_repeats_no_piece_but_a_follower_that_starts_over_is_followed() 
 }
 
 /// A slow follower gets a piece twice, and answers twice.
+/// Promise: Transfers neither multiply pieces nor send useless snapshots.
 #[test]
 fn a_repeated_answer_does_not_repeat_the_next_piece() {
     let mut raft = compacted_leader();
@@ -153,6 +155,7 @@ fn a_repeated_answer_does_not_repeat_the_next_piece() {
 }
 
 /// Otherwise a follower would begin again with every snapshot, and might never finish.
+/// Promise: A follower behind the log gets a snapshot.
 #[test]
 fn a_transfer_continues_with_its_snapshot_when_there_is_a_newer_one() {
     let mut raft = compacted_leader();
@@ -183,6 +186,7 @@ fn is_sending(raft: &Raft) -> bool {
 }
 
 /// The follower has no room for the whole snapshot, and drops its part each time.
+/// Promise: Log, snapshots and memory stay bounded under endless writes.
 #[test]
 fn a_follower_without_progress_does_not_delay_the_next_snapshot() {
     let mut raft = compacted_leader();
@@ -214,6 +218,7 @@ fn a_snapshot_is_being_sent_while_its_follower_answers() {
     assert!(!is_sending(&raft));
 }
 
+/// Promise: Stale and repeated snapshots do no harm.
 #[test]
 fn a_snapshot_of_committed_entries_is_ignored_and_acknowledged() {
     let mut raft = follower(3, 3, 2, &[1, 1, 1]);
@@ -225,6 +230,7 @@ fn a_snapshot_of_committed_entries_is_ignored_and_acknowledged() {
     assert_eq!(ready.messages, [(1, accepted(2, 3))]);
 }
 
+/// Promise: Stale and repeated snapshots do no harm.
 #[test]
 fn a_snapshot_of_a_deposed_leader_is_refused_with_the_newer_term() {
     let mut raft = follower(3, 3, 5, &[]);
@@ -235,6 +241,7 @@ fn a_snapshot_of_a_deposed_leader_is_refused_with_the_newer_term() {
 }
 
 /// Figure 13, steps 6 and 7.
+/// Promise: A log that contradicts an installed snapshot is discarded.
 #[test]
 fn installing_keeps_the_log_after_the_snapshot_only_if_it_agrees_with_it() {
     for (terms_before, is_void, terms_after) in
@@ -271,6 +278,7 @@ fn after_a_snapshot_the_newest_entry_behind_it_still_names_the_members() {
     }
 }
 
+/// Promise: Entries before the compacted log cause no conflict.
 #[test]
 fn a_message_that_begins_before_the_compacted_log_deletes_nothing() {
     let mut raft = follower(3, 3, 2, &[1, 1, 1, 1, 2]);
@@ -294,6 +302,7 @@ fn damaged(terms: &[Term]) -> Raft {
     Raft::restore(config(3, 3), restored)
 }
 
+/// Promise: A node that lost acknowledged entries does not vote until it is repaired.
 #[test]
 fn a_damaged_voter_neither_votes_nor_campaigns() {
     let mut raft = damaged(&[1]);

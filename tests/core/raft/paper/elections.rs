@@ -164,6 +164,7 @@ fn a_vote_of_an_older_term_does_not_bind() {
 
 /// Figure 2: votedFor is "updated on stable storage before responding to RPCs". So a granted vote leaves
 /// only after the sync of the hard state that records it.
+/// Promise: A node votes once per term, even across crashes.
 #[test]
 fn a_vote_is_durable_before_it_is_answered() {
     let mut raft = follower(1, 3, 1, &[]);
@@ -176,6 +177,7 @@ fn a_vote_is_durable_before_it_is_answered() {
 
 /// Figure 2, with a crash in between: a vote that did not reach the disk was not answered, and one that
 /// did is remembered.
+/// Promise: A node votes once per term, even across crashes.
 #[test]
 fn a_crash_never_makes_a_second_vote_of_a_term() {
     for (records, may_vote_again) in [(0, true), (1, false)] {
@@ -271,6 +273,7 @@ fn assert_covers_the_range(timeouts: &[u32]) {
 }
 
 /// §5.2: "election timeouts are chosen randomly from a fixed interval". Both its ends occur.
+/// Promise: Split votes resolve.
 #[test]
 fn a_followers_timeouts_cover_the_whole_range() {
     let mut raft = follower(1, 3, 1, &[]);
@@ -291,6 +294,7 @@ fn a_followers_timeouts_cover_the_whole_range() {
 }
 
 /// §5.2: "each candidate restarts its randomized election timeout at the start of an election".
+/// Promise: Split votes resolve.
 #[test]
 fn a_candidates_timeouts_cover_the_whole_range() {
     let mut raft = candidate(1, 3, 1, &[]);
@@ -302,6 +306,7 @@ fn a_candidates_timeouts_cover_the_whole_range() {
 
 /// §5.2: "to prevent split votes in the first place". Nodes draw different timeouts, so usually one of
 /// them is first.
+/// Promise: Split votes resolve.
 #[test]
 fn timeouts_differ_by_seed() {
     let draw = |id: NodeId| {

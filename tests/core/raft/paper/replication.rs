@@ -166,6 +166,7 @@ fn step_2_a_gap_or_another_term_is_refused_and_changes_nothing() {
 }
 
 /// Figure 2, AppendEntries receiver, step 3: only a conflict deletes entries.
+/// Promise: Repeated or late messages never shorten a log.
 #[test]
 fn step_3_entries_after_a_match_stay() {
     let mut raft = follower(2, 3, 2, &[1, 1, 2, 2]);
@@ -248,6 +249,7 @@ fn a_leader_only_appends_to_its_own_log() {
 
 /// Figure 7: "when the leader at the top comes to power, it is possible that any of scenarios (a-f)
 /// could occur in follower logs". The leader makes them all equal to its own (§5.3).
+/// Promise: Every follower's log converges to the leader's.
 #[test]
 fn figure_7_the_leader_brings_every_log_to_its_own() {
     let leader_log: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];

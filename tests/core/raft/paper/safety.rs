@@ -19,6 +19,7 @@ fn a_request_for_votes_says_where_the_log_ends() {
 /// §5.4.1: "if the logs have last entries with different terms, then the log with the later term is
 /// more up-to-date. If the logs end with the same term, then whichever log is longer is more
 /// up-to-date". The voter denies its vote if its own is more up-to-date.
+/// Promise: A longer log of an older term wins no vote.
 #[test]
 fn a_voter_denies_its_vote_to_a_log_behind_its_own() {
     let cases: &[(&[Term], (Index, Term), bool)] = &[
@@ -73,6 +74,7 @@ fn a_node_that_misses_a_committed_entry_is_not_elected() {
 
 /// §5.4.2: "Raft never commits log entries from previous terms by counting replicas. Only log
 /// entries from the leader's current term are committed by counting replicas".
+/// Promise: Entries of older terms commit only through one of the leader's term.
 #[test]
 fn a_leader_commits_older_entries_only_with_one_of_its_own_term() {
     for (match_index, commit) in [(1, 0), (2, 0), (3, 3)] {
@@ -84,6 +86,7 @@ fn a_leader_commits_older_entries_only_with_one_of_its_own_term() {
 
 /// Figure 8 (c) to (e): an entry of an old term may be on a majority and still be overwritten, so it is
 /// not committed. Once an entry of the leader's own term follows it, nobody without it can win.
+/// Promise: Entries of older terms commit only through one of the leader's term.
 #[test]
 fn figure_8_an_old_entry_on_a_majority_is_not_committed() {
     // (c): S1 leads term 4, its entry 2@2 is on S1, S2 and S3. Its own entry 3@4 is on nobody else.
@@ -107,6 +110,7 @@ fn figure_8_an_old_entry_on_a_majority_is_not_committed() {
 }
 
 /// §5.3 and Figure 2: the leader's own log counts only as far as it is on its own disk.
+/// Promise: A leader's own entry counts only once it is synced.
 #[test]
 fn the_own_log_counts_only_once_it_is_durable() {
     let mut raft = settled_leader(1, 3, 1, &[]);
@@ -119,6 +123,7 @@ fn the_own_log_counts_only_once_it_is_durable() {
 }
 
 /// §5.5: "Raft RPCs are idempotent". A repeated request gets the same answer.
+/// Promise: Repeated or late messages never shorten a log.
 #[test]
 fn repeated_requests_change_nothing() {
     let requests = [

@@ -20,6 +20,8 @@ impl Drop for Stop<'_> {
     }
 }
 
+/// Promise: `cltraft undo` brings back what was lost once, and loses no later write, also through
+/// crashes.
 #[test]
 fn two_undos_at_once_lose_no_write_and_no_logout_of_a_busy_application() {
     const SESSIONS: usize = 3000;
@@ -65,6 +67,8 @@ fn two_undos_at_once_lose_no_write_and_no_logout_of_a_busy_application() {
     assert_eq!(client.ask("HLEN all"), format!(":{}", SESSIONS - rounds));
 }
 
+/// Promise: `cltraft undo` brings back what was lost once, and loses no later write, also through
+/// crashes.
 #[test]
 fn an_undo_goes_on_after_its_own_crash_and_through_that_of_the_leader() {
     let mut cluster = Cluster::start(3, &QUICK);

@@ -305,6 +305,8 @@ fn check(cluster: &Cluster, client: &mut Resp, case: &Case) {
 }
 
 /// `UNDO_CASES` runs more of them.
+/// Promise: `cltraft undo` brings back what was lost once, and loses no later write, also through
+/// crashes.
 #[test]
 fn an_undo_follows_the_table_whatever_was_written_since() {
     let (cluster, client) = single_node(&["--undo-time", "0"]);

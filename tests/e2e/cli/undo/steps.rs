@@ -32,6 +32,8 @@ fn is_accepted(client: &mut Forger, command: &[u8]) -> bool {
     matches!(reply, ReplyBody::Answer(Answer::Written { outcome: Outcome::Swapped(true), .. }))
 }
 
+/// Promise: `cltraft undo` brings back what was lost once, and loses no later write, also through
+/// crashes.
 #[test]
 fn a_step_is_applied_once_and_never_after_a_removal_that_it_has_not_seen() {
     let (cluster, mut redis) = single_node(&[]);

@@ -45,6 +45,7 @@ fn blocked(cluster: &Cluster, node: usize, lines: &str) -> Resp {
     client
 }
 
+/// Promise: A blocked client misses no element, and no leader change ends its wait.
 #[test]
 fn every_blocking_command_waits_for_its_key_at_a_leader_and_at_a_follower() {
     let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
@@ -85,6 +86,8 @@ pub(super) fn registered(cluster: &Cluster, node: usize, line: &str) -> Resp {
     waiter
 }
 
+/// Promise: Waiting costs no log entry. The oldest waiter of all nodes is served before the next
+/// command.
 #[test]
 fn a_waiter_at_any_node_is_served_before_the_next_command_and_shares_its_commit() {
     let (cluster, nodes) = three_nodes(&STEADY);
@@ -124,6 +127,8 @@ fn a_waiter_at_any_node_is_served_before_the_next_command_and_shares_its_commit(
     }
 }
 
+/// Promise: Waiting costs no log entry. The oldest waiter of all nodes is served before the next
+/// command.
 #[test]
 fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
     let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
@@ -137,6 +142,7 @@ fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
     }
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn what_is_popped_for_a_node_that_has_just_frozen_goes_to_the_next_waiter_alone() {
     let (cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -185,6 +191,8 @@ fn errors_timeouts_and_transactions_are_as_in_redis() {
     }
 }
 
+/// Promise: Waiting costs no log entry. The oldest waiter of all nodes is served before the next
+/// command.
 #[test]
 fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
     const WAITERS: usize = 300;
@@ -273,6 +281,7 @@ fn waiters_are_unblocked_killed_and_bound_by_new_acl_rules_but_never_idle() {
     assert_eq!(next.hear(), "[l a]");
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_session_waits_and_pops_once_under_its_number() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
@@ -288,6 +297,7 @@ fn a_session_waits_and_pops_once_under_its_number() {
     client.expect(&[("RPUSH l c", ":1"), (&late, "(nil2)"), ("LLEN l", ":1")]);
 }
 
+/// Promise: A blocked client misses no element, and no leader change ends its wait.
 #[test]
 fn a_waiter_at_a_follower_does_not_notice_a_new_leader() {
     let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -301,6 +311,7 @@ fn a_waiter_at_a_follower_does_not_notice_a_new_leader() {
     assert_eq!(reader.hear(), "[[s [[1-0 [f v]]]]]");
 }
 
+/// Promise: A node that stops or has no majority tells its waiters whether anything may have been done.
 #[test]
 fn waiters_are_closed_when_the_node_stops_and_get_an_error_without_a_majority() {
     let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -313,6 +324,7 @@ fn waiters_are_closed_when_the_node_stops_and_get_an_error_without_a_majority() 
     assert!(waiters[1].ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
 }
 
+/// Promise: A node that stops or has no majority tells its waiters whether anything may have been done.
 #[test]
 fn a_follower_that_loses_its_leader_for_good_cannot_know_whether_its_waiter_has_popped() {
     let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -336,6 +348,7 @@ fn below_level_9_each_node_wakes_its_own_waiters() {
     assert_eq!(waiters.each_mut().map(Resp::hear), ["[l a]"; 4]);
 }
 
+/// Promise: A blocked client misses no element, and no leader change ends its wait.
 #[test]
 fn an_element_that_comes_in_a_snapshot_wakes_its_waiter() {
     let small = ["--snapshot-log-bytes", "--segment-bytes", "--inflight-bytes-max"];

@@ -74,6 +74,8 @@ fn await_no_report(cluster: &Cluster) {
     await_condition("the end of the report", || cluster.running().into_iter().all(is_quiet));
 }
 
+/// Promise: A minority of wrong clocks ends no key early, and delays an expiry only while the time is a
+/// guess. Once a majority of the clocks is right, so is the log's time.
 #[test]
 fn one_wrong_clock_changes_nothing_and_is_reported_by_all() {
     for (error_ms, side) in ERRORS_MS.into_iter().zip(["ahead of", "behind"]) {
@@ -106,6 +108,7 @@ fn clocks_that_are_wrong_one_after_the_other_are_no_majority() {
     assert_right_time(&cluster);
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn one_wrong_clock_changes_nothing_while_another_node_is_down() {
     for error_ms in ERRORS_MS {
@@ -152,6 +155,7 @@ fn after_outage(size: usize, outage_ms: i64, lag_ms: i64) -> Cluster {
     cluster
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn nothing_ends_early_when_a_guessed_time_is_corrected() {
     let fill = "for i=1,600 do redis.call('hsetex','h','EX',60+i%3*100,'FIELDS',1,i,1) end \
@@ -197,6 +201,7 @@ fn nothing_ends_early_when_a_guessed_time_is_corrected() {
     }
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn a_guessed_time_runs_evenly_and_is_the_same_at_all_nodes() {
     for outage_ms in [0, 7000, 60_000] {
@@ -219,6 +224,7 @@ fn a_guessed_time_runs_evenly_and_is_the_same_at_all_nodes() {
     }
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn a_cluster_whose_clocks_were_all_ahead_recovers_with_what_was_set_meanwhile() {
     for (nodes, restarts) in
@@ -257,6 +263,7 @@ fn a_cluster_whose_clocks_were_all_ahead_recovers_with_what_was_set_meanwhile() 
     }
 }
 
+/// Promise: A minority of wrong clocks ends no key early.
 #[test]
 fn clocks_that_were_all_behind_for_a_while_expire_nothing_early() {
     for (nodes, restarts) in

@@ -22,6 +22,7 @@ fn await_reply(client: &mut Resp, line: &str, reply: &str) {
     await_condition(&format!("{line} to give {reply}"), || client.ask(line) == reply);
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn every_pop_for_a_client_that_has_just_left_returns() {
     let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -107,6 +108,7 @@ fn the_pops_of_several_nodes_return_in_their_order() {
     }
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_group_delivers_again_what_no_consumer_was_sent() {
     let (cluster, [leader, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -153,6 +155,7 @@ fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiti
     assert_eq!(waiter.hear(), "[l b]");
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
@@ -171,6 +174,7 @@ fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
     }
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
@@ -241,6 +245,7 @@ fn each_element_comes_once_while_the_node_of_its_waiter_is_removed() {
     }
 }
 
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
     for (victim, is_killed) in [(0, false), (0, true), (1, false), (1, true)] {

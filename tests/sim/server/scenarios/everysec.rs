@@ -98,6 +98,7 @@ fn a_cluster_that_often_falls_back_to_its_disks_logs_it_once_a_minute() {
     }
 }
 
+/// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
 fn one_member_with_always_makes_its_cluster_sync_every_write() {
     let (cluster, mut client) = started(3);
@@ -116,6 +117,7 @@ fn one_member_with_always_makes_its_cluster_sync_every_write() {
     }
 }
 
+/// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
 fn waitaof_counts_replicas_only_after_their_sync() {
     let (cluster, _) = started(3);
@@ -173,6 +175,7 @@ fn a_learner_makes_its_cluster_sync_every_write() {
     assert!((0..3).all(|node| cluster.info(node).unwrap()["appendfsync_in_force"] == "always"));
 }
 
+/// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
 fn only_the_data_of_redis_is_acknowledged_before_its_sync() {
     let (cluster, mut client) = started(1);
@@ -205,6 +208,7 @@ fn only_the_data_of_redis_is_acknowledged_before_its_sync() {
     assert!(is_synced(&cluster), "a watch or a lock may depend on this write");
 }
 
+/// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
 fn waitaof_syncs_at_once_and_never_counts_what_is_only_held() {
     let (mut cluster, mut client) = started(1);
@@ -242,6 +246,7 @@ fn config_set_changes_the_promise_of_one_node_at_once() {
     cluster.await_log(0, "every write is synced");
 }
 
+/// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
 fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
     let (mut cluster, _) = started(2);
@@ -267,6 +272,7 @@ fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
     await_condition("the level to fall", || field(&cluster, "feature_level") == "10");
 }
 
+/// Promise: No revision repeats after unsynced writes were lost.
 #[test]
 fn a_clean_stop_loses_nothing_and_a_kill_ends_the_history() {
     let (mut cluster, mut client) = started(1);

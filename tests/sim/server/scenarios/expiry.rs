@@ -60,6 +60,7 @@ const CASES: &[Case] = &[
     (FIELD, &[("EVAL return(redis.call('hlen',KEYS[1])) 1 k", ":1")]),
 ];
 
+/// Promise: No request meets a key after its expiry time, and an expired key never returns.
 #[test]
 fn no_command_meets_a_key_or_a_field_after_its_time_at_the_leader_or_at_a_follower() {
     let cluster = Cluster::start(3, &STEADY);

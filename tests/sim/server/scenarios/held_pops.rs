@@ -9,6 +9,8 @@ fn await_held(cluster: &Cluster, node: usize, held: usize) {
     await_condition(&format!("{held} held elements"), has);
 }
 
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
 #[test]
 fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
     let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
@@ -43,6 +45,8 @@ fn a_stopping_node_closes_a_worker_between_two_jobs_and_not_amid_a_pipeline() {
 
 const MESSAGE: &str = r#"{"headers":{"task":"add"},"properties":{"delivery_tag":"t"}}"#;
 
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
 #[test]
 fn a_recorded_task_of_any_queue_stays_with_its_worker_whatever_ends() {
     let (mut cluster, leader, victim) = protecting("celery");
@@ -58,6 +62,8 @@ fn a_recorded_task_of_any_queue_stays_with_its_worker_whatever_ends() {
     client.expect(&[("LLEN mail", ":0")]);
 }
 
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
 #[test]
 fn a_job_without_a_record_returns_a_grace_period_after_its_connection() {
     let (cluster, leader, follower) = protecting("rq");

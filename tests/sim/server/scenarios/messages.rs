@@ -72,6 +72,8 @@ fn messages_and_notifications_come_in_the_order_of_their_transaction_and_only_if
     }
 }
 
+/// Promise: A subscriber gets each message and notification once and in log order, or loses its
+/// connection.
 #[test]
 fn a_subscriber_at_a_node_that_lags_gets_nothing_that_was_published_before() {
     let mut cluster = Cluster::start(3, &QUICK);
@@ -86,6 +88,8 @@ fn a_subscriber_at_a_node_that_lags_gets_nothing_that_was_published_before() {
     assert_eq!(listener.hear(), "[message news new]");
 }
 
+/// Promise: A subscriber gets each message and notification once and in log order, or loses its
+/// connection.
 #[test]
 fn a_node_that_loads_a_snapshot_closes_its_subscribers() {
     let cluster = Cluster::start(3, &["--snapshot-log-bytes", "64KiB", "--request-timeout", "60s"]);
@@ -154,6 +158,8 @@ fn a_transaction_counts_the_subscribers_at_its_exec() {
     client.expect(&[("EXEC", "[+PONG :1]")]);
 }
 
+/// Promise: A subscriber gets each message and notification once and in log order, or loses its
+/// connection.
 #[test]
 fn a_subscription_holds_from_its_arrival_whatever_its_connection_waits_for() {
     let cluster = Cluster::start(3, &["--election", "2s"]);

@@ -40,6 +40,8 @@ fn a_starting_node_asks_for_the_password_of_its_log_or_its_flag_and_says_why_it_
     }
 }
 
+/// Promise: A change of users holds everywhere once it is acknowledged, also at a starting node, and
+/// fails only what it forbids.
 #[test]
 fn a_node_that_has_missed_the_password_does_nothing_without_it() {
     for command in [
@@ -111,6 +113,8 @@ fn a_subscriber_that_a_starting_node_reads_late_misses_nothing_silently() {
     assert!(listener.hear().starts_with("-LOADING") && listener.is_over());
 }
 
+/// Promise: A node without space for its log acknowledges nothing, and closes its clients after
+/// `--request-timeout`.
 #[test]
 fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stale_reads() {
     let (cluster, leader, node) = start();
@@ -140,6 +144,8 @@ fn a_follower_with_a_full_disk_closes_its_clients_but_answers_operators_and_stal
     await_condition("the node to serve", || Resp::connect(&cluster, node).ask("GET a") == "1");
 }
 
+/// Promise: A node without space for its log acknowledges nothing, and closes its clients after
+/// `--request-timeout`.
 #[test]
 fn a_leader_without_space_for_its_log_leaves_no_client_waiting() {
     for size in [1, 3] {

@@ -48,6 +48,7 @@ impl Scene {
     }
 }
 
+/// Promise: A change of users holds everywhere once it is acknowledged.
 #[test]
 fn commands_that_stay_allowed_notice_no_change() {
     for rules in ["+@all", "+setex +@fast +object +@list +@transaction +eval"] {

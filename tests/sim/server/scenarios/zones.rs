@@ -32,6 +32,7 @@ fn expect_within(round_trips: f64, client: &mut Resp, line: &str, reply: &str) {
     assert!(took <= round_trips, "{line} took {took:.2} round trips");
 }
 
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
 #[test]
 fn a_write_at_a_follower_takes_one_round_trip_and_all_nodes_read_it() {
     for (leases, allowed) in [("off", 1.2), ("on", 1.2), ("all", 1.7)] {
