@@ -1,9 +1,9 @@
 #![forbid(unsafe_code)]
 // The modules that the client needs also have what only the server uses.
 #![cfg_attr(not(feature = "server"), allow(dead_code, unused_imports))]
-//! raftkv is a replicated key/value store that Redis and etcd clients use unchanged, and that loses no
-//! acknowledged write. This crate has its server, its command-line client, and the Rust library
-//! [`client`].
+//! raftkv is a replicated key/value store that Redis and etcd clients use unchanged. A cluster of three
+//! nodes loses no acknowledged write when one machine fails. This crate has its server, its command-line
+//! client, and the Rust library [`client`].
 //!
 //! ```no_run
 //! use raftkv::client::{Client, ClientConfig};
