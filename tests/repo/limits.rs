@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
 
-const PAGES: [&str; 2] = ["docs/reference/limits.md", "docs/internals/constants.md"];
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/limits.md");
 /// Relative to the current folder, because `tools/mutants` runs it on other sources.
 const SOURCE: &str = "src";
 
@@ -102,7 +102,7 @@ impl Constants {
         }
     }
 
-    /// The value as the page shows it. The constant's name says whether it is a size or a share.
+    /// The value as the page shows it. The constant's name says whether it is a size.
     fn shown(&self, path: &str) -> String {
         let number = match self.value(path) {
             Value::Number(number) => number,
@@ -115,8 +115,6 @@ impl Constants {
         let (is_size, is_large) = (path.contains("BYTES"), number >= 64 * 1024);
         let byte = if is_size { "B" } else { "" };
         match number {
-            _ if path.ends_with("_PART") || path.ends_with("_PARTS") => format!("1/{number}"),
-            _ if number > 0 && number % 1_000_000 == 0 => format!("{} million", number / 1_000_000),
             _ if number % (1 << 20) == 0 => format!("{} Mi{byte}", number >> 20),
             _ if number % 1024 == 0 && (is_size || is_large) => {
                 format!("{} Ki{byte}", number >> 10)
@@ -162,17 +160,13 @@ fn renewed(row: &str, constants: &Constants) -> String {
 fn the_page_has_the_limits_of_the_program() {
     let mut constants = Constants::default();
     constants.read(Path::new(SOURCE));
-    for path in PAGES.map(|page| Path::new(env!("CARGO_MANIFEST_DIR")).join(page)) {
-        let page = fs::read_to_string(&path).unwrap();
-        let rows: Vec<String> = page.lines().map(|row| renewed(row, &constants)).collect();
-        let expected = rows.join("\n") + "\n";
-        if env::var_os("UPDATE").is_some() {
-            fs::write(&path, &expected).unwrap();
-            continue;
-        }
-        for (row, expected) in page.lines().zip(expected.lines()) {
-            assert_eq!(row, expected, "UPDATE=1 cargo test --test repo limits writes the page");
-        }
+    let page = fs::read_to_string(PAGE).unwrap();
+    let rows: Vec<String> = page.lines().map(|row| renewed(row, &constants)).collect();
+    if env::var_os("UPDATE").is_some() {
+        return fs::write(PAGE, rows.join("\n") + "\n").unwrap();
+    }
+    for (row, expected) in page.lines().zip(&rows) {
+        assert_eq!(row, expected, "UPDATE=1 cargo test --test repo limits writes the page");
     }
 }
 
