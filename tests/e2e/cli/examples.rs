@@ -98,7 +98,10 @@ fn run_shell(script: &str) -> Result<Vec<Vec<String>>, String> {
 /// Whether our own programs accept the arguments, unless they have placeholders.
 fn check_arguments(call: &[String]) -> Result<(), String> {
     let is_placeholder = |word: &String| word == "..." || word == "SAME_AS_THE_OTHERS";
-    let words = call[1..].iter().map(OsString::from);
+    // An empty file stands for the reader's `redis.conf`, which this machine need not have.
+    let words =
+        call[1..].iter().map(|word| if word.ends_with(".conf") { "/dev/null" } else { word });
+    let words = words.map(OsString::from);
     match &*call[0] {
         _ if call.iter().any(is_placeholder) => Ok(()),
         "cltraft" => args::check(words, &|_| None),
