@@ -17,7 +17,7 @@ need_conda actionlint actionlint=1.7.12
 PATH=$PATH:$TOOLS/lint/bin:$TOOLS/actionlint/bin
 
 step "cargo fmt"
-for manifest in Cargo.toml bench/Cargo.toml tools/mutants/Cargo.toml; do
+for manifest in Cargo.toml bench/Cargo.toml; do
     cargo fmt --manifest-path "$manifest" --check
 done
 
@@ -41,11 +41,9 @@ actionlint
 step "cargo clippy"
 cargo clippy --all-targets --test e2e -- -D warnings
 cargo clippy --lib --no-default-features -- -D warnings
-# With the profile of Cargo.toml, these packages reuse its dependencies.
-for manifest in bench/Cargo.toml tools/mutants/Cargo.toml; do
-    CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=false \
-        cargo clippy --examples --manifest-path "$manifest" --target-dir target -- -D warnings
-done
+# With the profile of Cargo.toml, the benchmark reuses its dependencies.
+CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=false \
+    cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
 
 step "cargo doc"
 RUSTDOCFLAGS="-D warnings" cargo doc --no-deps

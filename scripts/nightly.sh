@@ -2,12 +2,12 @@
 # The long searches, which are too slow for each change. All of them take about five hours on two cores.
 #
 #   scripts/nightly.sh              all searches
-#   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, mutants, fuzz, soak,
+#   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, fuzz, soak,
 #                                   kubernetes, releases
 #
-#   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, mutants, fuzz, soak (30)
+#   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, fuzz, soak (30)
 #
-# `mutants` needs cargo-mutants, and `fuzz` needs cargo-fuzz: cargo install --locked cargo-mutants cargo-fuzz
+# `fuzz` needs cargo-fuzz: cargo install --locked cargo-fuzz
 # `kubernetes` needs root, and takes RAFTKV_BIN: see tests/interop/kubernetes/cluster/run.sh.
 # A search that fails does not stop the others. The exit status is 1 if any has failed.
 
@@ -16,7 +16,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-SEARCHES=(seeds explore liars load planted mutants fuzz soak kubernetes releases)
+SEARCHES=(seeds explore liars load planted fuzz soak kubernetes releases)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 # It is short, so that people can type it.
@@ -79,10 +79,6 @@ search_load() {
 }
 
 search_planted() { tools/planted/run.sh; }
-
-search_mutants() {
-    cargo run --release --manifest-path tools/mutants/Cargo.toml --example mutants -- "$DURATION_SECONDS"
-}
 
 search_fuzz() {
     local targets=(fuzz/fuzz_targets/*.rs)

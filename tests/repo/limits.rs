@@ -7,7 +7,6 @@ use std::path::Path;
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/limits.md");
-/// Relative to the current folder, because `tools/mutants` runs it on other sources.
 const SOURCE: &str = "src";
 
 /// A constant in the source.
