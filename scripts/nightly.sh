@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # The long searches, which are too slow for each change. All of them take about five hours on two cores.
+# .github/workflows/nightly.yml runs them every night.
 #
 #   scripts/nightly.sh              all searches
 #   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, fuzz, soak,
-#                                   kubernetes, releases
+#                                   kubernetes, releases, advisories
 #
 #   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, fuzz, soak (30)
 #
@@ -16,7 +17,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-SEARCHES=(seeds explore liars load planted fuzz soak kubernetes releases)
+SEARCHES=(seeds explore liars load planted fuzz soak kubernetes releases advisories)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 # It is short, so that people can type it.
@@ -59,10 +60,14 @@ WORLDS
 # A replica among Byzantine nodes.
 search_liars() { LIARS_SEED=$SEED LIARS_RUNS=200000 tests --test core -- replica::liars; }
 
-# The end-to-end tests beside a busy loop on each core, which exposes the ones that depend on timing.
+# All tests beside a busy loop on each core, shuffled, and with other numbers of threads and settings of the
+# allocator. That exposes the ones that depend on timing, addresses or their neighbours.
 search_load() {
-    local run failures=0
-    cargo test --test e2e --no-run
+    local run threads cached failures=0
+    # Shuffling is unstable. In the environment of cargo itself, the variable would change the build.
+    local cargo_test=(cargo test --quiet --no-fail-fast --lib --test '*'
+        --config 'target."cfg(unix)".runner="env RUSTC_BOOTSTRAP=1"')
+    "${cargo_test[@]}" --no-run
     LOOPS=()
     trap 'kill "${LOOPS[@]}"' EXIT
     for _ in $(seq "$(nproc)"); do
@@ -71,8 +76,10 @@ search_load() {
         LOOPS+=("$!")
     done
     for run in $(seq "$LOAD_RUNS"); do
-        printf 'run %d of %d\n' "$run" "$LOAD_RUNS"
-        cargo test --quiet --test e2e || failures=$((failures + 1))
+        threads=$((1 + run % 4)) cached=$((run % 3 * 7))
+        printf 'run %d of %d: %d threads, tcache_count=%d\n' "$run" "$LOAD_RUNS" "$threads" "$cached"
+        GLIBC_TUNABLES=glibc.malloc.tcache_count=$cached "${cargo_test[@]}" -- \
+            -Z unstable-options --shuffle --test-threads "$threads" || failures=$((failures + 1))
     done
     printf '%d of %d runs failed\n' "$failures" "$LOAD_RUNS"
     ((failures == 0))
@@ -92,6 +99,8 @@ search_kubernetes() { tests/interop/kubernetes/cluster/run.sh; }
 
 # Mixed clusters with every release. Each change is tried only with the two newest.
 search_releases() { ALL_RELEASES=1 bash .ci/upgrade.sh; }
+
+search_advisories() { bash .ci/advisories.sh; }
 
 (($# > 0)) || set -- "${SEARCHES[@]}"
 for search in "$@"; do
