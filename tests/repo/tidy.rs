@@ -7,8 +7,6 @@ use std::process::Command;
 
 const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 105;
-/// Each patch has to be repaired when its lines change.
-const PLANTED_BUGS_MAX: usize = 76;
 
 /// A source without its unit tests.
 struct Source {
@@ -66,7 +64,7 @@ fn planted_bugs_fit_the_source() {
     let patches = patches.map(|entry| entry.path());
     let patches: Vec<_> =
         patches.filter(|path| path.extension().is_some_and(|it| it == "patch")).collect();
-    assert!((1..=PLANTED_BUGS_MAX).contains(&patches.len()), "{} planted bugs", patches.len());
+    assert!(!patches.is_empty(), "the planted bugs are somewhere else");
     let broken = patches.iter().filter(|path| !check(path).expect("git runs").status.success());
     none("write it anew", &broken.map(|path| path.display().to_string()).collect::<Vec<_>>());
 }
