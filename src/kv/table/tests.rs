@@ -162,6 +162,23 @@ fn a_collection_is_due_with_its_first_field_whether_it_is_packed_or_not() {
     }
 }
 
+/// A record that is added and then fills the old one's gap ends in the same place. Only the slot that
+/// it has taken meanwhile tells it from one that is written in place.
+#[test]
+fn a_value_of_the_same_length_is_written_in_place_and_a_pin_keeps_the_old_one() {
+    let mut table = Table::default();
+    let layout = |table: &Table| (table.look_up(b"a").place, table.segments.resident_bytes());
+    table.put_string(b"a", b"one", Meta::new(1, Stay::FOREVER));
+    let before = layout(&table);
+    table.put_string(b"a", b"two", Meta::new(2, Stay::FOREVER));
+    assert_eq!(layout(&table), before);
+    let pin = table.pin(ALL_KEYS, PinKind::Firm(2));
+    table.put_string(b"a", b"six", Meta::new(3, Stay::FOREVER));
+    assert_eq!(layout(&table), before);
+    let pinned = table.pinned(&pin).next().and_then(|(_, record)| record).unwrap().value();
+    assert_eq!((&*pinned, &*table.get(b"a").unwrap().value()), (&b"two"[..], &b"six"[..]));
+}
+
 #[test]
 fn an_evacuation_moves_the_old_values_that_a_snapshot_keeps() {
     let (mut table, mut evacuation) = (Table::default(), Evacuation::default());

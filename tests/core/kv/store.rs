@@ -255,15 +255,15 @@ fn a_state_shows_its_keys_and_values() {
 }
 
 #[test]
-fn a_value_of_the_same_length_is_written_in_place_unless_somebody_reads_it() {
-    let mut store = store_of(&[("a", "one")]);
-    let place = |store: &Store| store.item(b"a").expect("it is there").value.as_ptr();
-    let before = place(&store);
-    store.apply(put("a", "two"), AT);
-    assert_eq!((place(&store), get(&store, "a").as_deref()), (before, Some("two")));
-    let read = store.get(b"a").expect("it is there");
-    store.apply(put("a", "six"), AT);
-    assert_eq!((&*read, get(&store, "a").as_deref()), (&b"two"[..], Some("six")));
+fn a_reader_keeps_its_value_when_one_of_the_same_length_replaces_it() {
+    // The short value lies in its record, and the long one is shared.
+    for repeats in [1, 10_000] {
+        let [old, new] = ["one", "two"].map(|text| text.repeat(repeats));
+        let mut store = store_of(&[("a", &old)]);
+        let read = store.get(b"a").expect("it is there");
+        store.apply(put("a", &new), AT);
+        assert_eq!((&*read, get(&store, "a")), (old.as_bytes(), Some(new)));
+    }
 }
 
 #[test]
