@@ -14,6 +14,9 @@ use std::{env, fs, thread};
 const FILLING: u8 = b'#';
 const SLOW: &str = "stderr took no more (nobody reads it, or too slowly)";
 
+/// A new process has copies of all descriptors until its `exec`, and so keeps a closed pipe open.
+static SPAWNING: Mutex<()> = Mutex::new(());
+
 fn lines(stream: Stream<'_>) -> Lines<'_> {
     Lines::new(stream, "stderr")
 }
@@ -77,6 +80,7 @@ fn a_pipe_is_not_made_non_blocking_for_those_who_share_it() {
 
 #[test]
 fn lines_to_a_pipe_whose_reader_has_exited_are_dropped() {
+    let _no_spawn = SPAWNING.lock();
     for way in 0..3 {
         let (reader, writer) = pipe().unwrap();
         let mut lines = lines(ways(&writer).into_iter().nth(way).unwrap());
@@ -149,9 +153,8 @@ fn a_patient_line_waits_for_a_reader_and_after_one_that_waited_in_vain_none_does
         let begun = Instant::now();
         lines.say("lost");
         assert!(begun.elapsed() >= PATIENCE, "it has waited");
-        let begun = Instant::now();
+        assert_eq!(lines.deadline(), None, "the next line would wait");
         (0..100).for_each(|_| lines.say("lost"));
-        assert!(begun.elapsed() < 100 * PATIENCE, "the others have not");
         assert_eq!(read_now(&mut reader), "");
         lines.say("after");
         assert_eq!(read_now(&mut reader), format!("101 lines were dropped: {SLOW}\nafter\n"));
@@ -201,12 +204,14 @@ const CHILD: &str = "RAFTKV_TEST_FILE_LIMIT";
 /// Runs the next test in a process of its own, because the limit is for the whole process.
 #[test]
 fn a_file_that_may_not_grow_is_a_full_disk() {
-    let status = std::process::Command::new(env::current_exe().unwrap())
-        .args(["--exact", "lines::tests::file_limit", "--ignored", "--nocapture"])
+    let _spawning = SPAWNING.lock();
+    let output = std::process::Command::new(env::current_exe().unwrap())
+        .args(["--exact", "logging::tests::file_limit", "--ignored"])
         .env(CHILD, "1")
-        .status()
+        .output()
         .unwrap();
-    assert!(status.success());
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.contains(" 1 passed;"), "{said}");
 }
 
 #[test]
