@@ -78,7 +78,10 @@ fn stream(client: &mut Resp, key: &str) -> String {
     all.extend(fields(client, &groups, &of_group));
     for group in fields(client, &groups, &["name"]) {
         all.extend(fields(client, &format!("XINFO CONSUMERS {key} {group}"), &["name", "pending"]));
-        let pending = words(client, &format!("XPENDING {key} {group} - + 1000000"));
+        // After `XNACK`, the name of an entry's consumer is empty.
+        let pending = succeed(client, &format!("XPENDING {key} {group} - + 1000000"));
+        let pending = pending.replace("  ", " (nobody) ").replace(['[', ']'], " ");
+        let pending: Vec<&str> = pending.split_whitespace().collect();
         all.extend(pending.chunks(4).map(|it| format!("{} {} {}", it[0], it[1], it[3])));
         all.push(group);
     }

@@ -3,7 +3,8 @@
 
 use super::packed::{pack, unpack};
 use super::{
-    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, RELEASES, Release, Version, etcd_call,
+    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, RELEASES, Release, Version,
+    etcd_call,
 };
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
@@ -271,6 +272,37 @@ fn check_level_10(release: Release, cluster: &Cluster, numbers: &[u8]) {
     }
 }
 
+/// Writes a bounded counter, an entry that its consumer has given back, and a user of one database.
+fn write_level_11(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_11 {
+        return;
+    }
+    let mut client = Resp::connect(cluster, 0);
+    let lines = "INCREX bounded@ BYFLOAT 3.5 UBOUND 2.5 SATURATE PXAT 4102444800000; \
+        XGROUP CREATE returned@ workers 0 MKSTREAM; XADD returned@ 1-1 job a; \
+        XREADGROUP GROUP workers ann STREAMS returned@ >; XNACK returned@ workers FAIL IDS 1 1-1; \
+        ACL SETUSER confined@ on nopass ~* db=0 +get +select";
+    for line in lines.split("; ") {
+        succeed(&mut client, &line.replace('@', &n.to_string()));
+    }
+}
+
+fn check_level_11(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_11 {
+        return;
+    }
+    for n in numbers {
+        let mut client = Resp::connect(cluster, 0);
+        client.expect(&[
+            (&format!("PEXPIRETIME bounded{n}"), &format!(":{FAR}")),
+            (&format!("XPENDING returned{n} workers - + 9"), "[[1-1  :-1 :1]]"),
+            (&format!("AUTH confined{n} any"), "+OK"),
+            (&format!("GET bounded{n}"), "2.5"),
+        ]);
+        assert!(client.ask("SELECT 1").starts_with("-NOPERM "));
+    }
+}
+
 /// A restore of a backup leaves the settings alone.
 fn check_settings(release: Release, cluster: &Cluster) {
     for [name, value] in SETTINGS.iter().filter(|_| release.level >= LEVEL_10) {
@@ -295,6 +327,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_settings(release, &cluster);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
@@ -322,7 +355,11 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_settings(release, &cluster);
+    if release.level >= LEVEL_11 {
+        client.expect(&[("GET unsynced", "kept")]);
+    }
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
@@ -342,6 +379,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     check_level_8(release, &cluster, &[IN_SNAPSHOT]);
     check_level_9(release, &cluster, &[IN_SNAPSHOT]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT]);
+    check_level_11(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -380,6 +418,7 @@ fn write_fixtures(release: Release) {
     write_level_8(release, &cluster, IN_SNAPSHOT);
     write_level_9(release, &cluster, IN_SNAPSHOT);
     write_level_10(release, &cluster, IN_SNAPSHOT);
+    write_level_11(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -400,17 +439,39 @@ fn write_fixtures(release: Release) {
     write_level_8(release, &cluster, IN_LOG);
     write_level_9(release, &cluster, IN_LOG);
     write_level_10(release, &cluster, IN_LOG);
+    write_level_11(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");
 
-    ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
-    await_replayed(&cluster);
+    if release.level >= LEVEL_11 {
+        // After the first kill, the leader skips revisions. The second leaves the hits in `wal-tail`.
+        start_with_everysec(release, &mut cluster);
+        Resp::connect(&cluster, 0).expect(&[("SET unsynced kept", "+OK")]);
+        ALL.iter().for_each(|node| cluster.kill(*node));
+        start_with_everysec(release, &mut cluster);
+    } else {
+        ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
+        await_replayed(&cluster);
+    }
     let mut client = Resp::connect(&cluster, 0);
     (0..2 * ANSWERED).for_each(|_| client.send(&["INCR", "hits"]));
     (1..=ANSWERED).for_each(|hits| assert_eq!(client.hear(), format!(":{hits}")));
     ALL.iter().for_each(|node| cluster.kill(*node));
     keep(release, &cluster, "killed");
+}
+
+fn start_with_everysec(release: Release, cluster: &mut Cluster) {
+    for node in ALL {
+        Version::Released(release).start_with(cluster, node, &["--appendfsync", "everysec"]);
+    }
+    await_replayed(cluster);
+    let mut client = Resp::connect(cluster, 0);
+    await_condition("all nodes to acknowledge a write before its sync", || {
+        succeed(&mut client, "INCR attempts");
+        let mut infos = ALL.iter().map(|node| cluster.info(*node).expect("it runs"));
+        infos.all(|info| info["raft_log_synced_index"] != info["raft_last_log_index"])
+    });
 }
 
 /// Restores the backup of another cluster of the release into this one.

@@ -17,6 +17,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_2287239b, RELEASE_2287239B, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_54a2f5e4, RELEASE_54A2F5E4, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_c4fad7ad, RELEASE_C4FAD7AD, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_6cdf30f8, RELEASE_6CDF30F8, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -55,6 +56,7 @@ const COLLECTIONS_LEVEL: FeatureLevel = 7;
 const LEVEL_8: FeatureLevel = 8;
 const LEVEL_9: FeatureLevel = 9;
 const LEVEL_10: FeatureLevel = 10;
+const LEVEL_11: FeatureLevel = 11;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -70,7 +72,8 @@ const RELEASE_A6C336AD: Release = Release { commit: "a6c336ad", level: COLLECTIO
 const RELEASE_2287239B: Release = Release { commit: "2287239b", level: LEVEL_8 };
 const RELEASE_54A2F5E4: Release = Release { commit: "54a2f5e4", level: LEVEL_9 };
 const RELEASE_C4FAD7AD: Release = Release { commit: "c4fad7ad", level: LEVEL_10 };
-const RELEASES: [Release; 7] = [
+const RELEASE_6CDF30F8: Release = Release { commit: "6cdf30f8", level: LEVEL_11 };
+const RELEASES: [Release; 8] = [
     RELEASE_CC96E85,
     RELEASE_3D80ABB,
     RELEASE_5B691A0,
@@ -78,6 +81,7 @@ const RELEASES: [Release; 7] = [
     RELEASE_2287239B,
     RELEASE_54A2F5E4,
     RELEASE_C4FAD7AD,
+    RELEASE_6CDF30F8,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,9 +104,13 @@ impl Version {
     }
 
     fn start(self, cluster: &mut Cluster, node: usize) {
+        self.start_with(cluster, node, &[]);
+    }
+
+    fn start_with(self, cluster: &mut Cluster, node: usize, flags: &[&str]) {
         let usual = cluster.command(node);
         let mut command = Command::new(self.program("srvraft"));
-        command.args(usual.get_args()).env_clear();
+        command.args(usual.get_args()).args(flags).env_clear();
         cluster.start_command(node, command);
     }
 

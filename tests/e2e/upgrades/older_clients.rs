@@ -97,6 +97,16 @@ fn release_c4fad7ad_archives_a_cluster_of_the_newest_level() {
     archives_the_newest_level(Version::Released(super::RELEASE_C4FAD7AD), &[Version::Current]);
 }
 
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn release_6cdf30f8_archives_a_cluster_of_the_newest_level() {
+    let release = super::RELEASE_6CDF30F8;
+    let (older, knows_level) = (Version::Released(release), release.level == NEWEST_LEVEL);
+    let restorers: &[_] =
+        if knows_level { &[older, Version::Current] } else { &[Version::Current] };
+    archives_the_newest_level(older, restorers);
+}
+
 fn archives_the_newest_level(older: Version, restorers: &[Version]) {
     let source = started();
     let succeeds = |version: Version, cluster: &Cluster, words: &[&str]| {

@@ -9,6 +9,8 @@ mod release_3d80abb;
 mod release_54a2f5e4;
 #[path = "5b691a0.rs"]
 mod release_5b691a0;
+#[path = "6cdf30f8.rs"]
+mod release_6cdf30f8;
 #[path = "a6c336ad.rs"]
 mod release_a6c336ad;
 #[path = "c4fad7ad.rs"]
@@ -58,4 +60,10 @@ fn a_program_for_54a2f5e4_works() {
 fn a_program_for_c4fad7ad_works() {
     let cluster = Cluster::start(1, &[]);
     release_c4fad7ad::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_6cdf30f8_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_6cdf30f8::run(&cluster.address(cluster.await_leader()));
 }

@@ -5,8 +5,8 @@ use super::{DIRECTORY, ENTRY, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machi
 use crate::kv::collections::Type;
 use crate::kv::{
     AddPolicy, Candidate, ClusterSetting, Envelope, Eviction, Function, FunctionsChange, HeldPop,
-    Holder, LEVEL_8, LEVEL_10, Library, Override, Protected, QueuesChange, Range, ReadOp,
-    RemoveDue, SettingChange, Stamp, TimeShift, UsersChange,
+    Holder, LEVEL_8, LEVEL_10, Library, Load, LoadStep, Override, Protected, QueuesChange, Range,
+    ReadOp, RemoveDue, SettingChange, Stamp, TimeShift, UsersChange,
 };
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
 use crate::util::resp::Version;
@@ -48,6 +48,10 @@ pub fn record() -> Vec<u8> {
         Recorder::long_values,
         Recorder::deliveries,
         Recorder::settings_and_time_shifts,
+        Recorder::guessed_times,
+        Recorder::skipped_revisions,
+        Recorder::moves_to_deleted_lists,
+        Recorder::rules_for_databases,
     ] {
         recorder.step(RESET, &[]);
         part(&mut recorder);
@@ -305,6 +309,59 @@ impl Recorder {
         let (to_ms, until_ms) = (from_ms - 50, 9000);
         self.propose(TimeShift { from_ms, to_ms, after, until_ms, doubt_ms: None }.to_bytes());
         self.inspect();
+    }
+
+    /// A guess is logged, moves forward, and is corrected. Keys, fields and idle times move with it.
+    fn guessed_times(&mut self) {
+        let writes = "SET a v; PEXPIRE a 5000; rpush l a; PEXPIRE l 900000; hset h f 1 g 2; \
+            hpexpire h 7000 fields 1 f; xadd x * f v; xgroup|create x g 0; \
+            xreadgroup group g c streams x >";
+        for line in writes.split("; ") {
+            self.propose(single(0, line));
+        }
+        let mut from_ms = self.now_ms();
+        for (step_ms, doubt_ms) in [(0, 60_000), (10_000, 50_000), (3000, 0)] {
+            let (to_ms, doubt_ms) = (from_ms + step_ms, Some(doubt_ms));
+            let shift = TimeShift { from_ms, to_ms, after: 0, until_ms: u64::MAX, doubt_ms };
+            self.step(ENTRY, &shift.to_bytes());
+            self.inspect();
+            from_ms = to_ms;
+        }
+    }
+
+    /// What a leader writes after all voters may have lost unsynced entries.
+    fn skipped_revisions(&mut self) {
+        for line in ["SET a 1", "rpush l a", "SET a 2"] {
+            self.propose(single(0, line));
+            self.inspect();
+            self.step(ENTRY, &Load { id: 1, step: LoadStep::SkipRevisions }.to_bytes());
+        }
+    }
+
+    /// The list to which a job was moved is deleted before its delivery is settled.
+    fn moves_to_deleted_lists(&mut self) {
+        let node = Holder { node: 1, ..Holder::default() }.to_bytes(0);
+        for is_sent in [true, false] {
+            self.propose(single(0, "rpush l a b"));
+            self.propose(with_words("blmove l l2 left right 0", |plain| {
+                let holder = Some(&node);
+                let pop = Invocation { level: LEVEL_10, holder, is_delivery: true, ..plain };
+                encode(RedisOp::to_write(0, Writing::Command(pop)))
+            }));
+            let (sent, returned) = [self.machine.applied()].into_iter().partition(|_| is_sent);
+            self.propose(single(0, "DEL l2"));
+            self.inspect();
+            self.propose(QueuesChange::SettleDeliveries { sent, returned }.to_bytes());
+            self.inspect();
+        }
+    }
+
+    fn rules_for_databases(&mut self) {
+        for rules in ["on nopass db=1,2 +get", "(resetdbs +set)", "alldbs clearselectors"] {
+            let change = UsersChange::Set { name: "app", rules: rules.as_bytes() };
+            self.propose(Command::Users(change).to_bytes());
+            self.inspect();
+        }
     }
 
     /// The digest hashes a long string by blocks, and a long list by the order of its elements.

@@ -327,7 +327,7 @@ fn all() {
     { use raftkv::config::RecoverRequest as T; match any::<T>() { T { name: _, number: _, cluster_id: _, data_dir: _, segment_bytes: _,
         accept_loss_of: _ } => {} } let _ = (); }
     { use raftkv::config::TlsConfig as T; match any::<T>() { T { certificate: _, key: _, ca: _, clients: _, peers: _ } => {} } let _ = (); }
-    { use raftkv::config::Tuning as T; match any::<T>() { T { .. } => {} } let _ = (T::process, ); }
+    { use raftkv::config::Tuning as T; match any::<T>() { T { .. } => {} } let _ = (T::fit_disk, T::process, ); }
     { use raftkv::config::UsageError as T; match any::<T>() { T { 0: _ } => {} } let _ = (); }
     use raftkv::config::cluster_id as _;
     use raftkv::config::parse_duration as _;
@@ -697,9 +697,10 @@ fn all() {
         T::overlap_read_rounds, T::term_in_charge, T::enable_lease_reads, T::set_clock, T::read_locally, T::wants_snapshot,
         T::is_sending_snapshot, T::snapshot_is_gone, T::take_snapshot_soon, T::begin_snapshot, T::snapshot_piece, T::snapshot_saved,
         T::lacks_entries, T::entries_reread, T::abandon_snapshot, T::snapshot_is_covered, T::snapshot_received, T::install_snapshot,
-        T::has_work, T::limit_entry_work, T::has_state, T::new, T::raft, T::config, T::machine, T::requests_pending, T::search_steps,
-        T::tally, T::is_connected, T::wall_ms, T::now_ticks, T::cluster_limits, T::no_growth, T::members_without_room, T::refuse_growth,
-        T::limit_store, T::limit_history, T::tick, T::request, T::peer_connected, T::peer_unreachable, T::peer_process_ended, ); }
+        T::synced_index, T::has_work, T::limit_entry_work, T::has_state, T::new, T::raft, T::config, T::machine, T::requests_pending,
+        T::search_steps, T::tally, T::is_connected, T::wall_ms, T::now_ticks, T::cluster_limits, T::no_growth, T::members_without_room,
+        T::refuse_growth, T::limit_store, T::limit_history, T::tick, T::request, T::peer_connected, T::peer_unreachable,
+        T::peer_process_ended, ); }
     { use raftkv::node::NodeConfig as T; match any::<T>() { T { raft: _, name: _, address: _, initial: _, auto_members: _, limits: _,
         forward_timeout_ticks: _, tick: _, snapshot_log_bytes: _, snapshot_piece_bytes: _ } => {} } let _ = (); }
     { use raftkv::node::Outgoing as T; match any::<T>() { T { messages: _, answers: _ } => {} } let _ = (T::doubt, ); }
@@ -1483,8 +1484,8 @@ fn all() {
         (); }
     use raftkv::raft::REMOVED_MAX as _;
     { use raftkv::raft::Raft as T; match any::<T>() { T { .. } => {} } let _ = (T::peer_process_ended, T::vote_of, T::hand_over,
-        T::is_handing_over, T::membership, T::committed_membership, T::knows_member, T::is_founded, T::can_become, T::is_removed,
-        T::membership_index, T::membership_is_committed, T::found, T::propose_change, T::has_caught_up, T::was_heard_lately,
+        T::is_handing_over, T::is_sure, T::membership, T::committed_membership, T::knows_member, T::is_founded, T::can_become,
+        T::is_removed, T::membership_index, T::membership_is_committed, T::found, T::propose_change, T::has_caught_up, T::was_heard_lately,
         T::silent_ticks, T::read, T::overlap_read_rounds, T::read_index, T::read_index_for, T::enable_lease_reads, T::set_clock,
         T::take_promise_requests, T::promise, T::handle_promise, T::has_read_lease, T::has_read_lease_at, T::has_ready, T::take_ready,
         T::drop_messages, T::persisted, T::may_wait, T::take_reads, T::take_aborted_reads, T::propose, T::log_read, T::evict,
