@@ -2,17 +2,61 @@
 //! with Redis is tested against a real server, in `tests/interop/redis/scripts.rs`.
 
 use crate::targets::scripts::{eval, survey};
+use raftkv::host::simulation::{self, Event, Host, Listener, Socket};
 use raftkv::protocol::redis::REDIS_VERSION;
 use raftkv::protocol::redis::resp::Version;
 use raftkv::script::{SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
+use std::cell::Cell;
+use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 const TOO_LONG: &str = "the script takes too long";
 /// A table of 101 items whose length is half a billion.
 const SPARSE: &str =
     "local t = {} for i = 0, 70 do t[-i] = 1 end for i = 29, 0, -1 do t[2^i] = i end";
 
+/// A machine on which a microsecond passes with each look at the clock. So the metered work of a script
+/// decides whether it ends in time, and the speed of the real machine does not.
+#[derive(Default)]
+struct CountingClock(Cell<u64>);
+
+impl Host for CountingClock {
+    fn since_boot(&self) -> Duration {
+        Duration::from_micros(self.0.replace(self.0.get() + 1))
+    }
+
+    fn unix_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn resident_bytes(&self) -> usize {
+        0
+    }
+
+    fn listen(self: Rc<Self>) -> Box<dyn Listener> {
+        unreachable!("a script has no network")
+    }
+
+    fn connect(self: Rc<Self>, _: SocketAddr) -> Box<dyn Socket> {
+        unreachable!("a script has no network")
+    }
+
+    fn raise(&self, _: i32) {
+        unreachable!("a script sends no signal")
+    }
+
+    fn take_events(&self) -> Vec<Event> {
+        Vec::new()
+    }
+}
+
 fn reply_in(scripts: &mut Scripts, text: &str, version: Version) -> String {
+    let clock = Rc::new(CountingClock::default());
+    simulation::on(clock, || reply_in_real_time(scripts, text, version))
+}
+
+fn reply_in_real_time(scripts: &mut Scripts, text: &str, version: Version) -> String {
     String::from_utf8_lossy(&eval(scripts, text.into(), version)).trim_end().replace("\r\n", " ")
 }
 
@@ -22,9 +66,11 @@ fn reply(text: &str) -> String {
 
 /// Each script fails with an error that has this text, and the interpreter works afterwards.
 fn check_errors(expected: &str, texts: &[&str]) {
+    // What must end for its time runs by the real clock, because its steps may be arbitrarily slow.
+    let run = if expected == TOO_LONG { reply_in_real_time } else { reply_in };
     let mut scripts = Scripts::default();
     for text in texts {
-        let said = reply_in(&mut scripts, text, Version::Resp2);
+        let said = run(&mut scripts, text, Version::Resp2);
         assert!(said.starts_with("-ERR ") && said.contains(expected), "{text:.200}: {said:.200}");
         assert_eq!(reply_in(&mut scripts, "return 1", Version::Resp2), ":1", "after {text:.200}");
     }
