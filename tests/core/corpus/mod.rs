@@ -13,8 +13,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
-/// Limit for all files together.
-const CORPUS_BYTES_MAX: u64 = 100 * 1024;
+/// Limit for all generated seeds together. Inputs that have found a bug are kept without a limit.
+const SEED_BYTES_MAX: u64 = 100 * 1024;
 
 struct Target {
     name: &'static str,
@@ -151,10 +151,8 @@ fn every_target_is_known_here_and_to_the_fuzzer() {
 }
 
 #[test]
-fn the_corpus_is_small() {
-    let named =
-        |file: &PathBuf| file.file_name().is_some_and(|n| n.to_string_lossy().contains('-'));
-    let files = TARGETS.iter().flat_map(Target::files).filter(named);
+fn the_seeds_are_small() {
+    let files = TARGETS.iter().flat_map(Target::files).filter(|file| is_seed(file));
     let bytes: u64 = files.map(|file| fs::metadata(file).unwrap().len()).sum();
-    assert!(bytes <= CORPUS_BYTES_MAX, "{bytes} bytes");
+    assert!(bytes <= SEED_BYTES_MAX, "{bytes} bytes");
 }
