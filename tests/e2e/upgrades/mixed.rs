@@ -9,7 +9,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, STEADY, await_condition, run, wait_for_exit};
 use crate::support::redis_data::{contents, succeed, write_all_types};
 use crate::support::resp::Resp;
-use raftkv::kv::{FIRST_LEVEL, LARGE_LEVEL, MemberRequest, USERS_LEVEL};
+use raftkv::kv::{FIRST_LEVEL, LARGE_LEVEL, MemberRequest, NEWEST_LEVEL, USERS_LEVEL};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::wal::LEAVE_FILE;
 use rustix::process::{Pid, Signal, kill_process};
@@ -343,7 +343,7 @@ fn collections_come_after_the_upgrade_and_go_before_the_way_back() {
     ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level_held_back_by", ""));
     let mut client = Resp::connect(mixed.cluster, 0);
     client.expect(&[("RPUSH jobs a", ":1"), ("SELECT 1", "+OK"), ("SET b 1", "+OK")]);
-    agree(mixed.cluster, VERSION_MAX);
+    agree(mixed.cluster, NEWEST_LEVEL);
 
     client.expect(&[("FLUSHDB", "+OK"), ("SELECT 0", "+OK"), ("LPOP jobs", "a")]);
     agree(mixed.cluster, LARGE_LEVEL);
