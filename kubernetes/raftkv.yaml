@@ -130,6 +130,15 @@ spec:
       labels:
         app: rep
     spec:
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: rep
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       automountServiceAccountToken: false
       containers:
       - command:
@@ -227,13 +236,6 @@ spec:
       serviceAccountName: raft
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
-      - labelSelector:
-          matchLabels:
-            app: rep
-        maxSkew: 1
-        nodeTaintsPolicy: Honor
-        topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: DoNotSchedule
       - labelSelector:
           matchLabels:
             app: rep

@@ -41,24 +41,26 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      # Never two nodes on one machine while another machine has none. Machines that cannot run a pod (a
-      # control plane, a drained worker) do not count. So a cluster on one machine works, too. Kubernetes
-      # looks at this only when a pod starts: after drains, `kubectl rollout restart statefulset/raft`
-      # spreads the nodes again.
+      # The nodes prefer different zones and machines. Kubernetes looks at this only when a pod starts:
+      # after drains, `kubectl rollout restart statefulset/raft` spreads the nodes again.
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor
-          labelSelector:
-            matchLabels:
-              app: rep
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               app: rep
+      # A requirement would keep a node from its local volume once an empty node has taken that machine.
+      # A second soft constraint above would have no effect on machines without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: rep
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       containers:
         - name: servidor
           image: localhost:5001/servidor:latest

@@ -5,7 +5,6 @@ type: application
 version: 0.7.0
 appVersion: 0.7.0
 kubeVersion: ">=1.29.0-0"
-home: https://raft.github.io/
 # The default images, as in values.yaml. Templates cannot read that file.
 annotations:
   server: localhost:5001/servidor:latest

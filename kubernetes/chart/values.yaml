@@ -125,7 +125,8 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-# The nodes spread evenly over the machines. With fewer machines than this, a node waits instead of sharing one.
+# With 1, the nodes prefer different machines, and share one if they must. With more, they spread evenly over at least
+# that many machines, and a node waits instead of sharing one.
 minMachines: 1
 
 # Two pods that label the leader's pod, for the Service `raft-leader`. They are also the place for commands:

@@ -1,5 +1,6 @@
-# What becomes of each value that is not empty. The first rule whose `paths` match the value's path, or the beginning
-# of it, applies. `master` also stands for `primary`. A rule with `when` applies only if that matches the value's JSON,
+# What becomes of each value that is neither empty nor the default. The first rule whose `paths` match the value's path,
+# or the beginning of it, applies.
+# `master` also stands for `primary`. A rule with `when` applies only if that matches the value's JSON,
 # and otherwise `false` counts as empty. A value is obeyed unless its rule has `refuse`, or `effect: false`.
 # A value without a rule has no effect.
 
@@ -36,12 +37,22 @@
   refuse: the chart cannot see these settings; put them into commonConfiguration
 - paths: [master.(command|args|preExecCmds|lifecycleHooks|initContainers|sidecars|extraPodSpec), diagnosticMode.enabled]
   refuse: the pods have neither Bitnami's scripts nor Redis's files
-- paths: [namespaceOverride, replica.externalMaster.enabled]
+- paths: [(raftkv.|)commonLabels.app$, (master|metrics|raftkv).podLabels.app$]
+  when: "."
+  refuse: the chart selects its pods by the label `app`, so remove it, and select by app.kubernetes.io/name
+- paths: [(master|replica).containerPorts]
+  refuse: the nodes listen at 6379; service.ports sets the port of a Service
+- paths: [metrics.service.type]
+  when: NodePort|LoadBalancer
+  refuse: expose the exporter with a Service in extraDeploy
+- paths: [metrics.(service|pod)Monitor.(additionalEndpoints|tlsConfig)]
+  refuse: put such a monitor into extraDeploy
+- paths: [namespaceOverride, replica.external(Master|Primary).enabled, (serviceBindings|useExternalDNS).enabled]
   refuse: it has no counterpart
 
 - paths:
     - enabled|deploy # the usual conditions of a dependency
-    - raftkv|takeover.(claim|skip)
+    - raftkv|takeover.(claim|skip|check)
     - architecture|nameOverride|fullnameOverride|clusterDomain|extraDeploy
     - commonConfiguration|commonLabels|commonAnnotations|secretAnnotations
     - image.(registry|repository|tag|digest|pullPolicy|pullSecrets)
@@ -54,13 +65,21 @@
     - master.(topologySpreadConstraints|schedulerName|runtimeClassName|hostAliases|dnsPolicy|dnsConfig)
     - master.persistence.(enabled|size|storageClass|subPath)
     - master.service.(type|clusterIP|externalTrafficPolicy|loadBalancer(Class|IP|SourceRanges)|annotations|nodePorts)
+    - master.service.(externalIPs|internalTrafficPolicy|sessionAffinity(Config)?|portNames)
     - (master|replica).service.ports
+    - volumePermissions.enabled
+    - networkPolicy.metrics
+    - metrics.(enabled|image|command|extraArgs|extraEnvVars|extraVolumes|extraVolumeMounts|containerPorts)
+    - metrics.(resources|containerSecurityContext|podLabels|podAnnotations|prometheusRule)
+    - metrics.service.(enabled|ports|annotations|clusterIP)
+    - metrics.(service|pod)Monitor.(enabled|namespace|additionalLabels|interval|scrapeTimeout|honorLabels)
+    - metrics.(service|pod)Monitor.(relabell?ings|metricRelabelings|podTargetLabels|sampleLimit|targetLimit)
     - global # shared with the parent and its other dependencies
 
 # Where a value may protect data or access, only these are known not to. Some belong to applications' charts.
 - paths:
     - auth.(sentinel|usePasswordFiles?|usePasswordFileFromSecret|acl|username|database|existingSecretKey)
-    - networkPolicy.(allowExternalEgress|extraEgress|metrics)
+    - networkPolicy.(allowExternalEgress|extraEgress)
     - master.persistence.(path|accessModes)
   effect: false
 - paths: [auth, networkPolicy, master.persistence, takeover]

@@ -314,6 +314,22 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
+{{/* The value `affinity`, and the nodes' preference for different machines. */}}
+{{- define "raftkv.affinity" -}}
+{{- $affinity := .Values.affinity | default dict | deepCopy }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- $nodes := dict "matchLabels" (dict "app" (include "raftkv.app" .)) }}
+{{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $nodes) }}
+{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" }}
+{{- $_ := set $apart $key (append (get $apart $key | default list) $term) }}
+{{- set $affinity "podAntiAffinity" $apart | toYaml }}
+{{- end }}
+
+{{/* The MiB that the data may take in a node, as in docs/guides/sizing.md. Takes the limit of memory. */}}
+{{- define "raftkv.dataMebibytes" -}}
+{{- sub (div (include "raftkv.mebibytes" . | mul 13) 16) 16 }}
+{{- end }}
+
 {{/* The files that programs of Kubernetes expect, for one container only. */}}
 {{- define "raftkv.token" -}}
 - name: token

@@ -48,30 +48,29 @@ spec:
       automountServiceAccountToken: false
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
-      # Never two nodes on one machine while another machine has none. Machines that cannot run a pod (a
-      # control plane, a drained worker) do not count. So a cluster on one machine works, too. Kubernetes
-      # looks at this only when a pod starts: after drains, `kubectl rollout restart statefulset/raft`
-      # spreads the nodes again.
+      # The nodes prefer different zones and machines. Kubernetes looks at this only when a pod starts:
+      # after drains, `kubectl rollout restart statefulset/raft` spreads the nodes again.
       topologySpreadConstraints:
+        {{- if gt (int .Values.minMachines) 1 }}
+        # Machines that cannot run a pod (a control plane, a drained worker) do not count.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
-          {{- if gt (int .Values.minMachines) 1 }}
           minDomains: {{ .Values.minMachines }}
-          {{- end }}
           labelSelector:
             matchLabels:
               app: {{ $app }}
+        {{- end }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               app: {{ $app }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      # A requirement would keep a node from its local volume once an empty node has taken that machine.
+      # A second soft constraint above would have no effect on machines without a zone.
+      affinity: {{- include "raftkv.affinity" . | nindent 8 }}
       {{- if eq (include "raftkv.startBy" .) "pods" }}
       initContainers:
         # Only that of raft-0 writes something, and only if all others say that there is no cluster.

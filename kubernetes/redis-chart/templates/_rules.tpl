@@ -13,6 +13,12 @@
 {{- define "raftkvRedis.withoutEffect" -}}
 {{- $flat := dict }}
 {{- include "raftkvRedis.flatten" (list $flat "" .Values) }}
+{{- /* Templates cannot read values.yaml under that name, so defaults.yaml is a link to it. */}}
+{{- $defaults := dict }}
+{{- include "raftkvRedis.flatten" (list $defaults "" (.Files.Get "defaults.yaml" | fromYaml)) }}
+{{- range $path, $default := $defaults }}
+{{- if eq (get $flat $path | toString) (toString $default) }}{{ $_ := unset $flat $path }}{{ end }}
+{{- end }}
 {{- $rules := .Files.Get "rules.yaml" | fromYamlArray }}
 {{- $refused := list }}
 {{- $withoutEffect := list }}
@@ -44,6 +50,23 @@
 {{- $path := print (index $ 0) "." $key }}
 {{- if not (hasKey $schema.properties $key) }}{{ fail (printf "%s is no value of raftkv's chart" $path) }}{{ end }}
 {{- include "raftkvRedis.checkNames" (list $path $value (get $schema.properties $key)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses what Kubernetes would refuse, or a node would exit for. Takes the context of raftkv's chart. */}}
+{{- define "raftkvRedis.checkPod" -}}
+{{- $limit := .Values.resources.limits.memory }}
+{{- if lt (include "raftkv.mebibytes" $limit | int) 96 }}
+{{- fail (printf "resources.limits.memory is refused: a node needs 96Mi, and has %v" $limit) }}
+{{- end }}
+{{- $volumes := list "data" }}
+{{- range .Values.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end }}
+{{- range .Values.extraVolumeMounts }}
+{{- if not (has .name $volumes) }}
+{{- fail (printf "extraVolumeMounts is refused: the volume %s is not in extraVolumes" .name) }}
+{{- else if has (clean .mountPath) (list "/data" "/auth" "/redis") }}
+{{- fail (printf "extraVolumeMounts is refused: the chart mounts %s itself" .mountPath) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -7,7 +7,7 @@
 
 {{/* The chart whose place this one takes: `redis` or `valkey`. */}}
 {{- define "raftkvRedis.product" -}}
-{{- if or (contains "valkey" .Chart.Name) (omit .Values.primary "service") }}valkey{{ else }}redis{{ end }}
+{{- if or (contains "valkey" .Chart.Name) (omit .Values.primary "service" "containerPorts") }}valkey{{ else }}redis{{ end }}
 {{- end }}
 
 {{/* Applications' charts call these four, with the context of this chart. */}}
@@ -37,7 +37,7 @@
 {{- end }}
 
 {{/* Redis's settings as flags of srvraft, which takes a whole line of redis.conf as one argument. */}}
-{{- define "raftkvRedis.flags" -}}
+{{- define "raftkvRedis.givenFlags" -}}
 {{- $master := include "raftkvRedis.master" . | fromYaml }}
 {{- $flags := list }}
 {{- range list (tpl (.Values.commonConfiguration | default "") .) $master.configuration | compact | join "\n" | splitList "\n" }}
@@ -60,22 +60,88 @@
 {{- with regexFind `(?i)--rename-command[ =]+\S+ +["']?[^-"' ]` (join " " $flags) }}
 {{- fail (printf "rename-command of %s is refused: it can only disable a command, with \"\"" $.Chart.Name) }}
 {{- end }}
+{{- $writable := list "/data/" "/dev/" }}
+{{- range concat ($master.extraVolumeMounts | default list) (.Values.raftkv.extraVolumeMounts | default list) }}
+{{- $writable = append $writable (clean .mountPath) }}
+{{- end }}
+{{- range $flag := regexFindAll `(?i)--(logfile|aclfile|unixsocket)[ ="']+/[^ "']*` (join " " $flags) -1 }}
+{{- $isMounted := false }}
+{{- range $writable }}{{ if hasPrefix . (regexFind "/.*" $flag) }}{{ $isMounted = true }}{{ end }}{{ end }}
+{{- if not $isMounted }}
+{{- fail (printf "the setting %s of %s is refused: that file is on no volume" (trimPrefix "--" $flag) $.Chart.Name) }}
+{{- end }}
+{{- end }}
 {{- toYaml $flags }}
 {{- end }}
 
-{{/* A node needs a limit of memory. Presets give no CPU limit, because a throttled node looks dead. Takes `master`. */}}
+{{/* The last `maxmemory` of the settings in MiB, rounded up, or 0. For these nodes, 1g is as much as 1gb. */}}
+{{- define "raftkvRedis.maxmemory" -}}
+{{- $flags := include "raftkvRedis.givenFlags" . | fromYamlArray | join " " | lower }}
+{{- $flag := regexFindAll `--maxmemory[\s="']+[0-9]+[kmgt]?` $flags -1 | last | default "0" }}
+{{- $unit := get (dict "k" 1024 "m" 1048576 "g" 1073741824 "t" 1099511627776) (regexFind "[kmgt]$" $flag) | default 1 }}
+{{- div (regexFind "[0-9]+" $flag | atoi | mul $unit | add 1048575) 1048576 }}
+{{- end }}
+
+{{/* What the data may take in MiB, if the limit of memory holds less than `maxmemory`. (list . CONTEXT) */}}
+{{- define "raftkvRedis.loweredMaxmemory" -}}
+{{- $share := include "raftkv.dataMebibytes" (index . 1).Values.resources.limits.memory | int }}
+{{- if gt (include "raftkvRedis.maxmemory" (index . 0) | int) $share }}{{ $share }}{{ end }}
+{{- end }}
+
+{{/* The nodes' flags. Eviction and alerts go by `maxmemory`, so it must not exceed what fits. (list . CONTEXT) */}}
+{{- define "raftkvRedis.flags" -}}
+{{- $flags := include "raftkvRedis.givenFlags" (index . 0) | fromYamlArray }}
+{{- with include "raftkvRedis.loweredMaxmemory" . }}{{ $flags = append $flags (printf "--maxmemory %smb" .) }}{{ end }}
+{{- toYaml $flags }}
+{{- end }}
+
+{{/*
+A node needs a limit of memory. Without a given one, it holds `maxmemory`. Presets give no CPU limit, because a
+throttled node looks dead.
+*/}}
 {{- define "raftkvRedis.resources" -}}
+{{- $master := include "raftkvRedis.master" . | fromYaml }}
 {{- $limits := dict "nano" 192 "micro" 384 "small" 768 "medium" 1536 "large" 3072 "xlarge" 6144 "2xlarge" 12288 }}
-{{- $resources := .resources | default dict }}
+{{- $resources := $master.resources | default dict }}
 {{- $requests := $resources.requests | default dict }}
+{{- /* The inverse of raftkv.dataMebibytes. */}}
+{{- $needed := div (include "raftkvRedis.maxmemory" . | add 16 | mul 16 | add 12) 13 }}
 {{- if or $requests $resources.limits }}
-{{- $limit := $requests.memory | default 0 | include "raftkv.mebibytes" | int | add1 | max 1024 | printf "%dMi" }}
+{{- $limit := $requests.memory | default 0 | include "raftkv.mebibytes" | int | add1 | max 1024 $needed | printf "%dMi" }}
 requests: {{ toJson $requests }}
 limits: {{ merge dict ($resources.limits | default dict) (dict "memory" $limit) | toJson }}
-{{- else if ne (.resourcesPreset | default "none") "none" }}
-{{- $limit := get $limits .resourcesPreset | required (print "there is no resourcesPreset " .resourcesPreset) }}
+{{- else if ne ($master.resourcesPreset | default "none") "none" }}
+{{- $limit := get $limits $master.resourcesPreset | required (print "there is no resourcesPreset " $master.resourcesPreset) }}
 requests: {cpu: 100m, memory: {{ div (mul $limit 2) 3 | min 3072 }}Mi}
 limits: {memory: {{ $limit }}Mi}
+{{- else if gt $needed 1024 }}
+requests: {{ (.Files.Get "raftkv/values.yaml" | fromYaml).resources.requests | toJson }}
+limits: {memory: {{ $needed }}Mi}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the platform chooses the users, as OpenShift does. */}}
+{{- define "raftkvRedis.platformChoosesUser" -}}
+{{- $adapt := (((.Values.global).compatibility).openshift).adaptSecurityContext | default "auto" }}
+{{- if or (eq $adapt "force") (and (eq $adapt "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}yes{{ end }}
+{{- end }}
+
+{{/*
+The image starts as root, and Bitnami's as user 1001. So if the pod's context names no other user, the container's
+gets Bitnami's defaults. Changes VALUES. (list . VALUES)
+*/}}
+{{- define "raftkvRedis.avoidRoot" -}}
+{{- $root := index . 0 }}
+{{- $values := index . 1 }}
+{{- if not (include "raftkv.podSecurity" (dict "Values" $values) | fromYaml).runAsUser }}
+{{- $given := include "raftkv.containerSecurity" (dict "Values" $values) | fromYaml }}
+{{- $context := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if not (include "raftkvRedis.platformChoosesUser" $root) }}
+{{- $context = merge $context (dict "runAsUser" 1001 "runAsGroup" 1001) }}
+{{- end }}
+{{- range $key, $value := $given }}{{ $_ := set $context $key $value }}{{ end }}
+{{- $_ := set $values "containerSecurityContext" $context }}
+{{- $_ = set $values "securityContext" dict }}
 {{- end }}
 {{- end }}
 
@@ -89,7 +155,7 @@ limits: {memory: {{ $limit }}Mi}
 {{- $_ = mergeOverwrite $values (dict "fullnameOverride" (include "raftkvRedis.name" .) "global" $global "leader" false) }}
 {{- $_ = set $values "networkPolicy" .Values.networkPolicy.enabled }}
 {{- $_ = set $values "env" ($master.extraEnvVars | default list) }}
-{{- with include "raftkvRedis.resources" $master | fromYaml }}{{ $_ = set $values "resources" . }}{{ end }}
+{{- with include "raftkvRedis.resources" . | fromYaml }}{{ $_ = set $values "resources" . }}{{ end }}
 {{- range list .Values.serviceAccount $master.serviceAccount | compact }}
 {{- $_ = mergeOverwrite $values.serviceAccount (pick . "create" "name" "annotations") }}
 {{- end }}
@@ -122,8 +188,7 @@ limits: {memory: {{ $limit }}Mi}
 {{- /* Bitnami's user owns the old volume. OpenShift chooses the users itself. */}}
 {{- $pod := mergeOverwrite (dict "runAsUser" 1001 "runAsGroup" 1001 "fsGroup" 1001) ($master.podSecurityContext | default dict) }}
 {{- $container := $master.containerSecurityContext | default dict }}
-{{- $adapt := (($global.compatibility).openshift).adaptSecurityContext | default "auto" }}
-{{- if or (eq $adapt "force") (and (eq $adapt "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+{{- if include "raftkvRedis.platformChoosesUser" . }}
 {{- range list "runAsUser" "runAsGroup" "fsGroup" }}{{ $_ = set $pod . nil }}{{ $_ = unset $container . }}{{ end }}
 {{- end }}
 {{- $_ = set $values "podSecurityContext" $pod }}
@@ -131,6 +196,11 @@ limits: {memory: {{ $limit }}Mi}
 
 {{- include "raftkvRedis.checkNames" (list "raftkv" .Values.raftkv (.Files.Get "raftkv/values.schema.json" | fromJson)) }}
 {{- $_ = mergeOverwrite $values (deepCopy .Values.raftkv) }}
+{{- include "raftkvRedis.avoidRoot" (list . $values) }}
+{{- /* Several nodes without volumes would wait for a person after losing their majority. A running cluster keeps its size. */}}
+{{- if and $values.storage.ephemeral (not $values.replicas) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $values.fullnameOverride)) }}
+{{- $_ = set $values "replicas" 1 }}
+{{- end }}
 {{- if gt (len $values.fullnameOverride) 45 }}
 {{- fail (printf "%s is too long for the nodes' names: set raftkv.fullnameOverride of %s" $values.fullnameOverride .Chart.Name) }}
 {{- end }}
@@ -160,4 +230,28 @@ because Helm cannot compute the values of a dependency. (list . DICT)
 app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/component: {{ ternary "primary" "master" (eq (include "raftkvRedis.product" .) "valkey") }}
+{{- end }}
+
+{{/* The fields of a pod that raftkv's chart has no values for. (list . CONTEXT) */}}
+{{- define "raftkvRedis.podFields" -}}
+{{- $root := index . 0 }}
+{{- $raftkv := index . 1 }}
+{{- $master := include "raftkvRedis.master" $root | fromYaml }}
+{{- range $field, $value := pick $master "schedulerName" "runtimeClassName" "hostAliases" "dnsPolicy" "dnsConfig" }}
+{{- if $value }}
+{{ $field }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- $pod := include "raftkv.podSecurity" $raftkv | fromYaml }}
+{{- $user := (include "raftkv.containerSecurity" $raftkv | fromYaml).runAsUser | default $pod.runAsUser }}
+{{- if and $root.Values.volumePermissions.enabled $user $pod.fsGroup (not $raftkv.Values.storage.ephemeral) }}
+initContainers:
+  - name: volume-permissions
+    image: {{ $raftkv.Values.image.server }}
+    imagePullPolicy: {{ $raftkv.Values.image.pullPolicy | default "IfNotPresent" }}
+    command: [chown, -R, "{{ int64 $user }}:{{ int64 $pod.fsGroup }}", /data]
+    resources: {{ toJson $raftkv.Values.resources }}
+    securityContext: {runAsUser: 0, runAsNonRoot: false}
+    volumeMounts: [{name: data, mountPath: /data}]
+{{- end }}
 {{- end }}

@@ -13,14 +13,18 @@
 {{- end }}
 {{- range $suffix, $given := $services }}
 {{- $values := tpl (toYaml $given) $ | fromYaml }}
-{{- $_ := set $values "port" (coalesce ($values.ports).redis ($values.ports).valkey) }}
+{{- /* The port has a name for each product, and the one that the user has not set has its default. */}}
+{{- $_ := set $values "port" (without (list (int ($values.ports).redis) (int ($values.ports).valkey)) 0 6379 | first) }}
 {{- $_ = set $values "nodePort" (coalesce ($values.nodePorts).redis ($values.nodePorts).valkey) }}
 {{- $_ = set $values "trafficDistribution" $raftkv.Values.service.trafficDistribution }}
 {{- $context := set (omit $raftkv "Values") "Values" (set (omit $raftkv.Values "service") "service" $values) }}
 {{- $service := include "raftkvRedis.render" (list $context "raftkv/templates/clients.yaml") | fromYaml }}
 {{- $_ = set $service.metadata "name" (print $name "-" $suffix) }}
+{{- range $field, $value := pick $values "externalIPs" "internalTrafficPolicy" "sessionAffinity" "sessionAffinityConfig" }}
+{{- if $value }}{{ $_ = set $service.spec $field $value }}{{ end }}
+{{- end }}
 {{- range $service.spec.ports }}
-{{- if eq .name "redis" }}{{ $_ = set $service.spec "ports" (list (set . "name" "tcp-redis")) }}{{ end }}
+{{- if eq .name "redis" }}{{ $_ = set $service.spec "ports" (list (set . "name" (($values.portNames).redis | default "tcp-redis"))) }}{{ end }}
 {{- end }}
 ---
 {{ toYaml $service }}

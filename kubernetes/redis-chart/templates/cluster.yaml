@@ -2,6 +2,7 @@
 {{- $raftkv := dict }}
 {{- include "raftkvRedis.context" (list . $raftkv) }}
 {{- $master := include "raftkvRedis.master" . | fromYaml }}
+{{- include "raftkvRedis.checkPod" $raftkv }}
 
 {{- /* That chart refuses to replace a release's StatefulSet, unless it is a dependency. takeover.yaml guards Redis's. */}}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
@@ -18,10 +19,14 @@
 {{- $set := fromYaml $text }}
 {{- $pod := $set.spec.template }}
 {{- $_ := merge $pod.metadata.labels (include "raftkvRedis.labels" $ | fromYaml) }}
-{{- $_ = set (first $pod.spec.containers) "args" (include "raftkvRedis.flags" $ | fromYamlArray) }}
-{{- range $field, $value := pick $master "topologySpreadConstraints" "schedulerName" "runtimeClassName" "hostAliases" "dnsPolicy" "dnsConfig" }}
-{{- if $value }}{{ $_ = set $pod.spec $field $value }}{{ end }}
+{{- $_ = set (first $pod.spec.containers) "args" (include "raftkvRedis.flags" (list $ $raftkv) | fromYamlArray) }}
+{{- with $master.topologySpreadConstraints }}{{ $_ = set $pod.spec "topologySpreadConstraints" . }}{{ end }}
+{{- range $field, $value := include "raftkvRedis.podFields" (list $ $raftkv) | fromYaml }}
+{{- if hasKey $pod.spec $field }}{{ $value = concat $value (get $pod.spec $field) }}{{ end }}
+{{- $_ = set $pod.spec $field $value }}
 {{- end }}
+{{- /* Without Helm's hooks, nothing else keeps the nodes from starting empty before the job has run. */}}
+{{- if include "raftkvRedis.takesOverWithoutHooks" $ }}{{ $_ = set $set.spec "replicas" 0 }}{{ end }}
 {{- $text = toYaml $set }}
 {{- end }}
 ---

@@ -40,6 +40,8 @@ data:
   secret: {{ include "ALIAS.secretName" $store }}
   key: {{ include "ALIAS.secretPasswordKey" $store }}
   ports: "{{ .Values.ALIAS.master.service.ports.redis }} {{ .Values.ALIAS.primary.service.ports.valkey }}"
+  podPorts: "{{ .Values.ALIAS.master.containerPorts.redis }} {{ .Values.ALIAS.primary.containerPorts.valkey }}
+    {{ .Values.ALIAS.replica.containerPorts.redis }} {{ .Values.ALIAS.sentinel.service.ports.sentinel }}"
 """
 
 
@@ -133,6 +135,10 @@ def secret(objects, name, key):
     return base64.b64decode(objects[f"Secret/{name}"]["data"][key]).decode()
 
 
+def notes_of(objects):
+    return objects["ConfigMap/shop-redis-notes"]["data"]["notes"]
+
+
 def nodes_behind(objects, host, port):
     """The pod to whose Redis port this address leads."""
     service = objects[f"Service/{host}"]["spec"]
@@ -170,6 +176,8 @@ class Machine(contextlib.ExitStack):
         self.clients = [free_address() for _ in range(3)]
 
     def start(self, container, number, overrides):
+        (self.root / "data").mkdir(exist_ok=True)
+
         def moved(text):
             text = text.replace("$(MINOMBREPOD)", f"{self.name}-{number}").replace("$$", "$")
             return re.sub(r"(^|=)/(data|auth|redis)\b", rf"\1{self.root}/\2", text)
@@ -222,6 +230,7 @@ class Applications(unittest.TestCase):
         master = {"extraFlags": ["--maxmemory-policy allkeys-lru"], "configuration": settings}
         objects = render({"auth": {"password": PASSWORD}, "master": master})
         application = objects["ConfigMap/application"]["data"]
+        self.assertEqual(application.pop("podPorts"), "6379 6379 6379 26379")
         self.assertEqual(application, {"secret": "shop-redis", "key": "redis-password", "ports": "6379 6379"})
         pod = nodes_behind(objects, "shop-redis-master", 6379)
         self.assertTrue(admits(objects, pod, {}) and not admits(objects, pod, {}, 6000))
@@ -242,8 +251,11 @@ class Applications(unittest.TestCase):
 
     def test_valkeys_names(self):
         primary = {"service": {"ports": {"valkey": 7000}}, "disableCommands": [], "persistence": {"enabled": False}}
-        objects = render({"auth": {"existingSecret": "{{ .Release.Name }}-own"}, "primary": primary}, "valkey")
+        values = {"primary": primary, "replica": {"service": {"ports": {"valkey": 7001}}}}
+        objects = render(values | {"auth": {"existingSecret": "{{ .Release.Name }}-own"}}, "valkey")
+        nodes_behind(objects, "shop-valkey-replicas", 7001)
         application = objects["ConfigMap/application"]["data"]
+        del application["podPorts"]
         self.assertEqual(application, {"secret": "shop-own", "key": "valkey-password", "ports": "6379 7000"})
         spec = nodes_behind(objects, "shop-valkey-primary", 7000)["spec"]
         password = {"secretName": "shop-own", "items": [{"key": "valkey-password", "path": "password"}]}
@@ -307,14 +319,97 @@ class Values(unittest.TestCase):
             container = main_container(render({"master": master}), "StatefulSet/shop-redis")
             self.assertEqual(container["resources"]["limits"], {"memory": limit})
 
+    def test_maxmemory_fits_or_is_lowered(self):
+        for values, limit in [
+            ({"commonConfiguration": "maxmemory 4gb\nmaxmemory-policy allkeys-lru"}, "5061Mi"),
+            ({"commonConfiguration": "maxmemory 4gb", "master": {"extraFlags": ["--maxmemory", "2G"]}}, "2541Mi"),
+            ({"primary": {"configuration": 'MAXMEMORY "2147483648"', "resources": {"limits": {"cpu": 1}}}}, "2541Mi"),
+            ({"commonConfiguration": "maxmemory 816mb"}, "1Gi"),
+        ]:
+            objects = render(values)
+            self.assertEqual(main_container(objects, "StatefulSet/shop-redis")["resources"]["limits"]["memory"], limit)
+            self.assertNotIn("maxmemory", notes_of(objects))
+        values = {"commonConfiguration": "maxmemory 1gb", "auth": {"enabled": False}}
+        objects = render(values | {"master": {"resources": {"limits": {"memory": "256Mi"}}}})
+        self.assertIn("WARNING: maxmemory is lowered to 192mb", notes_of(objects))
+        with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+            machine.start_nodes()
+            machine.await_answer(0, None, "INFO memory", f"maxmemory:{192 << 20} ")
+
+    def test_no_missing_context_makes_a_pod_root(self):
+        off = {"enabled": False}
+        common = {"takeover": {"claim": OLD_CLAIM, "check": True}, "metrics": {"enabled": True}}
+        for values, user in [
+            ({"master": {"podSecurityContext": off}}, 1001),
+            ({"primary": {"containerSecurityContext": off}}, 1001),
+            ({"master": {"podSecurityContext": off, "containerSecurityContext": off}}, 1001),
+            ({"master": {"podSecurityContext": off, "containerSecurityContext": {"runAsUser": 2000}}}, 2000),
+            ({"raftkv": {"podSecurityContext": off, "securityContext": off}}, 1001),
+        ]:
+            found = pods(render(values | common))
+            self.assertEqual(len(found), 4)
+            for name, pod in found.items():
+                context = pod["spec"]["securityContext"] | pod["spec"]["containers"][0]["securityContext"]
+                self.assertEqual((context["runAsUser"], context["runAsNonRoot"]), (user, True), (name, values))
+        openshift = {"compatibility": {"openshift": {"adaptSecurityContext": "force"}}}
+        objects = render({"master": {"podSecurityContext": off}} | common, shared=openshift)
+        self.assertNotIn("runAsUser", json.dumps(objects))
+
+    def test_volume_permissions_reach_the_nodes_and_the_job(self):
+        objects = render({"volumePermissions": {"enabled": True}, "takeover": {"claim": OLD_CLAIM}})
+        for name in "StatefulSet/shop-redis", "Job/shop-redis-takeover":
+            [container] = pods(objects)[name]["spec"]["initContainers"]
+            self.assertEqual(container["command"], ["chown", "-R", "1001:1001", "/data"])
+
+    def test_a_new_cache_has_one_node_and_a_larger_one_a_warning(self):
+        cache = {"master": {"persistence": {"enabled": False}}}
+        running = existing("StatefulSet", "shop-redis", spec={"replicas": 3})
+        for values, cluster, size in [(cache, [], 1), (cache, [running], 3), (cache | {"raftkv": {"replicas": 3}}, [], 3)]:
+            objects = render(values, cluster=cluster)
+            self.assertEqual(objects["StatefulSet/shop-redis"]["spec"]["replicas"], size)
+            self.assertEqual(variables(main_container(objects, "StatefulSet/shop-redis"))["RAFTKV_REPLICAS"], str(size))
+            self.assertEqual("srvraft recover" in notes_of(objects), size > 1)
+
+    def test_by_default_no_node_is_kept_from_the_machine_of_its_volume(self):
+        own = {"weight": 1, "podAffinityTerm": {"topologyKey": "rack"}}
+        preferred = "preferredDuringSchedulingIgnoredDuringExecution"
+        objects = render({"master": {"affinity": {"podAntiAffinity": {preferred: [own]}}}})
+        pod = pods(objects)["StatefulSet/shop-redis"]
+        self.assertNotRegex(json.dumps(pod), "DoNotSchedule|requiredDuring")
+        given, apart = pod["spec"]["affinity"]["podAntiAffinity"][preferred]
+        self.assertEqual((given, apart["podAffinityTerm"]["topologyKey"]), (own, "kubernetes.io/hostname"))
+        self.assertTrue(manifests.selects(apart["podAffinityTerm"]["labelSelector"]["matchLabels"], pod))
+
+    def test_prometheus_finds_an_exporter_that_reaches_the_nodes(self):
+        rule = {"alert": "Down", "expr": 'redis_up{service="{{ template "common.names.fullname" . }}-metrics"} == 0'}
+        metrics = {"enabled": True, "prometheusRule": {"enabled": True, "rules": [rule]}}
+        metrics["serviceMonitor"] = {"enabled": True, "namespace": "monitoring", "additionalLabels": {"release": "p"}}
+        objects = render({"metrics": metrics, "networkPolicy": {"allowExternal": False}, "auth": {"password": PASSWORD}})
+        monitor, rules = objects.pop("ServiceMonitor/shop-redis"), objects.pop("PrometheusRule/shop-redis")
+        manifests.check_valid("redis-chart", objects)
+        self.assertEqual(manifests.failures, [])
+        self.assertNotIn("no effect", notes_of(objects))
+        self.assertEqual(rules["spec"]["groups"][0]["rules"][0]["expr"], 'redis_up{service="shop-redis-metrics"} == 0')
+        self.assertEqual((monitor["metadata"]["namespace"], monitor["metadata"]["labels"]["release"]), ("monitoring", "p"))
+        service, exporter = objects["Service/shop-redis-metrics"], pods(objects)["Deployment/shop-redis-metrics"]
+        self.assertTrue(manifests.selects(monitor["spec"]["selector"]["matchLabels"], service))
+        self.assertEqual(monitor["spec"]["endpoints"][0]["port"], service["spec"]["ports"][0]["name"])
+        self.assertTrue(manifests.selects(service["spec"]["selector"], exporter) and admits(objects, exporter, {}, 9121))
+        settings = variables(exporter["spec"]["containers"][0])
+        host, port = settings["REDIS_ADDR"].removeprefix("redis://").split(":")
+        self.assertTrue(admits(objects, nodes_behind(objects, host, int(port)), exporter["metadata"]["labels"]))
+        self.assertEqual(secret(objects, **settings["REDIS_PASSWORD"]["secretKeyRef"]), PASSWORD)
+
     def test_the_notes_name_values_without_effect(self):
         replica = {"replicaCount": 1, "disableCommands": ["FLUSHDB", "FLUSHALL"]}
-        notes = render({"replica": replica, "metrics": {"enabled": True}})["ConfigMap/shop-redis-notes"]["data"]["notes"]
-        self.assertIn("nodes: metrics.enabled, replica.disableCommands, replica.replicaCount.\n", notes)
+        notes = notes_of(render({"replica": replica, "sysctl": {"enabled": True}}))
+        self.assertIn("nodes: replica.disableCommands, replica.replicaCount, sysctl.enabled.\n", notes)
         self.assertIn("A new cluster starts empty", notes)
         self.assertIn("there is no password", notes)
-        notes = render({}, cluster=[])["ConfigMap/shop-redis-notes"]["data"]["notes"]
-        self.assertNotRegex(notes, "no effect|WARNING")
+        notes = notes_of(render({}, cluster=[]))
+        self.assertNotRegex(notes, "no effect|WARNING|member level")
+        self.assertIn("sync every write", notes)
+        self.assertNotIn("sync every write", notes_of(render({"commonConfiguration": "appendfsync everysec"})))
 
     def test_what_protects_data_or_access_is_not_ignored(self):
         refused = {
@@ -332,6 +427,12 @@ class Values(unittest.TestCase):
             "replica.service.type": "LoadBalancer",
             "replica.disableCommands": ["FLUSHDB", "KEYS"],
             "takeover.claims": OLD_CLAIM,
+            "commonLabels.app": "shop",
+            "primary.podLabels.app": "redis",
+            "raftkv.podLabels.app": "redis",
+            "master.containerPorts.redis": 6380,
+            "replica.externalPrimary.enabled": True,
+            "serviceBindings.enabled": True,
         }
         values = {}
         for path, value in refused.items():
@@ -347,6 +448,9 @@ class Values(unittest.TestCase):
             ({"commonConfiguration": "DIR /elsewhere"}, "the setting DIR"),
             ({"master": {"extraFlags": ["--requirepass", "x"]}}, "the setting requirepass"),
             ({"commonConfiguration": 'rename-command CONFIG "other"'}, "can only disable"),
+            ({"commonConfiguration": "logfile /opt/bitnami/redis/logs/redis.log"}, "the setting logfile"),
+            ({"master": {"resources": {"limits": {"memory": "64Mi"}}}}, "needs 96Mi"),
+            ({"master": {"extraVolumeMounts": [{"name": "redis-data", "mountPath": "/b"}]}}, "redis-data is not in"),
             ({"image": {"repository": "bitnamilegacy/redis"}}, "is not raftkv"),
             ({"raftkv": {"clusterSecret": {"enable": True}}}, "raftkv.clusterSecret.enable is no value"),
         ]:
@@ -377,7 +481,7 @@ class Takeover(unittest.TestCase):
             (take, [self.CLAIM, redis], "the pod shop-redis-master-0 still uses"),
             (take, [self.CLAIM, earlier], "the data of an earlier cluster"),
             (take, [], "there is no claim"),
-            (take, None, "which see the cluster"),
+            ({}, [self.CLAIM, earlier], "both Redis .* and an earlier cluster"),
             (take | {"master": {"persistence": {"enabled": False}}}, [self.CLAIM], "needs persistence"),
         ]:
             with self.assertRaisesRegex(RuntimeError, advice):
@@ -385,6 +489,48 @@ class Takeover(unittest.TestCase):
         nodes = existing("StatefulSet", "shop-redis", spec={"replicas": 3})
         for values, cluster in [({"takeover": {"skip": True}}, [self.CLAIM]), (take, [self.CLAIM, nodes])]:
             self.assertNotIn("Job/shop-redis-takeover", render(values, cluster=cluster))
+
+    def test_pods_without_their_statefulset_are_no_new_cluster(self):
+        claims = [self.CLAIM, *(existing("PersistentVolumeClaim", f"data-shop-redis-{number}") for number in range(3))]
+        pod = existing("Pod", "shop-redis-1")
+        for values in {}, {"takeover": {"claim": OLD_CLAIM}}:
+            objects = render(values, cluster=[*claims, pod])
+            self.assertNotIn("Job/shop-redis-takeover", objects)
+            self.assertEqual(objects["StatefulSet/shop-redis"]["spec"]["replicas"], 3)
+        pod["metadata"]["deletionTimestamp"] = "2027-01-31T00:00:00Z"
+        with self.assertRaisesRegex(RuntimeError, "an earlier cluster"):
+            render({}, cluster=[*claims, pod])
+
+    def test_the_check_finds_a_setting_that_stops_a_node(self):
+        for setting, status in [("maxmemory-policy allkeys-lru", 0), ("maxmemory-policy none-such", 1)]:
+            objects = render({"commonConfiguration": setting, "takeover": {"check": True}})
+            with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+                self.assertEqual(machine.start(main_container(objects, "Pod/shop-redis-check"), 0, {}).wait(60), status)
+                self.assertEqual("none-such" in (machine.root / "log").read_text(), status == 1)
+
+    def test_the_check_writes_to_no_claim(self):
+        objects = render({"takeover": {"check": True, "claim": OLD_CLAIM}, "auth": {"existingSecret": "own"}})
+        manifests.check_valid("redis-chart", objects)
+        self.assertEqual(manifests.failures, [])
+        claims = [it.get("persistentVolumeClaim") for it in objects["Pod/shop-redis-check"]["spec"]["volumes"]]
+        self.assertEqual(list(filter(None, claims)), [{"claimName": OLD_CLAIM, "readOnly": True}])
+
+    def test_without_hooks_no_node_starts_before_the_job_and_no_job_before_redis_has_stopped(self):
+        objects = render({"takeover": {"claim": OLD_CLAIM}})
+        self.assertEqual(objects["StatefulSet/shop-redis"]["spec"]["replicas"], 0)
+        self.assertNotIn("helm.sh/hook", json.dumps(objects), "Argo CD would replace the claim at each sync")
+        claim = objects["PersistentVolumeClaim/data-shop-redis-0"]
+        self.assertIn("Prune=false", claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"])
+        job = main_container(objects, "Job/shop-redis-takeover")
+        self.assertEqual(variables(job)["STOPPED_ADDRESS"], "shop-redis-master:6379")
+        with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+            (machine.root / "redis").mkdir()
+            (machine.root / "redis/appendonly.aof").write_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n")
+            with socket.create_server(("127.0.0.1", 0)) as redis:
+                address = {"STOPPED_ADDRESS": f"127.0.0.1:{redis.getsockname()[1]}"}
+                self.assertEqual(machine.start(job, 0, address).wait(60), 1)
+            self.assertIn("still answers", (machine.root / "log").read_text())
+            self.assertEqual(machine.start(job, 0, address).wait(60), 0, (machine.root / "log").read_text())
 
     def test_three_nodes_get_the_data_and_the_password(self):
         objects = render({"takeover": {"claim": OLD_CLAIM}}, cluster=[self.CLAIM, self.SECRET])
