@@ -28,7 +28,7 @@ jobs:
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # The stage `upgrade` builds the commits of the releases.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -43,8 +43,20 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: .ci/run docker
+
+  # All other jobs run on x86-64, and a release has both architectures.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install 1.95 && rustup default 1.95
+      - run: |
+          programs=$(bash .ci/static-build.sh)
+          scripts/release_images.sh "$programs" raftkv ci
+          scripts/release_smoke.sh raftkv ci
