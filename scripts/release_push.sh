@@ -15,7 +15,7 @@ source "$ROOT/scripts/common.sh"
 (($# >= 2)) || usage_error "usage: release_push.sh REPOSITORY ARCHITECTURE..."
 repository=$1
 shift
-need_tools docker helm
+need_tools helm
 version=$("$ROOT/scripts/release_version.sh")
 targets=(server client redis)
 docker_flags=() helm_flags=()

@@ -2,10 +2,11 @@
 # takeover.sh DIRECTORY NAME FLAG...: runs a node alone until it has taken over Redis's files in DIRECTORY.
 # With an empty DIRECTORY, it only shows that the node starts. The node listens at RAFTKV_LISTEN.
 # If STOPPED_ADDRESS is set, nothing may answer there. ADVICE ends the log of a failure.
+# If COPY is set, Redis may still be writing, so the node reads a copy of the files in that directory.
 set -euo pipefail
 
 fail() {
-    echo "FAILED: $1. ${ADVICE-}" >&2
+    echo "FAILED: $1.${ADVICE:+ $ADVICE}" >&2
     exit 1
 }
 
@@ -19,6 +20,14 @@ if [[ -n $1 && ! -e dump.rdb && ! -e appendonly.aof && ! -e appendonlydir/append
     fail "the claim has no files of Redis: check takeover.claim and persistence.subPath, or set takeover.skip"
 fi
 shift
+if [[ -n ${COPY-} ]]; then
+    mkdir -p "$COPY"
+    for file in dump.rdb appendonly.aof appendonlydir; do
+        [[ ! -e $file ]] || cp -r "$file" "$COPY" || fail "$file could not be copied"
+    done
+    cd "$COPY"
+    set -- "$@" --aof-load-truncated yes
+fi
 
 # A configuration file, even an empty one, makes the node look for Redis's files in the working directory.
 srvraft /dev/null "$@" --port 0 --appendfsync always &

@@ -74,7 +74,10 @@ containers:
         valueFrom:
           resourceFieldRef:
             resource: limits.memory
-      {{- if not $isCheck }}
+      {{- if $isCheck }}
+      - name: COPY
+        value: /data/copy
+      {{- else }}
       - name: ADVICE
         value: "The release is unchanged. Scale Redis to 1. Before the next attempt: kubectl delete job/{{ $name }}-takeover pvc/data-{{ $name }}-0"
       {{- if include "raftkvRedis.takesOverWithoutHooks" $root }}

@@ -30,6 +30,7 @@ from releases import main_container, pods, variables
 CHART = chart.KUBERNETES / "redis-chart"
 PASSWORD = "a-password-of-sufficient-length"
 OLD_CLAIM = "redis-data-shop-redis-master-0"
+SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$6\r\ncolour\r\n$4\r\nblue\r\n"
 # What an application's chart reads from its dependency.
 APPLICATION = """
 {{- $store := .Subcharts.ALIAS }}
@@ -508,6 +509,16 @@ class Takeover(unittest.TestCase):
                 self.assertEqual(machine.start(main_container(objects, "Pod/shop-redis-check"), 0, {}).wait(60), status)
                 self.assertEqual("none-such" in (machine.root / "log").read_text(), status == 1)
 
+    def test_the_check_reads_a_copy_that_may_end_in_the_middle_of_a_write(self):
+        values = {"commonConfiguration": "appendonly yes\naof-load-truncated no"}
+        objects = render(values | {"takeover": {"check": True, "claim": OLD_CLAIM}})
+        with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+            (machine.root / "redis").mkdir()
+            (machine.root / "redis/appendonly.aof").write_bytes(SET_COMMAND + SET_COMMAND[:9])
+            status = machine.start(main_container(objects, "Pod/shop-redis-check"), 0, {}).wait(60)
+            log = (machine.root / "log").read_text()
+            self.assertTrue(status == 0 and "data/copy/appendonly.aof" in log, log)
+
     def test_the_check_writes_to_no_claim(self):
         objects = render({"takeover": {"check": True, "claim": OLD_CLAIM}, "auth": {"existingSecret": "own"}})
         manifests.check_valid("redis-chart", objects)
@@ -525,7 +536,7 @@ class Takeover(unittest.TestCase):
         self.assertEqual(variables(job)["STOPPED_ADDRESS"], "shop-redis-master:6379")
         with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
             (machine.root / "redis").mkdir()
-            (machine.root / "redis/appendonly.aof").write_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n")
+            (machine.root / "redis/appendonly.aof").write_bytes(SET_COMMAND)
             with socket.create_server(("127.0.0.1", 0)) as redis:
                 address = {"STOPPED_ADDRESS": f"127.0.0.1:{redis.getsockname()[1]}"}
                 self.assertEqual(machine.start(job, 0, address).wait(60), 1)
@@ -543,7 +554,7 @@ class Takeover(unittest.TestCase):
             self.assertEqual(machine.start(job, 0, {}).wait(60), 1, "the claim is empty")
             (files / "appendonly.aof.manifest").write_text("file appendonly.aof.1.incr.aof seq 1 type i\n")
             log = files / "appendonly.aof.1.incr.aof"
-            log.write_bytes(b"*3\r\n$3\r\nSET\r\n$6\r\ncolour\r\n$4\r\nblue\r\n")
+            log.write_bytes(SET_COMMAND)
             self.assertEqual(machine.start(job, 0, {}).wait(60), 0, (machine.root / "log").read_text())
             log.write_bytes(log.read_bytes() * 2)
             self.assertEqual(machine.start(job, 0, {}).wait(60), 1, "Redis has written since")
