@@ -51,7 +51,9 @@ cp --archive "$ROOT"/kubernetes/{chart,redis-chart} "$work"
 for target in server client; do
     sed --in-place "s|^  $target: .*|  $target: $repository/$target:$version|" "$work"/chart/{values,Chart}.yaml
 done
+# Applications' charts run redis-cli from this image, and read its tag from the values.
 sed --in-place --expression "s|^  registry: .*|  registry: ${repository%%/*}|" \
+    --expression "s|^  tag: .*|  tag: $version|" \
     --expression "s|^  repository: .*|  repository: ${repository#*/}/redis|" "$work/redis-chart/values.yaml"
 helm package --destination "$work" "$work"/{chart,redis-chart}
 for chart in raftkv:server raftkv:client raftkv-redis:redis; do

@@ -6,6 +6,7 @@ image:
   registry: localhost:5001
   repository: raftkv-redis
   tag: "" # empty: the chart's version
+  pullPolicy: IfNotPresent
 
 # While Redis's volume exists, a new cluster needs one of these two.
 takeover:

@@ -39,8 +39,8 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # After SIGTERM, a node serves on for --stop-delay, and finishes its clients' pipelines within 20 s.
-      # The rest is for a turn that waits for a slow disk, and for a node that leaves the cluster.
+      # After SIGTERM, a node serves on for --stop-delay, and closes its clients within 3 s.
+      # The rest is for a last save, a slow disk, and a node that leaves the cluster.
       terminationGracePeriodSeconds: 30
       # Service links would add variables such as RAFT_SERVICE_PORT=tcp://...
       enableServiceLinks: false

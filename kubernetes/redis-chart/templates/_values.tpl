@@ -244,7 +244,7 @@ app.kubernetes.io/component: {{ ternary "primary" "master" (eq (include "raftkvR
 {{- end }}
 {{- $pod := include "raftkv.podSecurity" $raftkv | fromYaml }}
 {{- $user := (include "raftkv.containerSecurity" $raftkv | fromYaml).runAsUser | default $pod.runAsUser }}
-{{- if and $root.Values.volumePermissions.enabled $user $pod.fsGroup (not $raftkv.Values.storage.ephemeral) }}
+{{- if and ($root.Values.volumePermissions).enabled $user $pod.fsGroup (not $raftkv.Values.storage.ephemeral) }}
 initContainers:
   - name: volume-permissions
     image: {{ $raftkv.Values.image.server }}
