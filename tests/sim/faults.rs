@@ -133,6 +133,20 @@ faults! {
     LieRefused: "seen: a node refuses a lie",
 }
 
+/// Each of these happens in fewer than 1 run out of 25, so a few hundred runs could miss it by chance.
+const RARE: [Fault; 10] = [
+    Fault::ChangeUndone,
+    Fault::EndedWhileApplying,
+    Fault::FoundedAnew,
+    Fault::IncomingGivenUp,
+    Fault::LeaderStopped,
+    Fault::LeftForGood,
+    Fault::MajorityWiped,
+    Fault::RemovedRefused,
+    Fault::SegmentLost,
+    Fault::SnapshotRefused,
+];
+
 /// How often a fault happened, and in how many runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Count {
@@ -181,8 +195,16 @@ impl Counts {
 
     /// The kinds that never happened.
     pub fn missing(&self) -> Vec<&'static str> {
-        let missing = Fault::ALL.iter().filter(|(fault, _)| !self.has(*fault));
-        missing.map(|(_, words)| *words).collect()
+        self.missing_except(&[])
+    }
+
+    pub fn missing_common(&self) -> Vec<&'static str> {
+        self.missing_except(&RARE)
+    }
+
+    fn missing_except(&self, excused: &[Fault]) -> Vec<&'static str> {
+        let expected = Fault::ALL.iter().filter(|(fault, _)| !excused.contains(fault));
+        expected.filter(|(fault, _)| !self.has(*fault)).map(|(_, words)| *words).collect()
     }
 }
 

@@ -101,6 +101,8 @@ use world::{Report, run};
 
 /// Runs if `SIM_RUNS` does not say otherwise.
 const RUNS: u64 = 50;
+/// This many runs, as in CI, have every kind of fault but the rare ones.
+const RUNS_THAT_MEET_COMMON: u64 = 500;
 /// This many runs have every kind of fault. The rarest one, a change of members that is truncated,
 /// happens in 1 run out of 170.
 const RUNS_THAT_MEET_ALL: u64 = 2000;
@@ -161,6 +163,10 @@ fn clusters_keep_every_promise_under_every_fault() {
         sum.undecided,
         sum.void
     ));
+    if runs >= RUNS_THAT_MEET_COMMON {
+        let missing = faults.missing_common();
+        assert!(missing.is_empty(), "never happened: {missing:?}");
+    }
     if runs >= RUNS_THAT_MEET_ALL {
         let void = sum.void;
         assert!(void * RUNS_PER_VOID_ONE <= runs, "{void} of {runs} runs check next to nothing");
