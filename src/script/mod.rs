@@ -24,7 +24,7 @@
 //!
 //! `FCALL` takes the same way, with a callback from a library in place of step 1 (`functions.rs`).
 //!
-//! A script that fails writes and publishes nothing. `server/handlers/redis/scripts/` decides on which
+//! A script that fails writes and publishes nothing. `server/handlers/script_runner/` decides on which
 //! node a script runs, and when.
 //!
 //! # Limits

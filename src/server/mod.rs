@@ -67,8 +67,8 @@ use admission::history::LONG_HISTORY_TIME;
 use declared_users::DeclaredUsers;
 use handlers::redis::FileSaves;
 use handlers::redis::held_pops::SETTLE_TICKET;
-use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::requests::ReplyTo;
+use handlers::script_runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
 use leader_priority::Priorities;
@@ -232,7 +232,7 @@ impl<D: Disk> Server<D> {
     }
 
     pub fn tune(&mut self, tuning: &Tuning) {
-        self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
+        self.handlers.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
         self.replica.inputs().limit_cache_to_disk(tuning.disk_cache_bytes);
         self.records.ready_lines = ReadyLines::of(tuning);
@@ -401,7 +401,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.redis.surveys.has_finished()
             || self.admission.has_work()
             || self.may_release_forwards()
-            || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
+            || self.handlers.script_runner.has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
         let tick = match self.rest.slept_ticks_max() {
             0 => self.next_tick,
@@ -481,7 +481,7 @@ impl<D: Disk> Server<D> {
 
     fn run_scripts(&mut self) {
         let Server { handlers, replica, peers, net, admission, .. } = self;
-        if !handlers.redis.script_runner().is_idle(replica.node()) {
+        if !handlers.script_runner.is_idle(replica.node()) {
             let links = RefCell::new((peers, net));
             let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
             let leads = replica.node().raft().is_leader();
@@ -489,7 +489,7 @@ impl<D: Disk> Server<D> {
                 let (peers, net) = &mut *links.borrow_mut();
                 peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
             };
-            handlers.redis.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
+            handlers.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
             self.answer_script_question();
         }
     }
@@ -549,7 +549,7 @@ impl<D: Disk> Server<D> {
             self.handlers.redis.note_answer(&answer);
             if ScriptRunner::owns(ticket) {
                 let (node, admission) = (self.replica.inputs(), &mut self.admission);
-                self.handlers.redis.answer_runner(ticket, answer, node, admission);
+                self.handlers.answer_runner(ticket, answer, node, admission);
                 has_scripts = true;
             } else if ticket == SETTLE_TICKET {
                 self.handlers.redis.held_pops.note_settled();

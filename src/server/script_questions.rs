@@ -1,5 +1,5 @@
 //! Answers what a script asks about this node, between two of its runs
-//! (`handlers/redis/scripts/notes.rs`).
+//! (`handlers/script_runner/notes.rs`).
 
 use super::Server;
 use super::handlers::context::{About, Moment, Question};
@@ -14,9 +14,9 @@ use crate::wal::Disk;
 impl<D: Disk> Server<D> {
     #[inline]
     pub(super) fn answer_script_question(&mut self) {
-        if let Some(question) = self.handlers.redis.script_runner.take_question() {
+        if let Some(question) = self.handlers.script_runner.take_question() {
             let reply = self.reply_for_script(&question.what, question.version());
-            self.handlers.redis.script_runner.answer_question(*question, reply);
+            self.handlers.script_runner.answer_question(*question, reply);
         }
     }
 

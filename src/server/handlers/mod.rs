@@ -26,6 +26,7 @@ mod latencies;
 pub(crate) mod protected_mode;
 pub mod redis;
 pub mod requests;
+pub mod script_runner;
 pub mod sentinel;
 mod table;
 #[cfg(test)]
@@ -52,6 +53,7 @@ use etcd::{EtcdCalls, EtcdClient, EtcdState};
 use redis::clients::ClientInfo;
 use redis::{RedisHandler, RedisState};
 use requests::Requests;
+use script_runner::ScriptRunner;
 use sentinel::{SentinelClient, SentinelState};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
@@ -94,6 +96,7 @@ pub struct Handlers {
     pub requests: Requests,
     pub streams: StreamQueue,
     pub redis: RedisState,
+    pub script_runner: ScriptRunner,
     pub sentinel: SentinelState,
     pub etcd: EtcdState,
     pub access: Access,
@@ -283,6 +286,7 @@ impl Handlers {
             requests: Requests::new(admission),
             streams: StreamQueue::default(),
             redis: RedisState::new(config, &admission.memory.kept),
+            script_runner: ScriptRunner::new(config),
             sentinel: SentinelState::default(),
             etcd: EtcdState::new(admission),
             access: Access::default(),

@@ -156,7 +156,7 @@ impl View<'_> {
             ("used_memory_peak_human", &human(peak)),
             ("used_memory_overhead", &(used - data)),
             ("used_memory_dataset", &data),
-            ("used_memory_scripts", &self.handlers.redis.script_bytes()),
+            ("used_memory_scripts", &self.handlers.script_bytes()),
             ("number_of_cached_scripts", &self.handlers.redis.cached_scripts()),
             ("number_of_functions", &self.node.machine().functions().count()),
             ("number_of_libraries", &self.node.machine().functions().libraries().len()),
@@ -212,7 +212,7 @@ impl View<'_> {
     pub fn used_memory(&self) -> usize {
         let store = self.node.machine().store();
         let data = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
-        let scripts = self.handlers.redis.script_bytes();
+        let scripts = self.handlers.script_bytes();
         data + self.buffers().total() + scripts
     }
 

@@ -15,7 +15,7 @@ impl View<'_> {
             ("total.allocated", used),
             ("clients.normal", buffers.clients),
             ("cluster.links", buffers.peers),
-            ("lua.caches", self.handlers.redis.script_bytes()),
+            ("lua.caches", self.handlers.script_bytes()),
             ("overhead.total", used - data),
             ("keys.count", keys),
             ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),

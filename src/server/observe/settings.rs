@@ -82,7 +82,7 @@ impl View<'_> {
         Some(match name {
             "acllog-max-len" => self.handlers.access.denials.entries_max() as i64,
             "busy-reply-threshold" | "lua-time-limit" => {
-                let of_flag = redis.script_runner().time_max(node).as_millis() as u64;
+                let of_flag = self.handlers.script_runner.time_max(node).as_millis() as u64;
                 node.configured(ClusterSetting::ScriptTime).unwrap_or(of_flag) as i64
             }
             "databases" => DATABASES as i64,

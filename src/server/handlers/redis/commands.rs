@@ -641,7 +641,7 @@ fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> 
 }
 
 /// How many other nodes have everything that is committed: the rest of a majority.
-pub(super) fn sure_replicas(node: &Node) -> u32 {
+pub(crate) fn sure_replicas(node: &Node) -> u32 {
     (node.raft().membership().voter_count() / 2) as u32
 }
 

@@ -5,7 +5,7 @@
 //! one of the connection's [`slots`] for its reply. While it waits for the node, that slot holds all
 //! that is needed to turn the answer into the reply ([`pending`]).
 
-mod admin;
+pub(super) mod admin;
 pub mod blocking;
 pub mod clients;
 pub mod commands;

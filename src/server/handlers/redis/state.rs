@@ -6,7 +6,6 @@ use super::blocking::Blocking;
 use super::held_pops::HeldPops;
 use super::key_events::Listening;
 use super::replica_waits::ReplicaWaits;
-use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::streamed_replies::StreamedReplies;
 use super::subscriptions::{Outbound, PubSub};
@@ -29,7 +28,7 @@ pub struct RedisState {
     pub is_closed: bool,
     /// When the node began to listen.
     pub(super) opened_at: std::time::Instant,
-    pub(super) pubsub: PubSub,
+    pub(in crate::server::handlers) pubsub: PubSub,
     pub(super) setting: SharedSetting,
     /// Those of the state, as of the end of the last turn.
     pub logged_settings: crate::kv::Settings,
@@ -53,7 +52,6 @@ pub struct RedisState {
     /// `--client-idle-timeout`, until `CONFIG SET timeout` changes it.
     pub idle_timeout: Duration,
     pub scripts: Scripts,
-    pub script_runner: ScriptRunner,
     /// The work of finding the receivers of all messages so far.
     pub publishing_work: u64,
     /// Direct messages for other members.
@@ -88,7 +86,6 @@ impl RedisState {
             node_settings: Default::default(),
             idle_timeout: config.client_idle_timeout,
             scripts: Scripts::default(),
-            script_runner: ScriptRunner::new(config),
             publishing_work: 0,
             published: Vec::new(),
         }
@@ -152,15 +149,6 @@ impl RedisState {
 
     pub fn tracking(&self) -> &Tracking {
         &self.tracking
-    }
-
-    pub fn script_runner(&self) -> &ScriptRunner {
-        &self.script_runner
-    }
-
-    /// The memory of compiled and waiting scripts.
-    pub fn script_bytes(&self) -> usize {
-        self.scripts.bytes() + self.script_runner.bytes()
     }
 
     pub fn cached_scripts(&self) -> usize {

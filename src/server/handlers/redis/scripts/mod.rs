@@ -1,5 +1,5 @@
 //! `EVAL` and `SCRIPT` at the client's node. It finds or compiles the script, and passes the call to the
-//! node like a write ([`pipeline`]). The leader runs it ([`runner`]).
+//! node like a write ([`pipeline`]). The leader runs it (`handlers/script_runner/`).
 //!
 //! Members send each other the scripts of `SCRIPT LOAD`. A follower answers that command after a round
 //! trip to the leader, and makes one before it says that it lacks a script. Scripts and requests share a
@@ -7,35 +7,29 @@
 //!
 //! At the standalone port, a node also asks the others for a script that it lacks ([`super::surveys`]).
 
-mod attempt;
 mod functions;
-pub mod notes;
 pub mod pipeline;
-pub mod runner;
-mod transaction;
 
 use super::RedisHandler;
 use super::pending::Pending;
 use super::transactions::pending::PendingExec;
 use crate::host;
 use crate::kv::redis::Db;
-use crate::kv::{Answer, Request, RequestId};
-use crate::node::{Feature, Node, RequestKind, Ticket};
+use crate::kv::{Request, RequestId};
+use crate::node::{Feature, Node, RequestKind};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
-use crate::raft::{Bytes, NodeId};
-use crate::script::{NO_FUNCTION, Pulse, Script, declares_no_writes};
-use crate::server::admission::{Admission, Step};
+use crate::raft::Bytes;
+use crate::script::{NO_FUNCTION, Script, declares_no_writes};
+use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisState;
 use crate::util::sorting;
 use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
-use runner::RunnerContext;
 use std::rc::Rc;
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -265,45 +259,4 @@ fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), Str
     context.shared.requests.work +=
         host::now().duration_since(began).as_nanos() as u64 * WORK_PER_NANOSECOND;
     loaded
-}
-
-impl RedisState {
-    /// Once per turn: runs scripts, if this is the node for that.
-    pub fn run_scripts(
-        &mut self,
-        node: &mut Node,
-        is_backlogged: &dyn Fn(NodeId) -> bool,
-        pulse: Pulse<'_>,
-        admission: &mut Admission,
-    ) {
-        let logs_messages = self.logs_messages(node);
-        let RedisState { script_runner, scripts, pubsub, oversight, node_settings, .. } = self;
-        let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
-        let published = script_runner.run(&mut RunnerContext {
-            node,
-            scripts,
-            pubsub,
-            logs_messages,
-            monitors,
-            disabled_commands: &node_settings.disabled_commands,
-            is_backlogged,
-            pulse,
-        });
-        if script_runner.excused() > excused {
-            admission.excuse_delay();
-        }
-        self.publish_for_scripts(published, admission);
-    }
-
-    /// The node has answered a request of the runner.
-    pub fn answer_runner(
-        &mut self,
-        ticket: Ticket,
-        answer: Answer,
-        node: &mut Node,
-        admission: &mut Admission,
-    ) {
-        let published = self.script_runner.answer(ticket, answer, node);
-        self.publish_for_scripts(published, admission);
-    }
 }

@@ -139,7 +139,7 @@ impl RedisHandler {
 impl RedisState {
     /// Whether a message becomes a step of an entry.
     #[inline]
-    pub(in crate::server::handlers::redis) fn logs_messages(&self, node: &Node) -> bool {
+    pub(in crate::server::handlers) fn logs_messages(&self, node: &Node) -> bool {
         !self.has_direct_messages && node.has(Feature::LoggedMessages)
     }
 

@@ -1,7 +1,7 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
+use super::UNAPPLIED_KEYS_MAX;
 use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
-use super::runner::UNAPPLIED_KEYS_MAX;
 use super::transaction;
 use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{

@@ -1,6 +1,6 @@
 //! Brings the overlay of the scripts up to the end of the leader's log (`script/unapplied.rs`).
 
-use super::super::attempt::{UNAPPLIED_BYTES_MAX, process_memory};
+use super::attempt::{UNAPPLIED_BYTES_MAX, process_memory};
 use super::{ScriptRunner, UNAPPLIED_KEYS_MAX};
 use crate::kv::redis::Bounds;
 use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};

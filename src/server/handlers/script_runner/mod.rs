@@ -16,13 +16,15 @@
 //! A script that has met a due key has no effect. It runs again after the removal of that key, at the
 //! time of the removal, so that no further key becomes due meanwhile.
 
+mod attempt;
 mod backlog;
 mod builders;
+mod notes;
 mod older_leader;
 mod replay;
+mod transaction;
+mod turn;
 
-use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
-use super::notes::{NodeAnswers, NodeQuestion};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
@@ -41,7 +43,9 @@ use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
+use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
 use backlog::Backlog;
+use notes::{NodeAnswers, NodeQuestion};
 use older_leader::CatchUp;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -51,7 +55,7 @@ use std::time::{Duration, Instant};
 const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After a script that has written more keys, the next one waits until its entry is applied. Forgetting
 /// them would take a long turn.
-pub(super) const UNAPPLIED_KEYS_MAX: usize = 4096;
+const UNAPPLIED_KEYS_MAX: usize = 4096;
 /// Runs of one script before it fails as not done.
 const SCRIPT_RUNS_MAX: u32 = 16;
 /// After so many runs, a script that meets a due key has all due keys removed.
