@@ -4,6 +4,7 @@
 mod etcd;
 mod messages;
 mod redis;
+mod refusal;
 mod turn;
 
 pub use etcd::{only_range, split_events, txn_response_of_range};

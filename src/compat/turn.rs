@@ -3,7 +3,7 @@
 use super::PeerMessage;
 use crate::kv::Answer;
 use crate::node::{Node, Ticket, TurnOutput, Unreadable};
-use crate::raft::{Distrust, Entry, LogRead, NodeId, Ready, Waits};
+use crate::raft::{Entry, LogRead, NodeId, Ready, Waits};
 #[cfg(feature = "server")]
 use crate::replica::{Replica, ReplicaError, SendPoint};
 
@@ -36,11 +36,29 @@ impl Outgoing {
 
 /// The function that each of these calls has its documentation.
 impl Node {
-    pub fn peer_message(&mut self, from: NodeId, message: PeerMessage) -> Result<(), Distrust> {
+    /// Takes a request as a server does: under load it waits in the leader's queue.
+    #[cfg(feature = "simulation")]
+    pub fn simulate_request(
+        &mut self,
+        ticket: Ticket,
+        request: crate::kv::Request,
+        routing: crate::node::Routing,
+    ) {
+        self.take_request(ticket, request, routing);
+    }
+
+    /// Like `simulate_request`, for a message of a peer.
+    #[cfg(feature = "simulation")]
+    pub fn simulate_message(
+        &mut self,
+        from: NodeId,
+        message: PeerMessage,
+    ) -> Result<(), crate::raft::Distrust> {
         self.receive(from, message.received())
     }
 
     pub fn take_ready(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, PeerMessage)>) {
+        self.release_queue_untried();
         let (ready, messages) = self.begin_flush(waits);
         (ready, convert(messages))
     }
@@ -88,6 +106,7 @@ impl<D: crate::wal::Disk> Replica<D> {
         wanted: Waits,
         mut speak: impl FnMut(Speech),
     ) -> Result<Outgoing, ReplicaError> {
+        self.inputs().release_queue_untried();
         let output = self.flush_turn(wanted, |point, messages| match point {
             SendPoint::BeforeSync => speak(Speech::Early(convert(messages))),
             SendPoint::AfterSync => speak(Speech::Durable(convert(messages))),

@@ -1,8 +1,8 @@
 //! Gives an answer to the client or the peer that waits for it.
 
 use crate::kv::{Answer, Executed, Failure, FailureCode, LeaderHint, USERS_HAVE_CHANGED};
-use crate::node::{Node, NodeMessage, Origin};
-use crate::raft::{Index, number};
+use crate::node::{Node, NodeMessage, Origin, Ticket};
+use crate::raft::{Index, NodeId, number};
 
 impl Node {
     pub(super) fn answer_written(&mut self, origin: Origin, executed: Executed) {
@@ -27,6 +27,17 @@ impl Node {
             ),
         };
         self.answer(origin, Answer::Failed(failure));
+    }
+
+    /// Answers a request that this node has not taken.
+    pub(crate) fn refuse_request(&mut self, ticket: Ticket, failure: Failure) {
+        self.answers.push((ticket, Answer::Failed(failure)));
+    }
+
+    /// Like `refuse_request`, for one that a peer has forwarded.
+    pub(crate) fn refuse_forward(&mut self, peer: NodeId, id: u64, failure: Failure) {
+        self.messages
+            .push((peer, NodeMessage::ForwardReply { id, answer: Answer::Failed(failure) }));
     }
 
     pub(super) fn leader_hint(&self) -> Option<LeaderHint> {
@@ -73,7 +84,7 @@ pub(super) fn users_have_changed() -> Failure {
     overloaded(format!("{USERS_HAVE_CHANGED}, and the request may not be allowed any more"))
 }
 
-pub(super) fn overloaded(what: String) -> Failure {
+pub(crate) fn overloaded(what: String) -> Failure {
     failure(FailureCode::Overloaded, format!("{what}; nothing was done, try again later"))
 }
 

@@ -6,9 +6,9 @@ use crate::kv::{
     LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
     STORE_IS_FULL, SettingChange, USERS_LEVEL,
 };
-use crate::node::answers::{failure, incomplete, overloaded};
+use crate::node::answers::{failure, incomplete};
 use crate::node::memory::growth::counted_bytes;
-use crate::node::{Node, Origin, REQUESTS_MAX, Submission, Submitted};
+use crate::node::{Node, Origin, Submission, Submitted};
 
 /// The copies of a shorter request fit into what is left beside its allowance.
 const SHORT_BYTES_MAX: usize = 512 * 1024;
@@ -60,16 +60,6 @@ impl Node {
         self.checked_work
     }
 
-    /// The check of a request that does not count as pending yet.
-    #[inline]
-    pub(super) fn check_new(&self, request: &mut Submitted) -> Result<Checked, Failure> {
-        // A server stops reading instead.
-        if !self.scripts.is_enabled && self.requests_pending() >= REQUESTS_MAX {
-            return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
-        }
-        self.check_or_lower(request)
-    }
-
     /// The check of a request that is about to take its route.
     #[inline]
     pub(super) fn check_or_lower(&self, request: &mut Submitted) -> Result<Checked, Failure> {
@@ -98,10 +88,6 @@ impl Node {
     }
 
     fn check_script(&self, bytes: usize) -> Result<Checked, Failure> {
-        if !self.scripts.is_enabled {
-            let what = "this node runs no scripts; nothing was done".to_owned();
-            return Err(failure(FailureCode::Malformed, what));
-        }
         self.check_memory_for_call(bytes)?;
         self.check_membership().map(|()| Checked::default())
     }
@@ -272,8 +258,7 @@ impl Node {
                 Checked {
                     answer_bytes,
                     id,
-                    // Only a caller that runs scripts tries builders.
-                    builds: builds && measured_growth.is_none() && self.scripts.is_enabled,
+                    builds: builds && measured_growth.is_none(),
                     running_bytes,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),

@@ -126,7 +126,6 @@ impl Node {
         fresh.peers = std::mem::take(&mut self.peers);
         std::mem::swap(&mut fresh.limits, &mut self.limits);
         fresh.capacity = self.capacity.with_empty_disk();
-        fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.cache = std::mem::take(&mut self.cache);
         fresh.presume_users(users, PresumedUntil::CaughtUp);
         fresh.acl_check = self.acl_check;
@@ -141,7 +140,7 @@ impl Node {
         self.abandon_backups();
         self.give_up_waiters();
         self.give_up_pipelines();
-        for held in self.scripts.take_waiting() {
+        for held in self.queue.take_all() {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }

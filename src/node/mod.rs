@@ -59,7 +59,7 @@ mod turn;
 mod users;
 mod waiters;
 
-pub(crate) use answers::incomplete;
+pub(crate) use answers::{incomplete, overloaded};
 #[cfg(feature = "server")]
 pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX, OLDER_ARCHIVER};
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
@@ -69,8 +69,9 @@ pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
 pub(crate) use features::Feature;
-pub(crate) use leader::gate::Next;
-pub(crate) use leader::scripts::{RequestSource, ScriptRequest, ScriptSite};
+pub(crate) use leader::queue::{LeaderQueue, RequestSource};
+pub(crate) use leader::release::{Builder, BuilderSize};
+pub(crate) use leader::scripts::{ScriptRequest, ScriptSite};
 pub use limits::ClusterLimits;
 pub(crate) use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use members::{Applicant, Standing};
@@ -97,7 +98,6 @@ use backups::Backups;
 use expiry::Expirations;
 pub use leader::pending_writes::PENDING_WORK_MAX;
 use leader::pending_writes::{PendingWrite, PendingWrites};
-use leader::scripts::ScriptRouting;
 use leases::LeaseTimers;
 use level::NewerEntries;
 use limits::AnnouncedLimits;
@@ -118,8 +118,8 @@ use waiters::Waiters;
 pub use self::NodeConfig as Config;
 pub use crate::compat::{Outgoing, PeerMessage};
 
-/// How many requests may wait for an answer. At the limit, a server holds those of its peers, and a
-/// node without a server refuses new ones as not done.
+/// How many requests may wait for an answer. At the limit, a server holds those of its peers, and
+/// [`Node::request`] refuses new ones as not done.
 pub const REQUESTS_MAX: usize = 65_536;
 
 /// The usual [`NodeConfig::snapshot_piece_bytes`]: a piece of this size is written in a millisecond.
@@ -194,8 +194,7 @@ pub struct Node {
     has_backlog: bool,
     /// At the leader: the id of the newest fence of each process of a peer.
     fences: BTreeSet<(NodeId, u64)>,
-    scripts: ScriptRouting,
-    gate: leader::gate::Gate,
+    queue: LeaderQueue,
     waiters: Waiters,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
@@ -287,8 +286,7 @@ impl Node {
             excused_ticks: 0,
             has_backlog: false,
             fences: BTreeSet::new(),
-            scripts: ScriptRouting::default(),
-            gate: Default::default(),
+            queue: LeaderQueue::default(),
             waiters: Waiters::default(),
             forwarded: BTreeMap::new(),
             leader_wait: LeaderWait::default(),
@@ -330,9 +328,14 @@ impl Node {
         &self.machine
     }
 
+    #[inline]
+    pub(crate) fn queue(&self) -> &LeaderQueue {
+        &self.queue
+    }
+
     /// Requests that have no answer yet.
     pub fn requests_pending(&self) -> usize {
-        self.pipelines.len() + self.writes.len() + self.reads.len() + self.scripts.waiting()
+        self.pipelines.len() + self.writes.len() + self.reads.len() + self.queue.waiting()
     }
 
     /// Steps that searches through keys have taken since this process started.
@@ -422,7 +425,12 @@ impl Node {
     /// A client sends a request, and the present users allow that. A later flush returns the answer
     /// under the same ticket. Returns the approximate length of the answer in bytes, as far as this node
     /// knows.
-    pub fn request(&mut self, ticket: Ticket, request: Request, routing: Routing) -> usize {
+    pub(crate) fn take_request(
+        &mut self,
+        ticket: Ticket,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
         self.request_as(self.machine.users().version(), ticket, request, routing)
     }
 

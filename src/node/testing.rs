@@ -39,25 +39,27 @@ pub fn leader() -> Node {
 
 pub fn leader_at_level_10() -> Node {
     let mut node = leader();
-    node.request(1, Request::Member(MemberRequest::Level { level: LEVEL_10 }), Routing::Redirect);
+    node.take_request(
+        1,
+        Request::Member(MemberRequest::Level { level: LEVEL_10 }),
+        Routing::Redirect,
+    );
     finish(&mut node);
     node
 }
 
 /// Returns how many entries it has applied. Every builder counts as large.
 pub fn turn(node: &mut Node) -> Index {
-    while let Some(builder) = node.release_writes() {
-        node.release_builder(builder, None);
-    }
+    node.release_queue_untried();
     flush(node)
 }
 
 /// Like [`turn`], but the lanes stay as they are.
 pub fn flush(node: &mut Node) -> Index {
     let before = node.machine().applied();
-    let (ready, _) = node.take_ready(Waits::default());
-    node.persisted(ready);
-    node.carry_out().unwrap();
+    let (ready, _) = node.begin_flush(Waits::default());
+    node.note_persisted(ready);
+    node.end_flush().unwrap();
     node.machine().applied() - before
 }
 
@@ -72,7 +74,7 @@ pub fn send_as(node: &mut Node, routing: Routing, line: &str) {
     let words = &Invocation::encode_words(row.signature.name, &arguments);
     let op = RedisOp::to_write(0, Writing::Command(Invocation::new(row, words, u32::MAX)));
     let command = Command::Write { request: None, op }.to_bytes().into();
-    node.request(1, Request::Write { command }, routing);
+    node.take_request(1, Request::Write { command }, routing);
 }
 
 pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) {
@@ -80,7 +82,7 @@ pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) 
 }
 
 pub fn finish(node: &mut Node) {
-    while node.has_work(Waits::default()) || node.may_release_writes() {
+    while node.has_work(Waits::default()) {
         turn(node);
     }
 }

@@ -58,6 +58,7 @@ impl Node {
             || self.is_sync_awaited()
             || self.reads.has_searches()
             || self.has_pipelines_to_advance()
+            || self.may_release_queue()
             || self.has_waiters_to_wake()
             || (self.machine.applied() < self.raft.commit_index() && !self.awaits_reader())
     }
@@ -69,7 +70,7 @@ impl Node {
         self.advance_pipelines();
         self.ask_for_read_index();
         // Renewals of leases wait for an entry that is partly applied, and so does their end.
-        if !self.scripts.defers_writes && !self.machine.is_applying() {
+        if !self.queue.defers_writes() && !self.machine.is_applying() {
             self.remove_expired();
             self.end_leases();
             self.evict_cache();

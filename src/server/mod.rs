@@ -194,7 +194,6 @@ impl<D: Disk> Server<D> {
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().limit_below_level_8(config.modest_limits());
         replica.inputs().set_acl_check(crate::protocol::acl::readmit);
-        replica.inputs().enable_scripts();
         replica.inputs().date_entries();
         if config.lease_reads {
             replica.inputs().enable_lease_reads(config.election);
@@ -359,7 +358,7 @@ impl<D: Disk> Server<D> {
             .listen_for_key_events(self.replica.inputs(), || self.admission.spare_bytes());
         self.share_scripts(now);
         self.share_subscribers();
-        self.run_scripts();
+        self.serve_queue();
         self.send_published();
         let had_unsynced = self.plan_sync(read_at);
         let flushed = self.flush()?;
@@ -479,19 +478,28 @@ impl<D: Disk> Server<D> {
         log::logger().flush();
     }
 
-    fn run_scripts(&mut self) {
-        let Server { handlers, replica, peers, net, admission, .. } = self;
-        if !handlers.script_runner.is_idle(replica.node()) {
-            let links = RefCell::new((peers, net));
-            let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
-            let leads = replica.node().raft().is_leader();
-            let pulse = |duration| {
-                let (peers, net) = &mut *links.borrow_mut();
-                peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
-            };
-            handlers.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
-            self.answer_script_question();
+    /// Scripts that have passed the gate go first, and then the requests in the leader's queue.
+    fn serve_queue(&mut self) {
+        let Server { config, handlers, replica, peers, net, admission, .. } = self;
+        let has_scripts = !handlers.script_runner.is_idle(replica.node());
+        if !has_scripts && replica.node().queue().is_empty() {
+            return;
         }
+        let (node, until) = (replica.inputs(), host::now() + config.tick() / 2);
+        let (links, leads) = (RefCell::new((peers, net)), node.raft().is_leader());
+        let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
+        let pulse = |duration| {
+            let (peers, net) = &mut *links.borrow_mut();
+            peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
+        };
+        if has_scripts {
+            handlers.run_scripts(node, &is_backlogged, &pulse, until, admission);
+        }
+        node.release_queue(|node, builder| {
+            handlers.script_runner.try_builder(builder, node, &pulse);
+            host::now() < until
+        });
+        self.answer_script_question();
     }
 
     /// Persists new entries, then sends the messages that depend on them, and answers clients.

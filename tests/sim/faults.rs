@@ -90,6 +90,7 @@ faults! {
     ClockStopped: "clock stands still",
     ClockDrift: "clocks drift",
     ClockJumped: "wall clock set to another time",
+    GateClosed: "seen: load closes the gate, and requests wait at the leader",
     KeyExpired: "seen: a key expires",
     LeaseRead: "seen: a read without a round, by a read lease",
     FollowerHoldsLease: "seen: a follower holds a read lease",

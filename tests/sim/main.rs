@@ -163,6 +163,9 @@ fn clusters_keep_every_promise_under_every_fault() {
         sum.undecided,
         sum.void
     ));
+    if runs >= RUNS {
+        assert!(faults.has(faults::Fault::GateClosed), "no request has waited at a leader's gate");
+    }
     if runs >= RUNS_THAT_MEET_COMMON {
         let missing = faults.missing_common();
         assert!(missing.is_empty(), "never happened: {missing:?}");

@@ -93,7 +93,7 @@ impl World {
             append_bytes_max: swarm.append_bytes_max,
             inflight_messages_max: swarm.inflight_messages_max,
             inflight_bytes_max: 3 * swarm.append_bytes_max,
-            // So few that a leader without a majority soon refuses writes.
+            // So few that the load of a few clients closes the gate of the leader's queue.
             uncommitted_bytes_max: 2 * swarm.append_bytes_max,
             ..raft::RaftConfig::new(node, [], seed)
         };
@@ -149,6 +149,7 @@ impl World {
             stops: None,
             is_told_of_removal: false,
             reads_begun: 0,
+            is_gate_closed: false,
         };
         host.state = State::Up(Box::new(process));
         self.wake(id, now);
@@ -182,7 +183,16 @@ impl World {
             self.faults.add(Fault::SnapshotWhileApplying);
         }
         let ticked = self.tick(id);
+        self.note_gate(id);
         self.flush(id, ticked);
+    }
+
+    fn note_gate(&mut self, id: Number) {
+        let process = self.process(id).expect("it is its turn");
+        let is_closed = process.replica.node().has_requests_at_closed_gate();
+        if !std::mem::replace(&mut process.is_gate_closed, is_closed) && is_closed {
+            self.faults.add(Fault::GateClosed);
+        }
     }
 
     fn take_in(&mut self, id: Number) {
@@ -213,7 +223,7 @@ impl World {
                 Input::Unreachable(peer) => node.peer_unreachable(peer),
                 Input::Ended(peer) => node.peer_process_ended(peer),
                 Input::Request { ticket, request, routing } => {
-                    node.request(ticket, request, routing);
+                    node.simulate_request(ticket, request, routing);
                 }
             }
             // One input may change the members, the next may commit by them, and a third may undo the
@@ -224,7 +234,7 @@ impl World {
 
     fn hear(&mut self, id: Number, from: NodeId, bytes: &[u8]) {
         let node = self.process(id).expect("it is its turn").replica.inputs();
-        let why = match peer::decode(bytes).map(|message| node.peer_message(from, message)) {
+        let why = match peer::decode(bytes).map(|message| node.simulate_message(from, message)) {
             Ok(Ok(())) => return,
             Ok(Err(distrust @ (Distrust::Stranger | Distrust::OtherCluster))) => {
                 return self.refuse(id, from, &distrust.to_string());

@@ -156,6 +156,8 @@ pub struct Process {
     pub is_told_of_removal: bool,
     /// Reads for which it had asked whether it still leads, as of its last turn.
     pub reads_begun: u64,
+    /// Requests waited at the closed gate of its queue in its last turn.
+    pub is_gate_closed: bool,
 }
 
 pub enum State {

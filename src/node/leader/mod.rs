@@ -1,16 +1,17 @@
 //! A request at the leader, from its own client or from a peer.
 //!
 //! A write becomes an entry (`proposals.rs`), and is answered when that is applied. A script goes to the
-//! caller, and the later requests of its client wait behind it (`scripts.rs`). Both wait while the
-//! leader has too much to do (`gate.rs`). A read waits for the proof that this node still leads
-//! (`node/reads/`).
+//! caller (`scripts.rs`). Both wait in one queue (`queue.rs`, `release.rs`) while the leader has too
+//! much to do (`gate.rs`). A read waits for the proof that this node still leads (`node/reads/`).
 
 pub(super) mod announcing;
 pub(super) mod fences;
-pub(super) mod gate;
+mod gate;
 mod lowering;
 pub(super) mod pending_writes;
 mod proposals;
+pub(super) mod queue;
+pub(super) mod release;
 pub(super) mod scripts;
 mod undo;
 
@@ -33,10 +34,12 @@ impl Node {
     ) -> usize {
         if checked.builds
             || checked.lacks_space
-            || self.scripts.is_behind(&request)
+            || self.queue.is_behind(&request)
             || self.defers(&request.submission)
         {
-            return self.queue_in_lane(request);
+            let value_bytes = self.value_bytes_of(&request.submission);
+            self.queue.push(request, self.raft.term());
+            return value_bytes;
         }
         self.execute_at_leader(request, checked)
     }
@@ -46,9 +49,9 @@ impl Node {
     fn defers(&self, submission: &Submission) -> bool {
         let Some(request) = submission.request() else { return self.is_gate_taken() };
         if !request.is_write() || matches!(request, Request::Member(_)) {
-            return self.scripts.defers_writes && self.due_keys_of(request).is_some();
+            return self.queue.defers_writes && self.due_keys_of(request).is_some();
         }
-        self.scripts.defers_writes || self.is_gate_taken()
+        self.queue.defers_writes || self.is_gate_taken()
     }
 
     /// Returns the length in bytes of the requested value, as far as it is known.
@@ -116,7 +119,7 @@ impl Node {
         }
         self.advance_pipelines();
         let mut request = Submitted { origin, submission, routing: Routing::Redirect };
-        let checked = match self.check_new(&mut request) {
+        let checked = match self.check_or_lower(&mut request) {
             Ok(checked) => checked,
             Err(failure) => return self.answer(origin, Answer::Failed(failure)),
         };
@@ -164,8 +167,8 @@ impl Node {
         self.reads.floor = 0;
         self.reads.client_floors.clear();
         self.announcing = Default::default();
-        self.gate = gate::Gate::Clear;
-        self.scripts.defers_writes = false;
+        self.queue.gate = queue::Gate::Clear;
+        self.queue.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();
         }

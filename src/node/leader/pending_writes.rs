@@ -1,7 +1,7 @@
 //! Writes in this leader's log that have no answer yet, and their estimated cost when they are applied.
 
 use super::fences::Retry;
-use super::scripts::RequestSource;
+use super::queue::RequestSource;
 use crate::node::Origin;
 use crate::node::in_order::InOrder;
 use crate::raft::{Index, Term};

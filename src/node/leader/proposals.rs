@@ -1,8 +1,8 @@
 //! Turns a checked write into an entry of the log.
 
 use super::fences::Retry;
-use super::pending_writes::PENDING_WORK_MAX;
-use super::scripts::{ScriptRequest, source_of};
+use super::queue::source_of;
+use super::scripts::ScriptRequest;
 use crate::kv::{
     Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
     LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
@@ -176,12 +176,6 @@ impl Node {
             let message = "the command would keep all others waiting for too long: nothing was done, \
                            send smaller ones";
             return Err(failure(FailureCode::TooLarge, message.to_string()));
-        }
-        if !self.scripts.is_enabled
-            && self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX
-        {
-            let what = "the writes before this one take too long already";
-            return Err(overloaded(what.to_string()));
         }
         Ok(())
     }

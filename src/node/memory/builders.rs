@@ -94,7 +94,6 @@ mod tests {
     #[test]
     fn a_result_leaves_memory_for_draining_unless_it_replaces_as_much() {
         let mut node = leader_at_level_10();
-        node.enable_scripts();
         add_set(&mut node, "source", 14);
         add_set(&mut node, "old", 13);
         add_set(&mut node, "other", 56);
@@ -117,7 +116,6 @@ mod tests {
         let ids: String = (10_000_000..10_005_000).map(|id| format!(" {id}")).collect();
         for (before, is_done) in [("rpush ids 1", true), ("rename long ids", false)] {
             let mut node = leader_at_level_10();
-            node.enable_scripts();
             send_many(&mut node, 200, |_| format!("rpush ids{ids}"));
             add_set(&mut node, "long", 12);
             measure(&mut node, 110);

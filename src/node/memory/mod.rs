@@ -690,7 +690,6 @@ mod tests {
         ];
         for (moves, builder) in cases {
             let mut node = leader();
-            node.enable_scripts();
             send_many(&mut node, 31, |it| format!("sadd s{it} 1"));
             send_many(&mut node, 1000, |it| format!("sadd s0 {it:01000}"));
             for head in ["hset h1 f", "sadd long", "rpush list", "rpush other"] {

@@ -172,7 +172,7 @@ impl Node {
         match trace {
             Trace::OwnRead => drop(self.reads.remove(id)),
             Trace::OwnScript(runner) => {
-                self.scripts.repeated.push(runner);
+                self.recovery.repeated_scripts.push(runner);
                 self.answers.push((runner, Answer::Failed(overtaken())));
             }
             Trace::None | Trace::Envelope | Trace::OwnWrite => {}

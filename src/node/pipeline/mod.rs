@@ -50,7 +50,7 @@ impl Node {
     /// Takes a client's request. Returns the approximate length of the answer in bytes.
     pub(super) fn submit(&mut self, mut request: Submitted) -> usize {
         self.advance_pipelines();
-        match self.check_new(&mut request) {
+        match self.check_or_lower(&mut request) {
             Ok(checked) => {
                 self.checked_work = self.checked_work.wrapping_add(checked.heavy_work);
                 checked.answer_bytes + self.enqueue(request, &checked)
@@ -250,7 +250,7 @@ impl Node {
         let is_begun = |slot: &Slot| slot.attempt().is_some_and(|it| it.trace == Trace::OwnRead);
         let queued =
             self.pipelines.unanswered().filter(|slot| !is_begun(slot)).map(|slot| slot.origin);
-        let begun = self.writes.origins().chain(self.reads.origins()).chain(self.scripts.origins());
+        let begun = self.writes.origins().chain(self.reads.origins()).chain(self.queue.origins());
         let mut arrivals = std::collections::BTreeSet::new();
         for origin in queued.chain(begun) {
             if let Origin::Client { arrival, .. } = origin {

@@ -28,6 +28,8 @@ pub(in crate::node) struct Recovery {
     positions: BTreeSet<(Index, u64)>,
     /// No further fence is sent before this tick.
     next_fence_ticks: u64,
+    /// The tickets of entries that were lost, and whose scripts this node has routed again.
+    pub repeated_scripts: Vec<crate::node::Ticket>,
 }
 
 impl Recovery {

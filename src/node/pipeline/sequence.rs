@@ -127,8 +127,7 @@ impl Sequence {
 impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
-        let is_at_once =
-            !self.is_holding() && !self.scripts.defers_writes && self.scripts.queued == 0;
+        let is_at_once = !self.is_holding() && !self.queue.delays_requests();
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 
@@ -173,7 +172,7 @@ impl Node {
             return false;
         }
         let token = self.prepare_order(sequence, kind, client);
-        self.request(ticket, request, sequence.routing(client));
+        self.take_request(ticket, request, sequence.routing(client));
         sequence.asked(kind, token, self.last_write_of(client));
         true
     }
@@ -184,7 +183,7 @@ impl Node {
         let is_unsent = self.pipelines.counts().unsent > 0
             && self.raft.is_leader()
             && self.pipelines.of(client).is_some_and(|queue| queue.counts().unsent > 0);
-        if is_unsent || self.scripts.has_lane((None, client)) {
+        if is_unsent || self.queue.delays_writes_of((None, client)) {
             Index::MAX
         } else {
             self.raft.log().last().index

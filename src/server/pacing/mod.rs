@@ -45,7 +45,7 @@ impl Pacing {
         }
         let mut wanted = self.writes.wanted(node.raft(), node.tally().reads, now);
         // No entry can join the group while a script waits for it.
-        wanted.sending &= !node.defers_writes();
+        wanted.sending &= !node.queue().defers_writes();
         wanted.own_disk &= !node.plan_announcement(self.writes.distance().is_some());
         // A commit from memory needs the leader's own log too.
         wanted.own_disk &= policy != SyncPolicy::EverySecondInCluster;

@@ -1,4 +1,4 @@
-//! The scripts that wait to run. If they take longer than a heartbeat, their nodes take turns, and so do
+//! The scripts that wait to run. If they take longer than a heartbeat, their nodes alternate, and so do
 //! the clients of each node. So one pipeline keeps no other client waiting.
 
 use super::{Job, ScriptRunner};
@@ -17,7 +17,7 @@ pub(super) struct Backlog {
 
 impl ScriptRunner {
     /// Once per turn, before new scripts are queued.
-    pub(super) fn take_turns(&mut self, now: Instant) {
+    pub(super) fn share_time(&mut self, now: Instant) {
         if !self.queue.is_empty() && matches!(self.site, ScriptSite::Leader(_)) {
             if self.backlog.since.is_some_and(|it| now < it + self.heartbeat) {
                 return;

@@ -3,13 +3,16 @@
 
 use super::ScriptRunner;
 use crate::kv::{Command, EntryMoment};
-use crate::node::{Next, Node};
+use crate::node::{Builder, BuilderSize, Node};
 use crate::script::{Effects, Pulse};
 
 impl ScriptRunner {
-    pub(super) fn try_builder(&mut self, builder: Next, node: &mut Node, pulse: Pulse<'_>) {
+    pub fn try_builder(&mut self, builder: Builder, node: &mut Node, pulse: Pulse<'_>) {
+        self.forget_applied(node);
         let effects = builder.command().and_then(|command| self.effects_of(command, node, pulse));
-        let entry = node.release_builder(builder, effects.as_ref().map(|it| it.growth.bytes()));
+        let small = |it: &Effects| BuilderSize::Small { growth_bytes: it.growth.bytes() };
+        let entry =
+            node.release_builder(builder, effects.as_ref().map_or(BuilderSize::Large, small));
         let is_foreseen = |index| {
             let entry = node.raft().log().get(index);
             entry.is_some_and(|it| !node.machine().queues().may_take_back(it))

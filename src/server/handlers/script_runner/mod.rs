@@ -77,6 +77,8 @@ pub struct RunnerContext<'a> {
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
     pub pulse: Pulse<'a>,
+    /// No further script or builder begins in this turn after this time.
+    pub until: Instant,
 }
 
 #[derive(Debug)]
@@ -206,14 +208,13 @@ impl ScriptRunner {
         self.queue.is_empty()
             && self.in_flight.is_empty()
             && !self.unapplied.has_results()
-            && !node.has_scripts()
-            && !node.defers_writes()
-            && !node.has_lanes()
+            && !node.queue().has_scripts()
+            && !node.queue().defers_writes()
     }
 
     /// Whether the next turn can go on without further input. A pause ends with a tick.
     pub fn has_work(&self, node: &Node, is_backlogged: &dyn Fn(NodeId) -> bool) -> bool {
-        if node.has_scripts() || node.has_lost_lanes() {
+        if node.queue().has_scripts() {
             return true;
         }
         let may_run = !self.queue.is_empty() && self.paused_until.is_none();
@@ -222,8 +223,8 @@ impl ScriptRunner {
             ScriptSite::Leader(_) => {
                 let has_capacity = self.has_capacity() && !node.is_gate_closed();
                 (may_run && has_capacity && self.next(is_backlogged).is_some())
-                    || node.may_release_writes()
-                    || self.reads.keys().any(|source| node.has_queued(*source))
+                    || (!may_run && node.queue().defers_writes())
+                    || self.reads.keys().any(|source| node.queue().has_lane(*source))
             }
             ScriptSite::UnderOlderLeader => may_run && self.has_work_under_older_leader(node),
             ScriptSite::Elsewhere => !self.queue.is_empty() && !node.raft().is_leader(),
@@ -233,7 +234,7 @@ impl ScriptRunner {
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (host::now(), Vec::new());
-        self.take_turns(began);
+        self.share_time(began);
         self.take_arrived(context.node, began);
         self.follow(context.node);
         if context.node.is_stalled() && context.node.raft().is_leader() {
@@ -242,10 +243,10 @@ impl ScriptRunner {
             }
         }
         self.paused_until = self.paused_until.filter(|until| began < *until);
-        let (until, node) = (began + self.tick / 2, &mut *context.node);
+        let node = &mut *context.node;
         let is_elsewhere = self.site == ScriptSite::Elsewhere && !node.raft().is_leader();
         if node.has_lost_lanes() || (is_elsewhere && !self.queue.is_empty()) {
-            node.reroute_scripts(self.queue.drain(..).map(|job| job.request).collect());
+            node.reroute_queue(self.queue.drain(..).map(|job| job.request).collect());
             return published;
         }
         let may_run = !self.queue.is_empty() && self.paused_until.is_none();
@@ -256,14 +257,14 @@ impl ScriptRunner {
         }
         match self.site {
             ScriptSite::Leader(term) if may_run => {
-                self.run_with_lanes(term, until, context, &mut published);
+                self.run_with_lanes(term, context, &mut published);
             }
             ScriptSite::UnderOlderLeader if may_run => {
-                self.run_under_older_leader(until, context, &mut published);
+                self.run_under_older_leader(context, &mut published);
             }
             // During a leadership transfer, scripts wait for its outcome.
             _ => {
-                self.release_lanes(until, context);
+                self.unblock_lanes(context.node);
                 return published;
             }
         }
@@ -280,7 +281,7 @@ impl ScriptRunner {
         // Writes advance the log's time, which must not keep a script from ever running.
         match self.queue.front() {
             Some(Job { met_due_key_at: Some(_), runs: 2.., .. }) => context.node.defer_writes(),
-            _ => self.release_lanes(until, context),
+            _ => self.unblock_lanes(context.node),
         }
         published
     }
@@ -301,38 +302,35 @@ impl ScriptRunner {
     fn run_with_lanes(
         &mut self,
         term: Term,
-        until: Instant,
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
     ) {
         loop {
-            let has_time = self.run_batch(term, until, context, published);
+            let has_time = self.run_batch(term, context, published);
             if !has_time || !self.queue.is_empty() {
                 return;
             }
-            self.release_lanes(until, context);
-            if !context.node.has_scripts() {
+            self.unblock_lanes(context.node);
+            context.node.release_queue(|node, builder| {
+                self.try_builder(builder, node, context.pulse);
+                host::now() < context.until
+            });
+            if !context.node.queue().has_scripts() {
                 return;
             }
-            self.take_arrived(context.node, until);
+            self.take_arrived(context.node, context.until);
         }
     }
 
-    fn release_lanes(&mut self, until: Instant, context: &mut RunnerContext<'_>) {
-        let node = &mut *context.node;
+    /// Lets the requests go on that wait for scripts. The node releases them.
+    fn unblock_lanes(&mut self, node: &mut Node) {
         if matches!(self.site, ScriptSite::Leader(_)) {
-            let followed = self.reads.keys().filter(|source| node.has_queued(**source));
+            let followed = self.reads.keys().filter(|source| node.queue().has_lane(**source));
             for source in followed.copied().collect::<Vec<_>>() {
                 self.log_reads_of(source, node);
             }
         }
-        // Builders take the leader's time, so those of one pipeline leave turns to other clients.
-        while let Some(builder) = node.release_writes() {
-            self.try_builder(builder, node, context.pulse);
-            if host::now() >= until {
-                return node.rotate_lanes();
-            }
-        }
+        node.resume_writes();
     }
 
     /// Gives an entry to each script of this source that has written nothing.
@@ -387,7 +385,6 @@ impl ScriptRunner {
     fn run_batch(
         &mut self,
         term: Term,
-        until: Instant,
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
     ) -> bool {
@@ -402,7 +399,7 @@ impl ScriptRunner {
             context.node.set_time(job.met_due_key_at.map_or(wall_ms, |ms| ms.min(wall_ms)));
             published.extend(self.run_at_leader(job, term, context));
             context.node.set_time(wall_ms);
-            if host::now() >= until {
+            if host::now() >= context.until {
                 return false;
             }
         }

@@ -4,7 +4,7 @@
 //! The follower works in rounds. It catches up with the leader, runs the scripts that were waiting by
 //! then, and forwards the effects of each as a transaction that watches all its keys. If another client
 //! has changed one of them, the script runs again in the next round. Of the scripts with a key in
-//! common, only the oldest takes part in a round, so they take turns.
+//! common, only the oldest takes part in a round, so they alternate.
 
 use super::{
     Awaited, InFlight, Job, Messages, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish,
@@ -43,7 +43,6 @@ impl ScriptRunner {
 
     pub(super) fn run_under_older_leader(
         &mut self,
-        until: Instant,
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
     ) {
@@ -53,7 +52,7 @@ impl ScriptRunner {
         let Some(CatchUp { asked_at, .. }) = self.catch_up.take() else {
             let (ticket, read) = (self.next_ticket(), Request::barrier());
             self.catch_up = Some(CatchUp { ticket, asked_at: host::now(), index: None });
-            context.node.request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
+            context.node.take_request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
             return;
         };
         let (mut written, mut has_time) = (BTreeSet::new(), true);
@@ -63,7 +62,7 @@ impl ScriptRunner {
                 context.node.reroute_script(job.request);
             } else if has_time && job.arrived <= asked_at && !job.uses_any(&written) {
                 published.extend(self.run_at_follower(job, &mut written, context));
-                has_time = self.has_capacity() && host::now() < until;
+                has_time = self.has_capacity() && host::now() < context.until;
             } else {
                 self.queue.push_back(job);
             }
@@ -94,7 +93,7 @@ impl ScriptRunner {
         let ticket = self.next_ticket();
         let id = attempt_id(node, ticket);
         let command = attempt.command(&call, id, |_| true, node);
-        node.request(ticket, Request::Write { command }, job.request.routing());
+        node.take_request(ticket, Request::Write { command }, job.request.routing());
         let (awaits, form) = (Awaited::Entry(call.request.map(|_| id)), ReplyForm::of(&call));
         let bytes = attempt.bytes();
         self.add_in_flight(ticket, InFlight { job, bytes, end: attempt.end, form, awaits });

@@ -8,6 +8,7 @@ use crate::script::Pulse;
 use crate::server::admission::Admission;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::redis::RedisState;
+use std::time::Instant;
 
 impl Handlers {
     /// Once per turn: runs scripts, if this is the node for that.
@@ -16,6 +17,7 @@ impl Handlers {
         node: &mut Node,
         is_backlogged: &dyn Fn(NodeId) -> bool,
         pulse: Pulse<'_>,
+        until: Instant,
         admission: &mut Admission,
     ) {
         let Handlers { script_runner, redis, .. } = self;
@@ -31,6 +33,7 @@ impl Handlers {
             disabled_commands: &node_settings.disabled_commands,
             is_backlogged,
             pulse,
+            until,
         });
         if script_runner.excused() > excused {
             admission.excuse_delay();

@@ -148,6 +148,46 @@ fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
     assert_eq!(refusal(&mut node, delete(rest)), None);
 }
 
+/// A leader with a billion steps pending, behind which two writes wait as they do in a server.
+fn leader_with_closed_gate() -> Node {
+    let mut node = leader();
+    let longest = delete(40_000_000);
+    (0..25).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
+    let last = node.raft().log().last();
+    node.simulate_request(101, put(b"a"), Routing::Redirect);
+    node.simulate_request(102, put(b"b"), Routing::Redirect);
+    assert_eq!(turn(&mut node).answers, []);
+    assert!(node.has_requests_at_closed_gate() && !node.has_work(Waits::default()));
+    assert_eq!(node.raft().log().last(), last);
+    node
+}
+
+#[test]
+fn the_node_releases_waiting_writes_in_their_order_once_the_gate_opens() {
+    let mut node = leader_with_closed_gate();
+    let mut written = Vec::new();
+    for _ in 0..2 {
+        let last = node.raft().log().last().index;
+        hear(&mut node, node_of(3), accepted(1, last));
+        while node.has_work(Waits::default()) {
+            let answers = turn(&mut node).answers.into_iter();
+            written
+                .extend(answers.filter(|it| matches!(it.1, Answer::Written { .. })).map(|it| it.0));
+        }
+    }
+    assert_eq!((&written[25..], node.requests_pending()), (&[101, 102][..], 0));
+}
+
+#[test]
+fn writes_that_wait_at_the_gate_of_a_deposed_leader_are_not_done() {
+    let mut node = leader_with_closed_gate();
+    node.peer_connected(peer(3));
+    hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
+    let not_done = [101, 102].map(|ticket| (ticket, FailureCode::NotLeader));
+    assert_eq!(failures(&turn(&mut node))[25..], not_done);
+    assert_eq!(node.requests_pending(), 0);
+}
+
 /// The estimate for 8,000 empty keys. To apply them takes 500 steps each, which is all that a turn has.
 const A_TURN: usize = 8_000 * 501;
 
