@@ -40,6 +40,9 @@
 - paths: [(raftkv.|)commonLabels.app$, (master|metrics|raftkv).podLabels.app$]
   when: "."
   refuse: the chart selects its pods by the label `app`, so remove it, and select by app.kubernetes.io/name
+- paths: [master.dnsPolicy]
+  when: Default
+  refuse: the nodes find each other by the names of their pods
 - paths: [(master|replica).containerPorts]
   refuse: the nodes listen at 6379; service.ports sets the port of a Service
 - paths: [metrics.service.type]

@@ -3,6 +3,7 @@
 # With an empty DIRECTORY, it only shows that the node starts. The node listens at RAFTKV_LISTEN.
 # If STOPPED_ADDRESS is set, nothing may answer there. ADVICE ends the log of a failure.
 # If COPY is set, Redis may still be writing, so the node reads a copy of the files in that directory.
+# If CLUSTER_DOMAIN is set, Kubernetes must not have given this pod another one.
 set -euo pipefail
 
 fail() {
@@ -14,6 +15,11 @@ answers() { timeout 5 bash -c ": </dev/tcp/${1/://}" 2>/dev/null; }
 
 if [[ -n ${STOPPED_ADDRESS-} ]] && answers "$STOPPED_ADDRESS"; then
     fail "$STOPPED_ADDRESS still answers, and its later writes would be lost"
+fi
+# A lone Redis works with a wrong clusterDomain, but the nodes would not find each other.
+if [[ -n ${CLUSTER_DOMAIN-} ]]; then
+    domain=$(sed -n 's/^search.* svc\.\([^ ]*\).*/\1/p' /etc/resolv.conf) || true
+    [[ -z $domain || ${domain%.} == "${CLUSTER_DOMAIN%.}" ]] || fail "set clusterDomain to $domain"
 fi
 cd "${1:-/}"
 if [[ -n $1 && ! -e dump.rdb && ! -e appendonly.aof && ! -e appendonlydir/appendonly.aof.manifest ]]; then

@@ -14,6 +14,37 @@
 {{- if and .Values.takeover.claim (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "")) }}yes{{ end }}
 {{- end }}
 
+{{/* Refuses the values that are harmless in a new release, but not while Redis is replaced. (list . CONTEXT) */}}
+{{- define "raftkvRedis.checkSwap" -}}
+{{- $root := index . 0 }}
+{{- $values := (index . 1).Values }}
+{{- $kind := (include "raftkvRedis.master" $root | fromYaml).kind | default "" }}
+{{- if and (eq $kind "Deployment") (not $values.storage.ephemeral) }}
+{{- fail (printf "master.kind of %s is refused: the upgrade would delete the claim of Redis's Deployment. Keep that claim as docs/guides/swap-the-chart.md says, and remove the value" $root.Chart.Name) }}
+{{- end }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace "").items }}
+{{- $given := .metadata.annotations | default dict }}
+{{- $isDeleted := and (eq (get $given "meta.helm.sh/release-name") $root.Release.Name) (ne (get $given "helm.sh/resource-policy") "keep") }}
+{{- if and $isDeleted (regexMatch (printf "^(redis|valkey)-data-%s-(master|primary)$" (include "raftkvRedis.name" $root)) .metadata.name) }}
+{{- fail (printf "the upgrade would delete the claim of Redis. First run: kubectl annotate pvc %s helm.sh/resource-policy=keep" .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- range $key := list "helm.sh/hook" "argocd.argoproj.io/hook" }}
+{{- if get $values.commonAnnotations $key }}
+{{- fail (printf "%s in commonAnnotations of %s is refused: the nodes would not start, or not after the takeover. See docs/guides/swap-the-chart.md" $key $root.Chart.Name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The job and the check pass the same policies. The sidecar of a service mesh would never end. (list . CONTEXT APP) */}}
+{{- define "raftkvRedis.takeoverPodMetadata" -}}
+{{- $values := (index . 1).Values }}
+{{- $client := print (include "raftkvRedis.name" (index . 0)) "-client" }}
+{{- $labels := dict "app" (index . 2) $client "true" "sidecar.istio.io/inject" "false" -}}
+labels: {{- merge $labels ($values.commonLabels | default dict) | toYaml | nindent 2 }}
+annotations: {linkerd.io/inject: disabled}
+{{- end }}
+
 {{/*
 The spec of a pod that runs takeover.sh with the nodes' image, user, resources and settings. A check writes to a
 scratch volume. (list . CONTEXT IS_CHECK)
@@ -26,7 +57,7 @@ scratch volume. (list . CONTEXT IS_CHECK)
 {{- $name := include "raftkv.name" $raftkv }}
 {{- $claim := $root.Values.takeover.claim }}
 {{- $master := include "raftkvRedis.master" $root | fromYaml }}
-{{- /* The chart's own Secret may not exist before the release does. */}}
+{{- /* The chart's own Secret exists before the upgrade only if Redis has a password. */}}
 {{- $hasPassword := and $isCheck $root.Values.auth.enabled $root.Values.auth.existingSecret -}}
 restartPolicy: Never
 enableServiceLinks: false
@@ -77,6 +108,8 @@ containers:
       {{- if $isCheck }}
       - name: COPY
         value: /data/copy
+      - name: CLUSTER_DOMAIN
+        value: {{ include "raftkv.domain" $raftkv | quote }}
       {{- else }}
       - name: ADVICE
         value: "The release is unchanged. Scale Redis to 1. Before the next attempt: kubectl delete job/{{ $name }}-takeover pvc/data-{{ $name }}-0"
@@ -89,6 +122,13 @@ containers:
       {{- if $hasPassword }}
       - name: RAFTKV_REQUIREPASS_FILE
         value: /auth/password
+      {{- else if and $isCheck $root.Values.auth.enabled }}
+      - name: RAFTKV_REQUIREPASS
+        valueFrom:
+          secretKeyRef:
+            name: {{ include "raftkv.passwordSecret" $raftkv }}
+            key: {{ include "raftkv.passwordKey" $raftkv }}
+            optional: true
       {{- end }}
       {{- with $values.env }}
       {{- toYaml . | nindent 6 }}

@@ -5,7 +5,8 @@
 {{- $app := include "raftkv.app" $raftkv }}
 
 {{- /* Each Service is the Redis port of raftkv's Service for clients. An alias hides whether `master` or `primary` is dialed. */}}
-{{- $services := dict "master" .Values.master.service "primary" .Values.primary.service "headless" (dict "clusterIP" "None") }}
+{{- $headless := dict "clusterIP" "None" "ports" .Values.master.service.ports }}
+{{- $services := dict "master" .Values.master.service "primary" .Values.primary.service "headless" $headless }}
 {{- if eq .Values.architecture "replication" }}
 {{- $_ := set $services "replicas" (pick (.Values.replica.service | default dict) "ports") }}
 {{- else if ne .Values.architecture "standalone" }}

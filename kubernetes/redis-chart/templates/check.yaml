@@ -6,7 +6,8 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "raftkv.metadata" (list $raftkv $name $name) | nindent 2 }}
+  {{- $own := include "raftkvRedis.takeoverPodMetadata" (list . $raftkv $name) | fromYaml }}
+  {{- include "raftkv.metadata" (list $raftkv $name $name $own.annotations $own.labels) | nindent 2 }}
 spec:
   {{- include "raftkvRedis.takeoverPod" (list . $raftkv true) | nindent 2 }}
 {{- end }}

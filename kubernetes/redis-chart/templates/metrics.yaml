@@ -40,6 +40,10 @@ spec:
         - name: metrics
           {{- $image := $metrics.image }}
           {{- $tag := $image.tag | default (ternary "1.76.0-debian-12-r0" "v1.76.0" (contains "bitnami" $image.repository)) }}
+          {{- /* Values often pin only the tag, as Bitnami's repository spells it. */}}
+          {{- if eq $image.repository "oliver006/redis_exporter" }}
+          {{- $tag = regexReplaceAll `^([0-9.]+)(-debian-.*)?$` (toString $tag) "v${1}" }}
+          {{- end }}
           image: {{ list ((.Values.global).imageRegistry | default $image.registry) $image.repository | compact | join "/" }}
             {{- with $image.digest }}@{{ . }}{{ else }}:{{ $tag }}{{ end }}
           imagePullPolicy: {{ $image.pullPolicy | default "IfNotPresent" }}
@@ -108,7 +112,9 @@ spec:
   podSelector:
     matchLabels:
       app: {{ $name }}
-  policyTypes: [Ingress]
+  policyTypes: [Ingress, Egress]
+  # As in Bitnami's policy. In a namespace that denies all by default, the exporter would not reach the nodes.
+  egress: [{}]
   ingress:
     - ports:
         - port: {{ $port }}

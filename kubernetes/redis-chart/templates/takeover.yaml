@@ -9,6 +9,8 @@
 {{- $isNew := not (include "raftkvRedis.clusterExists" $raftkv) }}
 {{- $value := print (ternary (print .Chart.Name ".") "" (contains "/charts/" .Template.BasePath)) "takeover" }}
 
+{{- if and $isNew (or $claim .Values.takeover.skip) }}{{ include "raftkvRedis.checkSwap" (list . $raftkv) }}{{ end }}
+
 {{- if and $claim .Values.takeover.skip }}
 {{- fail (printf "set only one of %s.claim and %s.skip" $value $value) }}
 
@@ -48,7 +50,8 @@
 {{- $hasHooks := not (include "raftkvRedis.takesOverWithoutHooks" .) }}
 {{- if not $hasHooks }}
 {{- /* Argo CD would run hooks at each sync, and replace the claim. In an earlier wave, a failed job leaves the release as it is. */}}
-{{- $ofJob = dict "argocd.argoproj.io/sync-wave" "-1" }}
+{{- $wave := get $values.commonAnnotations "argocd.argoproj.io/sync-wave" | toString | atoi | min 0 }}
+{{- $ofJob = dict "argocd.argoproj.io/sync-wave" (sub $wave 1 | toString) }}
 {{- $ofClaim = merge (dict "argocd.argoproj.io/compare-options" "IgnoreExtraneous") (include "raftkv.keep" . | fromYaml) $ofJob }}
 {{- end }}
 {{- if not (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" $name "-0")) }}
@@ -79,9 +82,7 @@ spec:
   {{- end }}
   template:
     metadata:
-      labels:
-        app: {{ $name }}-takeover
-        {{ include "raftkvRedis.name" . }}-client: "true"
+      {{- include "raftkvRedis.takeoverPodMetadata" (list . $raftkv (print $name "-takeover")) | nindent 6 }}
     spec:
       {{- include "raftkvRedis.takeoverPod" (list . $raftkv false) | nindent 6 }}
 {{- end }}

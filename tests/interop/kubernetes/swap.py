@@ -30,6 +30,7 @@ from releases import main_container, pods, variables
 CHART = chart.KUBERNETES / "redis-chart"
 PASSWORD = "a-password-of-sufficient-length"
 OLD_CLAIM = "redis-data-shop-redis-master-0"
+RESOLVER = "/etc/resolv.conf"
 SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$6\r\ncolour\r\n$4\r\nblue\r\n"
 # What an application's chart reads from its dependency.
 APPLICATION = """
@@ -175,13 +176,16 @@ class Machine(contextlib.ExitStack):
         [self.name] = [name.split("/")[1] for name, it in pods(objects).items() if it is pod]
         self.peers = [f"127.0.0.1:{free_address()[1]}" for _ in range(3)]
         self.clients = [free_address() for _ in range(3)]
+        self.domain = "cluster.local"
 
     def start(self, container, number, overrides):
         (self.root / "data").mkdir(exist_ok=True)
+        resolver = str(self.root / "resolv.conf")
+        Path(resolver).write_text(f"search store.svc.{self.domain} svc.{self.domain} {self.domain}\n")
 
         def moved(text):
             text = text.replace("$(MINOMBREPOD)", f"{self.name}-{number}").replace("$$", "$")
-            return re.sub(r"(^|=)/(data|auth|redis)\b", rf"\1{self.root}/\2", text)
+            return re.sub(r"(^|=)/(data|auth|redis)\b", rf"\1{self.root}/\2", text.replace(RESOLVER, resolver))
 
         domain = variables(self.pod["spec"]["containers"][0])["MISUBDOMINIODNS"]
         words = [moved(word) for word in container["command"] + container["args"]]
@@ -274,6 +278,11 @@ class Applications(unittest.TestCase):
         objects = render({"architecture": "standalone"})
         self.assertNotIn("Service/shop-redis-replicas", objects)
         self.assertEqual(objects["StatefulSet/shop-redis"]["spec"]["replicas"], 3)
+
+    def test_the_headless_service_keeps_the_port_of_redis(self):
+        # The guide's dry run merges both lists of ports, and refuses two of one name.
+        objects = render({"master": {"service": {"ports": {"redis": 6380}}}})
+        nodes_behind(objects, "shop-redis-headless", 6380)
 
     def test_a_closed_policy_admits_only_clients(self):
         objects = render({"networkPolicy": {"allowExternal": False, "ingressNSMatchLabels": {"team": "a"}}})
@@ -400,6 +409,17 @@ class Values(unittest.TestCase):
         host, port = settings["REDIS_ADDR"].removeprefix("redis://").split(":")
         self.assertTrue(admits(objects, nodes_behind(objects, host, int(port)), exporter["metadata"]["labels"]))
         self.assertEqual(secret(objects, **settings["REDIS_PASSWORD"]["secretKeyRef"]), PASSWORD)
+        policy = objects["NetworkPolicy/shop-redis-metrics"]["spec"]
+        self.assertEqual((policy["policyTypes"], policy["egress"]), (["Ingress", "Egress"], [{}]))
+
+    def test_the_exporter_has_a_tag_that_its_repository_has(self):
+        for image, expected in [
+            ({}, "oliver006/redis_exporter:v1.76.0"),
+            ({"tag": "1.55.0-debian-11-r2"}, "oliver006/redis_exporter:v1.55.0"),
+            ({"repository": "bitnamilegacy/redis-exporter", "tag": "1.55.0"}, "bitnamilegacy/redis-exporter:1.55.0"),
+        ]:
+            objects = render({"metrics": {"enabled": True, "image": image}})
+            self.assertEqual(main_container(objects, "Deployment/shop-redis-metrics")["image"], f"docker.io/{expected}")
 
     def test_the_notes_name_values_without_effect(self):
         replica = {"replicaCount": 1, "disableCommands": ["FLUSHDB", "FLUSHALL"]}
@@ -432,6 +452,7 @@ class Values(unittest.TestCase):
             "primary.podLabels.app": "redis",
             "raftkv.podLabels.app": "redis",
             "master.containerPorts.redis": 6380,
+            "master.dnsPolicy": "Default",
             "replica.externalPrimary.enabled": True,
             "serviceBindings.enabled": True,
         }
@@ -508,6 +529,50 @@ class Takeover(unittest.TestCase):
             with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
                 self.assertEqual(machine.start(main_container(objects, "Pod/shop-redis-check"), 0, {}).wait(60), status)
                 self.assertEqual("none-such" in (machine.root / "log").read_text(), status == 1)
+
+    def test_the_check_has_the_password_of_redis(self):
+        objects = render({"commonConfiguration": "user default off", "takeover": {"check": True}}, cluster=[self.SECRET])
+        check = main_container(objects, "Pod/shop-redis-check")
+        source = variables(check)["RAFTKV_REQUIREPASS"]["secretKeyRef"]
+        self.assertTrue(source.pop("optional"), "a Redis without a password has no Secret")
+        with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+            self.assertEqual(machine.start(check, 0, {"RAFTKV_REQUIREPASS": secret(objects, **source)}).wait(60), 1)
+            self.assertIn("lack the password of requirepass", (machine.root / "log").read_text())
+
+    def test_the_check_finds_a_wrong_cluster_domain(self):
+        for values, status in [({}, 1), ({"clusterDomain": "k8s.example"}, 0)]:
+            objects = render(values | {"takeover": {"check": True}})
+            with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:
+                machine.domain = "k8s.example"
+                self.assertEqual(machine.start(main_container(objects, "Pod/shop-redis-check"), 0, {}).wait(60), status)
+                self.assertEqual("set clusterDomain to k8s.example" in (machine.root / "log").read_text(), status == 1)
+
+    def test_no_swap_deletes_the_claim_of_redis_or_makes_the_nodes_a_hook(self):
+        for values, advice in [
+            ({"master": {"kind": "Deployment"}}, "would delete the claim"),
+            ({"commonAnnotations": {"helm.sh/hook": "pre-install"}}, "helm.sh/hook in commonAnnotations"),
+        ]:
+            self.assertIn("StatefulSet/shop-redis", render(values))
+            for takeover, cluster in [({"claim": OLD_CLAIM, "check": True}, None), ({"skip": True}, [self.CLAIM])]:
+                with self.assertRaisesRegex(RuntimeError, advice):
+                    render(values | {"takeover": takeover}, cluster=cluster)
+        claim = existing("PersistentVolumeClaim", "redis-data-shop-redis-master")
+        take = {"takeover": {"claim": claim["metadata"]["name"]}}
+        with self.assertRaisesRegex(RuntimeError, "kubectl annotate pvc redis-data-shop-redis-master "):
+            render(take, cluster=[claim])
+        claim["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep"
+        self.assertIn("Job/shop-redis-takeover", render(take, cluster=[claim]))
+
+    def test_the_job_comes_first_and_has_the_labels_of_the_check_and_no_sidecar(self):
+        wave = "argocd.argoproj.io/sync-wave"
+        values = {"commonLabels": {"team": "a"}, "commonAnnotations": {wave: "-5"}}
+        objects = render(values | {"takeover": {"claim": OLD_CLAIM, "check": True}})
+        for name in "Job/shop-redis-takeover", "PersistentVolumeClaim/data-shop-redis-0":
+            self.assertEqual(objects[name]["metadata"]["annotations"][wave], "-6")
+        for name in "Job/shop-redis-takeover", "Pod/shop-redis-check":
+            pod = pods(objects)[name]
+            self.assertTrue(manifests.selects({"team": "a", "sidecar.istio.io/inject": "false"}, pod), name)
+            self.assertEqual(pod["metadata"]["annotations"]["linkerd.io/inject"], "disabled")
 
     def test_the_check_reads_a_copy_that_may_end_in_the_middle_of_a_write(self):
         values = {"commonConfiguration": "appendonly yes\naof-load-truncated no"}
