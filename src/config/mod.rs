@@ -23,6 +23,7 @@ mod single;
 mod tls;
 mod tuning;
 mod typed;
+mod unknown;
 mod users;
 
 pub(crate) use disk_size::segment_bytes_in;

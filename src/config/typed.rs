@@ -104,7 +104,7 @@ fn of_environment(
     Ok(raw)
 }
 
-/// In an error, `dashes` stand before the name.
+/// In an error, `dashes` stand before the name. A line of a file has none.
 #[cold]
 pub fn apply(
     raw: &mut Raw,
@@ -117,6 +117,9 @@ pub fn apply(
         only_value(values).and_then(|value| flag.give(raw, value))
     } else if let Some((name, meaning)) = known_settings::find(name.as_bytes()) {
         redis::apply(raw, name, meaning, values)
+    } else if dashes.is_empty() && super::unknown::may_ignore(directive) {
+        raw.redis.warnings.push(format!("the setting {name} is unknown, and has no effect here"));
+        Ok(())
     } else {
         return Err(super::unknown_flag(&format!("{dashes}{name}")).0);
     };

@@ -14,7 +14,7 @@ pub fn closest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&
 
 /// The Levenshtein distance, row by row. Words have a few letters. Longer ones are not compared.
 fn edit_distance(a: &str, b: &str) -> usize {
-    if a.len() > 20 {
+    if a.len() > 40 {
         return usize::MAX;
     }
     let mut row: Vec<usize> = (0..=b.len()).collect();

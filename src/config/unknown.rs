@@ -1,0 +1,62 @@
+//! Settings in a configuration file that this version does not know.
+//!
+//! Each release of Redis adds lines to its `redis.conf`, and most files are copies of that. So an
+//! unknown setting only gets a warning, unless ignoring it could cost data or open the node to
+//! strangers.
+
+use super::flags::FLAGS;
+use super::habits;
+use super::typed::Directive;
+use crate::protocol::redis::known_settings::{self, Meaning};
+use crate::util::suggest::closest;
+
+/// A name with one of these may protect data or access, whoever has invented it.
+const PROTECTIVE_WORDS: [&str; 14] = [
+    "acl", "append", "auth", "bind", "cert", "encrypt", "fsync", "pass", "protect", "rename",
+    "save", "secret", "ssl", "tls",
+];
+
+/// Whether the node starts without this line, whose name is unknown. It does not if the name could be a
+/// typo of a setting that has an effect, or if the line does not look like a setting at all.
+pub(super) fn may_ignore(Directive { name, values }: &Directive) -> bool {
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let name = name.replace('_', "-");
+    let of_redis =
+        known_settings::all().filter(|(_, meaning)| !matches!(meaning, Meaning::NoEffect));
+    let with_effect = of_redis.map(|(name, _)| name).chain(FLAGS.iter().map(|flag| flag.name));
+    is_name
+        && !values.is_empty()
+        && !PROTECTIVE_WORDS.iter().any(|word| name.contains(word))
+        && habits::counterpart(&name).is_none()
+        && closest(&name, with_effect).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::file::parse_line;
+
+    fn is_ignored(line: &str) -> bool {
+        may_ignore(&parse_line(line.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn new_and_retired_settings_are_ignored() {
+        for line in
+            ["array-slice-bits 12", "vm-enabled no", "search.workers 4", "maxmemory-scripts 0"]
+        {
+            assert!(is_ignored(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn typos_and_settings_that_may_protect_something_are_errors() {
+        let lines = "requirepas x, require-password x, apendonly yes, append-only-file yes, dri /data, \
+            protected_mode yes, bnid ::1, svae 60 1, maxmemory-polcy noeviction, tls-new-check yes, \
+            min-replicas-to-wirte 1, db-filename a.rdb, usr app off, replica-of a 1, data_dir /data, \
+            port: 6379, [server], unknown";
+        for line in lines.split(", ") {
+            assert!(!is_ignored(line), "{line}");
+        }
+    }
+}
