@@ -145,6 +145,7 @@ fn an_entry_that_is_given_back_can_be_claimed_at_once() {
         ("XCLAIM x g bob 3600000 3", "[[3-0 [f v]]]"),
     ]);
     assert!(client.ask("XPENDING x g - + 9 bob").ends_with(" :9223372036854775807]]"));
+    assert!(client.ask("XINFO STREAM x FULL").contains("pel-count :4 nacked-count :3 pending"));
     client.expect(&[("RAFT LEVEL 10", "+OK")]);
     for line in ["XNACK x g FAIL IDS 1 3", "INCREX n"] {
         assert!(client.ask(line).contains("cltraft member level 11"), "{line}");

@@ -84,7 +84,12 @@ pub async fn stream(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(Replied)
 }
 
-/// Two fields. The entries of a group also name their consumers.
+/// The reply to a command in an entry is part of the state, so it stays as older nodes have it.
+fn has_nacked_count(cx: &Context) -> bool {
+    cx.is_read
+}
+
+/// The entries of a group also name their consumers.
 async fn put_pending(
     cx: &Context,
     (stream, group): (&Collection, &[u8]),
@@ -95,6 +100,11 @@ async fn put_pending(
     let ranks =
         stream.pending_ranks(&consumer.map_or_else(|| PendingList::of_group(group), of_consumer));
     cx.name("pel-count").count(ranks.len());
+    if consumer.is_none() && has_nacked_count(cx) {
+        let owned = |(name, _)| stream.pending_ranks(&of_consumer(name)).len();
+        let owned: usize = stream.consumers(group).1.map(owned).sum();
+        cx.name("nacked-count").count(ranks.len().saturating_sub(owned));
+    }
     let (mark, mut found) = (cx.name("pending").mark(), 0);
     for (key, _) in stream.iter(ranks).take(count) {
         let id = EntryId::of_key(&key);
@@ -114,7 +124,7 @@ async fn put_full_groups(cx: &Context, stream: &Collection, count: usize) -> Rep
     let (len, groups) = stream.groups();
     cx.array(len);
     for (group_name, group) in groups {
-        cx.map(7);
+        cx.map(7 + usize::from(has_nacked_count(cx)));
         cx.name("name").bulk(group_name);
         put_progress(cx, stream, group);
         put_pending(cx, (stream, group_name), None, count).await;

@@ -225,7 +225,10 @@ fn listed(args: &[&[u8]]) -> Result<Clients, String> {
             clients.kind = Some(client_kind(kind)?);
         }
         [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            let ids = ids.iter().map(|id| client_id(id).ok_or("ERR Invalid client ID"));
+            // No client has the id 0.
+            let known = |id: i64| u64::try_from(id).unwrap_or(0);
+            let ids =
+                ids.iter().map(|id| parse_integer(id).map(known).ok_or("ERR Invalid client ID"));
             clients.ids = ids.collect::<Result<_, _>>()?;
         }
         _ => return Err(syntax_error()),

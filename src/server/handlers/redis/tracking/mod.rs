@@ -225,6 +225,8 @@ impl Tracking {
     /// `None`: nobody knows what the entries up to `applied` have done.
     pub fn note_events(&mut self, events: Option<&[KeyEvent]>, applied: Index) {
         if self.readers.is_empty() && self.prefixes.count() == 0 {
+            // As in Redis, a flush is also news to clients that have read nothing.
+            self.is_overflown |= events.into_iter().flatten().any(|it| it.name == "flushdb");
             return;
         }
         let Some(events) = events.filter(|events| events.len() <= TRACKED_CHANGES_PER_TURN) else {
