@@ -304,6 +304,17 @@ impl<D: Disk> Replica<D> {
         self.node.now_ticks() < self.snapshot_after_ticks
     }
 
+    /// Frees some of what the node can do without, for another file on its disk. Returns whether a
+    /// further call would free more.
+    #[cfg(feature = "server")]
+    pub(crate) fn free_space(&mut self) -> Result<bool, WalError> {
+        if self.wal.is_freeing() {
+            return self.wal.free_some().map(|()| true);
+        }
+        self.give_up_older()?;
+        Ok(self.wal.is_freeing())
+    }
+
     pub(super) fn give_up_older(&mut self) -> Result<(), WalError> {
         self.wal.drop_undo()?;
         self.wal.drop_spares()?;

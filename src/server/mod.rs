@@ -21,6 +21,7 @@ mod clocks;
 mod connections;
 mod declared_users;
 mod error;
+mod file_saves;
 mod forwards;
 mod handlers;
 mod housekeeping;
@@ -245,9 +246,10 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
         self.handlers.redis.saves.files = files_to_save(&self.config, tuning).map(|files| {
             let data_dir = self.config.data_dir.clone();
-            Box::new(FileSaves::new(files, data_dir, self.replica.node(), host::now()))
+            Box::new(FileSaves::new(files, data_dir, host::now()))
         });
         self.handlers.configure_at_start(tuning);
+        handlers::redis::settings::warn_of_high_maxmemory(self.replica.node(), &self.config);
         self.begin_syncing();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         let is_alone = self.replica.node().raft().membership().members.len() == 1;
@@ -301,13 +303,10 @@ impl<D: Disk> Server<D> {
         while let Some(next) = self.turn(timeout, &mut events)? {
             timeout = next;
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
+            self.free_space_for_save()?;
         }
         self.net.stop_listening();
-        let is_member = !self.has_left();
-        match self.handlers.redis.saves.files.as_mut().filter(|_| is_member) {
-            Some(files) => files.save_at_stop(self.replica.inputs()).map_err(ServerError::Files),
-            None => Ok(()),
-        }
+        self.save_at_stop()
     }
 
     /// One turn, for a simulator that has done the waiting. Returns what [`Server::turn`] does.

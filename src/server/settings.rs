@@ -2,7 +2,7 @@
 
 use super::Server;
 use super::handlers::redis::held_pops::SETTLE_TICKET;
-use super::handlers::redis::settings::flag_of;
+use super::handlers::redis::settings::{flag_of, warn_of_high_maxmemory};
 use crate::kv::{ClusterSetting, Grant, Override, Request, SettingChange};
 use crate::node::{Routing, Ticket};
 use crate::raft::number;
@@ -34,6 +34,11 @@ impl<D: Disk> Server<D> {
             node.eviction_policy().name(),
             redis.notifications()
         );
+        if before.get(ClusterSetting::MaxMemory)
+            != redis.logged_settings.get(ClusterSetting::MaxMemory)
+        {
+            warn_of_high_maxmemory(node, &self.config);
+        }
     }
 
     /// A restart of Redis ends every `CONFIG SET`, so the operator may expect that here too.

@@ -4,12 +4,14 @@
 //! and makes all decisions (`cltraft/import/takeover/`). That happens before the node opens its data
 //! directory or any port, so no client sees a part of the data.
 
+mod file_hashes;
 mod known_files;
 mod plan;
 mod redis_files;
 mod saving;
 
-pub(crate) use known_files::{KnownFiles, SAVED_FILES, arrived_ms, modified_ms};
+pub(crate) use file_hashes::FileHashes;
+pub(crate) use known_files::{KnownFiles, SAVED_FILES};
 pub(crate) use plan::TakeoverPlan;
 pub(crate) use redis_files::RedisFiles;
 pub(crate) use saving::{FileKinds, FileSave};

@@ -45,6 +45,20 @@ impl RedisFiles {
         paths.into_iter().find(|path| path.symlink_metadata().is_ok())
     }
 
+    /// A job from the time of Redis 6 copies the single file, so saves keep that form.
+    pub fn has_single_append_only_file(&self) -> bool {
+        self.append_only_file().is_file() && !self.part("manifest").exists()
+    }
+
+    /// The file at which Redis begins to load with `appendonly yes`.
+    pub fn append_only_entry(&self) -> PathBuf {
+        if self.has_single_append_only_file() {
+            self.append_only_file()
+        } else {
+            self.part("manifest")
+        }
+    }
+
     /// The single file of Redis 6.2 and older, which later versions still load.
     pub fn append_only_file(&self) -> PathBuf {
         self.dir.join(&self.appendfilename)

@@ -231,7 +231,7 @@ impl<'a> Eviction<'a> {
             let store = store.database_mut(db);
             if store.modified(key) == modified
                 && store.lease_of(key).is_none()
-                && store.remove_key(key, at)
+                && store.remove_uncounted(key, at)
             {
                 store.note_event(EventClass::Evicted, "evicted", key);
                 evicted += 1;

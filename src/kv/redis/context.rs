@@ -89,6 +89,8 @@ pub(super) struct Context {
     pub longest_built: Cell<usize>,
     /// At how many places it has changed collections. Every node counts the same.
     pub edits: Cell<usize>,
+    /// How many members it has added, changed or removed, until [`super::Run`] tells the store.
+    pub changed_members: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
 }
@@ -182,7 +184,7 @@ impl Context {
     fn poll_edit<'a>(&'a self, key: &'a [u8], key_type: Type) -> Poll<Result<Edit<'a>, String>> {
         self.poll_key(self.db, key, Some(key_type)).map(|stored| {
             let (collection, stay) = expect(stored, key_type)?;
-            let (digest, existed) = (collection.digest(), !collection.is_empty());
+            let (digest, len) = (collection.digest(), collection.len());
             let was_tree = collection.is_tree();
             let collection = Some(collection);
             let (has_event, keeps_version) = (false, false);
@@ -192,7 +194,7 @@ impl Context {
                 collection,
                 stay,
                 digest,
-                existed,
+                len,
                 was_tree,
                 has_event,
                 keeps_version,
@@ -249,7 +251,7 @@ impl Context {
     /// Redis, that does not count for `WATCH`.
     pub async fn edit_groups<'a>(&'a self, key: &'a [u8]) -> Result<Edit<'a>, String> {
         let mut stream = self.edit(key, Type::Stream).await?;
-        stream.keeps_version = stream.existed && self.agreed_level >= LEVEL_8;
+        stream.keeps_version = stream.len > 0 && self.agreed_level >= LEVEL_8;
         Ok(stream)
     }
 
@@ -638,7 +640,7 @@ pub(super) struct Edit<'a> {
     stay: Stay,
     /// These two are from before the command.
     digest: u64,
-    existed: bool,
+    len: usize,
     /// The store has lent a tree, and must get it back even if the command has packed it.
     was_tree: bool,
     has_event: bool,
@@ -653,7 +655,7 @@ impl Edit<'_> {
         if !self.context.has_listeners.get() && self.key_type() != Type::Stream {
             return;
         }
-        if is_first && !self.existed {
+        if is_first && self.len == 0 {
             self.context.change_in(
                 self.context.db,
                 self.key,
@@ -662,6 +664,11 @@ impl Edit<'_> {
         }
         let class = EventClass::Of(self.key_type());
         self.context.change_in(self.context.db, self.key, Change::Event(class, event));
+    }
+
+    /// For members whose values the command has replaced. The others show in the length.
+    pub fn count_members(&self, count: usize) {
+        self.context.changed_members.set(self.context.changed_members.get() + count);
     }
 
     pub fn note_if(&mut self, has_happened: bool, event: &'static str) {
@@ -799,8 +806,13 @@ impl Drop for Edit<'_> {
         let Some(collection) = self.collection.take() else { return };
         let change = |change| self.context.change_in(self.context.db, self.key, change);
         let is_changed = self.has_event || collection.digest() != self.digest;
+        self.count_members(match collection.key_type() {
+            Type::Stream => 0,
+            Type::SortedSet => collection.len().abs_diff(self.len) / 2,
+            _ => collection.len().abs_diff(self.len),
+        });
         match (collection.is_empty(), is_changed) {
-            (true, _) if self.existed => {
+            (true, _) if self.len > 0 => {
                 change(Change::Delete);
                 change(Change::Event(EventClass::Generic, "del"));
             }

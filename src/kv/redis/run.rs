@@ -296,6 +296,7 @@ impl Run {
             result_bytes: Cell::new(0),
             longest_built: Cell::new(0),
             edits: Cell::new(0),
+            changed_members: Cell::new(0),
             pause_at: Cell::new(0),
         });
         let Invocation { row, level, words, .. } = *invocation;
@@ -536,6 +537,10 @@ impl Run {
         let (store, at) = keyspace.to_write(db, &key)?;
         let at = if keeps_version { store.modified(&key) } else { at };
         self.has_written = true;
+        if matches!(change, Change::Place(_) | Change::Amend(_) | Change::Delete) {
+            // The store counts one for the key.
+            store.count_changes(self.context.changed_members.take().saturating_sub(1));
+        }
         match change {
             Change::Set(stored) => self.set(store, &key, stored, at),
             change => change.make(store, &key, at),

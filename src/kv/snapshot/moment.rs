@@ -1,5 +1,5 @@
 //! The keys of one moment, one by one, while the store keeps changing. Nothing is copied at first,
-//! because each table has a pin.
+//! because each table has a pin. A table that is flushed or exchanged keeps its pins.
 
 use super::keys::SavedKey;
 use super::returns::Returns;
@@ -9,9 +9,7 @@ use crate::kv::table::{ALL_KEYS, Pin, PinKind};
 use crate::kv::{EntryMoment, Key, Machine, Store};
 use std::collections::{BTreeSet, VecDeque};
 
-/// All keys of a database were replaced at once, or too many old strings had to be kept.
-#[derive(Debug)]
-pub(crate) struct MomentIsLost;
+const PIN_IS_FIRM: &str = "a firm pin keeps its table";
 
 #[derive(Default)]
 pub(crate) struct KeysOfMoment {
@@ -46,7 +44,7 @@ impl KeysOfMoment {
             let store = store.database_mut(db);
             keys.surveyed.push(store.collections.pin(ALL_KEYS, PinKind::Firm(at.index)));
             keys.tables.push_back((db, store.collections.pin(ALL_KEYS, PinKind::Firm(at.index))));
-            keys.tables.push_back((db, store.open_view(ALL_KEYS).pin));
+            keys.tables.push_back((db, store.strings.pin(ALL_KEYS, PinKind::Firm(at.index))));
         }
         keys
     }
@@ -57,10 +55,10 @@ impl KeysOfMoment {
         store: &Store,
         count: usize,
         mut visit: impl FnMut(&Collection),
-    ) -> Result<bool, MomentIsLost> {
-        let Some(pin) = self.surveyed.last() else { return Ok(true) };
+    ) -> bool {
+        let Some(pin) = self.surveyed.last() else { return true };
         let mut last = None;
-        for (key, record) in store.table_of(pin).ok_or(MomentIsLost)?.pinned(pin).take(count) {
+        for (key, record) in store.table_of(pin).expect(PIN_IS_FIRM).pinned(pin).take(count) {
             if let Some(record) = record {
                 visit(&record.collection());
             }
@@ -70,7 +68,7 @@ impl KeysOfMoment {
             Some(key) => pin.advance_past(key),
             None => drop(self.surveyed.pop()),
         }
-        Ok(false)
+        false
     }
 
     pub fn is_at_end(&self) -> bool {
@@ -78,21 +76,20 @@ impl KeysOfMoment {
     }
 
     /// Takes one short step. `None`: that step has found no key of the moment.
-    pub fn next(&mut self, store: &Store) -> Result<Option<SavedKey>, MomentIsLost> {
-        let Some(&(db, ref pin)) = self.tables.front() else { return Ok(self.returned.pop()) };
-        let Some((key, record)) = store.table_of(pin).ok_or(MomentIsLost)?.pinned(pin).next()
-        else {
+    pub fn next(&mut self, store: &Store) -> Option<SavedKey> {
+        let Some(&(db, ref pin)) = self.tables.front() else { return self.returned.pop() };
+        let Some((key, record)) = store.table_of(pin).expect(PIN_IS_FIRM).pinned(pin).next() else {
             self.tables.pop_front();
-            return Ok(None);
+            return None;
         };
         pin.advance_past(key);
         let is_replaced =
             |of: Type| of != Type::String && self.replaced.contains(&(db, key.into()));
         // A lease that has ended since then has no time left.
         let ttl_of = |id| store.leases().get(id).map_or(0, |lease| lease.ttl_ms);
-        Ok(record.filter(|record| !is_replaced(record.key_type())).map(|record| SavedKey {
+        record.filter(|record| !is_replaced(record.key_type())).map(|record| SavedKey {
             lease_ms: record.stay().lease().map(ttl_of),
             ..SavedKey::new(db.into(), key.into(), record.data(), record.stay().expires_at())
-        }))
+        })
     }
 }

@@ -96,7 +96,7 @@ impl Store {
                 && let Some(key) = store.next_due(name, at.now_ms)
             {
                 if store.stay_of(&key).is_some_and(|stay| stay.is_over(at.now_ms)) {
-                    store.remove_key(&key, at.index);
+                    store.remove_uncounted(&key, at.index);
                     store.note_event(EventClass::Expired, "expired", &key);
                     (left, keys) = (left - 1, keys + 1);
                 } else {

@@ -41,6 +41,8 @@ impl Store {
             self.counted_since = self.counted_since.map(|_| at + 1);
             self.history.start_after(at);
             self.history.lack_collections_upto(at);
+        } else {
+            self.count_changes(1);
         }
         for db in dbs {
             self.database_mut(db).note_event(EventClass::Flushed, "swapdb", b"");

@@ -3,6 +3,7 @@
 //! Unless a method says otherwise, it sees only the strings of its own database. `typed.rs` adds the
 //! collections, and `databases.rs` the other databases.
 
+mod changes;
 mod creations;
 pub(super) mod databases;
 mod due;
@@ -37,6 +38,7 @@ use super::store::ordered::head_of;
 use super::table::{Garbage, Item, KeyBounds, KeyRecord, Meta, Table};
 use super::{FeatureLevel, History, Key, KeyStat, LARGE_LEVEL, LeaseId, Leases, Stay, Value};
 use crate::raft::Index;
+use changes::ChangeCount;
 use databases::Others;
 use events::Events;
 use memory::Reclaimed;
@@ -67,6 +69,7 @@ pub struct Store {
     pub(super) leases: Leases,
     agreed_level: FeatureLevel,
     meter: Meter,
+    changes: ChangeCount,
     /// While a slice of a long entry is applied: its bytes, which its commands share.
     pub(super) long_entry: Option<crate::raft::Bytes>,
 }
@@ -301,6 +304,7 @@ impl Store {
 
     /// The entry at this index has changed a key.
     fn note_change(&mut self, at: Index) {
+        self.count_changes(1);
         if self.counts_versions() {
             self.revisions.newest = at;
         }
@@ -322,6 +326,7 @@ impl Store {
     pub(super) fn add_backdated(&mut self, key: &[u8], value: &[u8], meta: Meta, at: Index) {
         self.note_creation(key, at);
         self.count_work(key.len() + value.len());
+        self.count_changes(1);
         self.strings.put_string(key, value, meta);
     }
 
@@ -440,6 +445,7 @@ impl Store {
             if self.is_empty() {
                 self.history.record_collection(CollectionEffect::Flushed, b"");
             }
+            self.count_changes(self.collections.len());
             self.replace_table(TableKind::Collections, Table::default());
         }
         self.flush_strings(at);
@@ -451,6 +457,7 @@ impl Store {
             return;
         }
         self.note_change(at);
+        self.count_changes(self.len() - 1);
         self.history.flush_ropes(self.strings.totals().rope_bytes);
         self.history.record(KeptChange { key: b"", before: None, effect: Effect::Flushed });
         self.replace_table(TableKind::Strings, Table::default());

@@ -56,6 +56,7 @@ impl Store {
             }
         }
         self.strings.put_item(key, Item::with_meta(key, value.clone(), meta));
+        self.count_changes(1);
         self.count_work(key.len() + whole_bytes(value));
         Some(is_all_copied)
     }

@@ -165,6 +165,7 @@ impl Store {
 
     fn note_changed_collection(&mut self, key: &[u8]) {
         self.count_work(key.len());
+        self.count_changes(1);
         self.history.record_collection(CollectionEffect::Changed, key);
         self.note_event(EventClass::Unnamed, "changed", key);
     }
@@ -178,6 +179,7 @@ impl Store {
     pub(super) fn remove_collection(&mut self, key: &[u8]) -> bool {
         let existed = self.drop_collection(key);
         if existed {
+            self.count_changes(1);
             self.history.record_collection(CollectionEffect::Deleted, key);
             self.note_event(EventClass::Unnamed, "changed", key);
         }

@@ -10,6 +10,7 @@ use std::mem::take;
 #[derive(Debug)]
 pub(super) struct Undo {
     revisions: Revisions,
+    changes: super::ChangeCount,
     events: super::events::EventsMark,
     pub rewritable: BTreeMap<Key, Rewritable>,
 }
@@ -18,7 +19,8 @@ impl Store {
     /// Begins a transaction, which [`Store::roll_back`] can undo.
     pub(in crate::kv) fn begin(&mut self) {
         let (revisions, events) = (self.revisions, self.events.mark());
-        self.undo = Some(Undo { revisions, events, rewritable: BTreeMap::new() });
+        self.undo =
+            Some(Undo { revisions, changes: self.changes, events, rewritable: BTreeMap::new() });
         self.strings.begin();
         self.collections.begin();
     }
@@ -82,9 +84,10 @@ impl Store {
             let work_before = self.meter.0;
             if !self.undo_next() {
                 self.history.take_back();
-                if let Some(Undo { revisions, events, .. }) = self.undo.take() {
+                if let Some(Undo { revisions, changes, events, .. }) = self.undo.take() {
                     self.events.take_back(events);
                     self.revisions = revisions;
+                    self.changes = changes;
                 }
                 return true;
             }

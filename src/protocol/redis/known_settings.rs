@@ -57,6 +57,7 @@ const SWITCH: Meaning = Start(StartSetting::OneOf("yes no"));
 const TABLE: &[(&str, Meaning)] = &[
     ("acllog-max-len", Live(|it| count(it).map(|max| Setting::DenialsMax(max as usize)))),
     ("appendfsync", Live(|it| AppendFsync::parse(it).map(Setting::AppendFsync))),
+    ("appendonly", Live(|it| switch(it).map(Setting::AppendOnly))),
     ("busy-reply-threshold lua-time-limit",
         Live(|it| count(it).map(|ms| Setting::ScriptTime(ms.min(SCRIPT_TIME_MS_MAX))))),
     ("latency-monitor-threshold", Live(|it| count(it).map(Setting::LatencyThreshold))),
@@ -70,7 +71,10 @@ const TABLE: &[(&str, Meaning)] = &[
     ("notify-keyspace-events",
         Live(|it| Notifications::parse(it.as_bytes()).map(Setting::Notifications))),
     ("protected-mode", Live(|it| switch(it).map(Setting::ProtectedMode))),
+    ("rdbcompression", Live(|it| switch(it).map(Setting::RdbCompression))),
     ("save", Live(|it| save_points(it).map(Setting::SavePoints))),
+    ("shutdown-on-sigint", Live(|it| shutdown_options(it).map(Setting::SavesAtSigint))),
+    ("shutdown-on-sigterm", Live(|it| shutdown_options(it).map(Setting::SavesAtSigterm))),
     ("slowlog-log-slower-than commandlog-execution-slower-than",
         Live(|it| at_least(-1, it).map(Setting::SlowerThan))),
     ("slowlog-max-len commandlog-slow-execution-max-len",
@@ -106,13 +110,14 @@ const TABLE: &[(&str, Meaning)] = &[
     ("sentinel", Refused { unless: "", why: "nodes elect their leader themselves, and answer Sentinel \
         clients at --sentinel-port" }),
     ("loadmodule", Refused { unless: "", why: "there are no modules" }),
+    ("preload-file", Refused { unless: "", why: "a new node loads dbfilename or the append-only files. \
+        Put the file there, or use cltraft import --from-rdb" }),
     ("tls-key-file-pass", Refused { unless: "", why: "an encrypted key cannot be read. Decrypt it with \
         openssl pkey" }),
     ("bind-source-addr", Refused { unless: "", why: "the routing table chooses the source address" }),
     ("socket-mark-id", Refused { unless: "0", why: "sockets have no marks for a firewall" }),
     ("rdma-port", Refused { unless: "0", why: "there is no RDMA" }),
 
-    ("appendonly", Constant("yes")),
     ("hash-max-listpack-entries set-max-listpack-entries", Constant("128")),
     ("stream-node-max-bytes", Constant("4096")),
     ("stream-node-max-entries", Constant("100")),
@@ -120,8 +125,7 @@ const TABLE: &[(&str, Meaning)] = &[
     ("aof-disable-auto-gc aof-load-corrupt-tail-max-size aof-rewrite-incremental-fsync \
       aof-timestamp-enabled aof-use-rdb-preamble auto-aof-rewrite-min-size auto-aof-rewrite-percentage \
       no-appendfsync-on-rewrite rdb-del-sync-files rdb-save-incremental-fsync rdb-version-check \
-      rdbchecksum rdbcompression sanitize-dump-payload shutdown-on-sigint shutdown-on-sigterm \
-      shutdown-timeout stop-writes-on-bgsave-error", NoEffect),
+      rdbchecksum sanitize-dump-payload shutdown-timeout stop-writes-on-bgsave-error", NoEffect),
     // Raft takes the place of Redis's replication.
     ("dual-channel-replication-enabled import-mode masteruser min-replicas-max-lag min-slaves-max-lag \
       primaryuser propagation-error-behavior repl-backlog-size repl-backlog-ttl \
@@ -176,7 +180,8 @@ const TABLE: &[(&str, Meaning)] = &[
       set-proc-title slowlog-entry-max-argc slowlog-entry-max-string-len syslog-enabled \
       syslog-facility syslog-ident vset-force-single-threaded-execution", NoEffect),
     // What these would allow does not exist.
-    ("enable-debug-command enable-module-command enable-protected-configs", NoEffect),
+    ("backup-sealed-ttl backupdirname enable-debug-command enable-module-command \
+      enable-protected-configs", NoEffect),
 ];
 
 pub(crate) const LOG_LEVELS: [(&str, LevelFilter); 5] = [
@@ -219,18 +224,29 @@ impl Meaning {
             }
             Refused { .. } if value.is_empty() => Setting::AlreadySo,
             Refused { why, .. } => return Err(why.to_owned()),
-            Constant(_) => check_constant(name, value).map(|()| without_effect(None))?,
+            Constant(_) => check_constant(value).map(|()| without_effect(None))?,
             NoEffect => without_effect((!is_secret(name)).then(|| value.to_owned())),
         }))
     }
 }
 
-/// A mistyped `appendonly` would make a new node take over the wrong file.
-fn check_constant(name: &str, value: &str) -> Result<(), String> {
-    match name {
-        "appendonly" => switch(value).map(drop),
-        _ => value.split_whitespace().try_for_each(|number| memory_value(number).map(drop)),
+fn check_constant(value: &str) -> Result<(), String> {
+    value.split_whitespace().try_for_each(|number| memory_value(number).map(drop))
+}
+
+/// Whether a stop saves `dump.rdb`. `None`: that depends on the save points.
+fn shutdown_options(text: &str) -> Result<Option<bool>, String> {
+    let mut saves = None;
+    for word in text.to_ascii_lowercase().split_whitespace() {
+        match word {
+            "save" | "nosave" if saves.is_none() => saves = Some(word == "save"),
+            "default" | "now" | "force" | "safe" | "failover" => {}
+            _ => {
+                return Err("argument(s) must be default, save or nosave, now and force".to_owned());
+            }
+        }
     }
+    Ok(saves)
 }
 
 pub(crate) fn save_points(text: &str) -> Result<Vec<(u64, u64)>, String> {

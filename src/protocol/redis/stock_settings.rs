@@ -5,14 +5,14 @@
 #[rustfmt::skip]
 const STOCK_LINES: &[(&str, &str)] = &[
     ("activerehashing aof-rewrite-incremental-fsync aof-use-rdb-preamble disable-thp dynamic-hz \
-      jemalloc-bg-thread rdb-save-incremental-fsync rdbchecksum rdbcompression repl-diskless-sync \
+      jemalloc-bg-thread rdb-save-incremental-fsync rdbchecksum repl-diskless-sync \
       replica-read-only replica-serve-stale-data set-proc-title stop-writes-on-bgsave-error", "yes"),
-    ("always-show-logo aof-timestamp-enabled appendonly dual-channel-replication-enabled \
+    ("always-show-logo aof-timestamp-enabled dual-channel-replication-enabled \
       no-appendfsync-on-rewrite oom-score-adj rdb-del-sync-files repl-disable-tcp-nodelay \
       repl-diskless-sync", "no"),
     (LAZY_FREEING, "no"),
     (LAZY_FREEING, "yes"),
-    ("list-compress-depth repl-diskless-sync-max-replicas", "0"),
+    ("backup-sealed-ttl list-compress-depth repl-diskless-sync-max-replicas", "0"),
     ("hash-max-listpack-value hash-max-ziplist-value set-max-listpack-value zset-max-listpack-value \
       zset-max-ziplist-value", "64"),
     ("auto-aof-rewrite-percentage replica-priority", "100"),
@@ -25,6 +25,7 @@ const STOCK_LINES: &[(&str, &str)] = &[
     // Of the three lines with this name, only the last one is kept.
     ("client-output-buffer-limit", "pubsub 32mb 8mb 60"),
     ("hll-sparse-max-bytes", "3000"),
+    ("backupdirname", "backupdir"),
     ("hz", "10"),
     ("locale-collate", ""),
     ("oom-score-adj-values", "0 200 800"),

@@ -156,6 +156,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::LoadIncomplete
         | ProblemKind::JobsParked
         | ProblemKind::ArchiveStopped
+        | ProblemKind::SaveFailed
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -186,6 +187,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::LoadIncomplete => "has no incomplete restore or import any more",
         ProblemKind::JobsParked => "has no parked jobs any more",
         ProblemKind::ArchiveStopped => "advances again, or was ended",
+        ProblemKind::SaveFailed => "has no failed save of Redis's files any more",
         _ => "is well again",
     }
 }

@@ -19,6 +19,7 @@ use crate::server::admission::Admission;
 use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
 use crate::server::handlers::command_stats::CommandStats;
+use crate::server::handlers::redis::settings::maxmemory_in_force;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -60,9 +61,7 @@ impl View<'_> {
     /// request.
     pub(super) fn sections_for(&self, wanted: &[String], stats: &CommandStats) -> Sections {
         let mut sections = self.sections_with("role=");
-        if self.port.is_standalone() {
-            separate_store_section(&mut sections);
-        }
+        separate_store_section(&mut sections, self.port.is_standalone());
         let is_asked =
             |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
         sections.extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
@@ -146,7 +145,7 @@ impl View<'_> {
         let (used, data) = (self.used_memory(), store.stored_bytes());
         let peak = self.admission.memory.peak.max(used);
         let resident = memory::resident_bytes().unwrap_or(0);
-        let maxmemory = self.node.maxmemory().unwrap_or(0);
+        let maxmemory = maxmemory_in_force(self.node, self.config).unwrap_or(0);
         let mut section = fields(&[
             ("used_memory", &used),
             ("used_memory_human", &human(used)),
@@ -326,6 +325,40 @@ impl View<'_> {
         section
     }
 
+    /// At a node that keeps no files of Redis, a save is a snapshot, and the log is the append-only
+    /// file.
+    fn save_fields(&self) -> Vec<(String, String)> {
+        let (node, storage, saves) = (self.node, &self.records.storage, &self.handlers.redis.saves);
+        let snapshot_index = storage.newest_snapshot.map_or(0, |file| file.position.index);
+        let status = |is_ok| if is_ok { "ok" } else { "err" };
+        let (files, has_space) = (saves.files.as_deref(), storage.space == DiskSpace::Ok);
+        let changes =
+            files.map_or(node.machine().applied() - snapshot_index, |it| it.rdb.changes(node));
+        let is_saving = files.map(|it| it.in_progress().rdb);
+        let is_saving = is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
+        let rdb_status = status(has_space && files.is_none_or(|it| it.rdb.error.is_none()));
+        let aof_status = status(has_space && files.is_none_or(|it| it.aof.error.is_none()));
+        let aof_times = files.map(|it| it.aof.times).unwrap_or_default();
+        fields(&[
+            ("loading", &u8::from(node.is_loading() || node.machine().is_loading_exclusively())),
+            ("async_loading", &0),
+            ("rdb_changes_since_last_save", &changes),
+            ("rdb_bgsave_in_progress", &u8::from(is_saving)),
+            ("rdb_last_save_time", &saves.last_at_s()),
+            ("rdb_last_bgsave_status", &rdb_status),
+            ("rdb_last_bgsave_time_sec", &saves.times().last_s()),
+            ("rdb_current_bgsave_time_sec", &saves.times().current_s(self.now)),
+            ("rdb_saves", &saves.count()),
+            ("aof_enabled", &u8::from(files.is_none_or(|it| it.is_append_only()))),
+            ("aof_rewrite_in_progress", &u8::from(files.is_some_and(|it| it.in_progress().aof))),
+            ("aof_rewrite_scheduled", &0),
+            ("aof_last_rewrite_time_sec", &aof_times.last_s()),
+            ("aof_current_rewrite_time_sec", &aof_times.current_s(self.now)),
+            ("aof_last_bgrewrite_status", &aof_status),
+            ("aof_last_write_status", &status(!self.is_out_of_space())),
+        ])
+    }
+
     fn persistence_section(&self) -> Vec<(String, String)> {
         let storage = &self.records.storage;
         let node = self.node;
@@ -333,28 +366,8 @@ impl View<'_> {
         let newest = storage.newest_snapshot;
         let snapshot_index = newest.map_or(0, |file| file.position.index);
         let is_taking_snapshot = u8::from(storage.is_taking_snapshot);
-        let saves = &self.handlers.redis.saves;
-        let status = |is_ok| if is_ok { "ok" } else { "err" };
-        let (files, has_space) = (saves.files.as_deref(), storage.space == DiskSpace::Ok);
-        let changes =
-            files.map_or(node.machine().applied() - snapshot_index, |it| it.changes(node));
-        let is_saving = files.map(|it| it.in_progress().rdb);
-        let is_saving = is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
-        let rdb_status = status(has_space && files.is_none_or(|it| it.rdb_error.is_none()));
-        let aof_status = status(has_space && files.is_none_or(|it| !it.has_aof_failed));
-        let mut section = fields(&[
-            ("loading", &u8::from(node.is_loading() || node.machine().is_loading_exclusively())),
-            ("async_loading", &0),
-            ("rdb_changes_since_last_save", &changes),
-            ("rdb_bgsave_in_progress", &u8::from(is_saving)),
-            ("rdb_last_save_time", &saves.last_at_s()),
-            ("rdb_last_bgsave_status", &rdb_status),
-            ("rdb_saves", &saves.count()),
-            ("aof_enabled", &1),
-            ("aof_rewrite_in_progress", &u8::from(files.is_some_and(|it| it.in_progress().aof))),
-            ("aof_rewrite_scheduled", &0),
-            ("aof_last_bgrewrite_status", &aof_status),
-            ("aof_last_write_status", &status(!self.is_out_of_space())),
+        let mut section = self.save_fields();
+        section.extend(fields(&[
             ("aof_current_size", &storage.log_bytes),
             ("appendfsync_in_force", &node.sync_policy().name()),
             ("appendfsync_allowed", &node.own_sync_policy().name()),
@@ -376,7 +389,7 @@ impl View<'_> {
                 "slowest_turn_unsynced_milliseconds",
                 &self.records.turns.slowest_unsynced.as_millis(),
             ),
-        ]);
+        ]));
         section.extend(self.load_fields());
         // The space that the log and the snapshots could take, whatever they take now.
         section.extend(storage.room.map(|room| {
@@ -455,12 +468,14 @@ impl View<'_> {
     }
 }
 
-/// Leaves only the databases in `Keyspace`, as in Redis. Tools take each line of that section for a
-/// database, and also each field whose name begins with `db`.
-fn separate_store_section(sections: &mut Sections) {
+/// Leaves only the databases in `Keyspace`, as in Redis, because tools take each line of that section
+/// for a database. Some also take each field whose name begins with `db` for one, so a port that stands
+/// in for a Redis has no such field.
+fn separate_store_section(sections: &mut Sections, is_standalone: bool) {
     let Some((_, keyspace)) = sections.iter_mut().find(|it| it.0 == "Keyspace") else { return };
-    keyspace.retain(|(name, _)| name != "db0_strings");
-    let store = keyspace.split_off(keyspace.partition_point(|(name, _)| name.starts_with("db")));
+    let databases = keyspace.iter().take_while(|(name, _)| name.starts_with("db")).count();
+    let mut store = keyspace.split_off(databases);
+    store.retain(|(name, _)| !is_standalone || !name.starts_with("db"));
     sections.push(("Store", store));
 }
 

@@ -43,10 +43,11 @@ pub enum ProblemKind {
     LoadIncomplete,
     JobsParked,
     ArchiveStopped,
+    SaveFailed,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 23] = [
+    pub const ALL: [ProblemKind; 24] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -70,6 +71,7 @@ impl ProblemKind {
         ProblemKind::LoadIncomplete,
         ProblemKind::JobsParked,
         ProblemKind::ArchiveStopped,
+        ProblemKind::SaveFailed,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -98,6 +100,7 @@ impl ProblemKind {
             ProblemKind::LoadIncomplete => "load_incomplete",
             ProblemKind::JobsParked => "jobs_parked",
             ProblemKind::ArchiveStopped => "archive_stopped",
+            ProblemKind::SaveFailed => "save_failed",
         }
     }
 }
@@ -257,6 +260,9 @@ impl View<'_> {
             let what = "a restore or an import is incomplete: wait for it, run it again, or remove all \
                 keys (FLUSHALL)";
             add(ProblemKind::LoadIncomplete, what.to_string());
+        }
+        if let Some(what) = self.handlers.redis.saves.files.as_ref().and_then(|it| it.failure()) {
+            add(ProblemKind::SaveFailed, what.clone());
         }
         if let Some(what) = parked_jobs(node.machine().store()) {
             add(ProblemKind::JobsParked, what);

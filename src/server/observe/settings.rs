@@ -44,12 +44,14 @@ impl View<'_> {
     fn setting(&self, name: &str, meaning: Meaning) -> Option<String> {
         let (redis, stats) = (&self.handlers.redis, &self.handlers.counts.commands);
         let switch = |is_on: bool| if is_on { "yes" } else { "no" };
+        let files = redis.saves.files.as_deref();
         let shown =
             redis.node_settings.shown.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
         let text = match (name, meaning) {
             (_, Meaning::Constant(value)) => value,
             ("acl-pubsub-default", _) => shown.unwrap_or("resetchannels"),
             ("appendfsync", _) => redis.node_settings.appendfsync.name(),
+            ("appendonly", _) => switch(files.is_none_or(|it| it.is_append_only())),
             ("cluster-enabled", _) => switch(redis.is_cluster_at(self.port)),
             ("daemonize", _) => shown.unwrap_or("no"),
             ("latency-tracking", _) => switch(stats.tracks_latency),
@@ -61,8 +63,11 @@ impl View<'_> {
             ("notify-keyspace-events", _) => &redis.notifications().to_string(),
             ("port", _) if shown == Some("0") => "0",
             ("protected-mode", _) => switch(redis.node_settings.is_protected),
+            ("rdbcompression", _) => switch(files.is_none_or(|it| it.is_compressed())),
+            ("shutdown-on-sigint", _) => shutdown_option(files.and_then(|it| it.saves_at_sigint)),
+            ("shutdown-on-sigterm", _) => shutdown_option(files.and_then(|it| it.saves_at_sigterm)),
             ("save", _) => {
-                let points = redis.saves.files.iter().flat_map(|files| &files.points);
+                let points = files.iter().flat_map(|files| files.points());
                 &points.map(|it| format!("{} {}", it.0, it.1)).collect::<Vec<_>>().join(" ")
             }
             // Only the hash of a password is known, so the setting is left out if there is one.
@@ -106,5 +111,13 @@ impl View<'_> {
             "timeout" => redis.idle_timeout.as_secs_f64().ceil() as i64,
             _ => return None,
         })
+    }
+}
+
+fn shutdown_option(saves: Option<bool>) -> &'static str {
+    match saves {
+        None => "default",
+        Some(true) => "save",
+        Some(false) => "nosave",
     }
 }

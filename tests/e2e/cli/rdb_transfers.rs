@@ -125,7 +125,8 @@ fn only_a_client_that_wants_a_file_and_may_read_all_keys_gets_one() {
     succeed(&mut client, "ACL SETUSER copier -sync");
     assert_eq!(transfers.remove(0).expect("it began").finish(), None);
     succeed(&mut client, "FLUSHALL");
-    assert_eq!(transfers.remove(0).expect("it began").finish(), None);
+    let file = transfers.remove(0).expect("it began").finish().expect("a flush does not end it");
+    assert!(file.len() > 20_000_000, "{}", file.len());
     drop(transfers);
     await_condition("free places", || (0..2).all(|_| Transfer::begin(&cluster, 0, "").is_ok()));
 }

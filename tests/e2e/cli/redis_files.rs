@@ -42,16 +42,8 @@ fn stop(dir: &mut RedisDir) {
     assert!(dir.cluster.terminate(0).success(), "{}", dir.cluster.log(0));
 }
 
-/// The times of files advance only every few milliseconds.
-fn await_time_after(dir: &RedisDir, file: &str) {
-    let changed_ms = |name| {
-        let metadata = dir.path.join(name).metadata().unwrap();
-        metadata.ctime() * 1000 + metadata.ctime_nsec() / 1_000_000
-    };
-    await_condition("the clock to advance", || {
-        dir.write("clock", "tick");
-        changed_ms("clock") > changed_ms(file)
-    });
+fn inode(dir: &RedisDir, file: &str) -> u64 {
+    dir.path.join(file).metadata().unwrap().ino()
 }
 
 /// `other` runs before and after the node, on the same directory.
@@ -99,6 +91,7 @@ fn a_copy_of_the_files_restores_and_a_stop_leaves_all_writes_in_them() {
 fn redis_loads_the_files_that_a_node_leaves() {
     let redis = std::env::var("REDIS_SERVER").unwrap_or("redis-server".to_owned());
     swap_back_up_restore_and_go_back(Path::new(&redis));
+    compress_and_load(Path::new(&redis));
 }
 
 #[test]
@@ -126,36 +119,175 @@ fn save_points_and_the_options_of_shutdown_are_obeyed() {
 }
 
 #[test]
-fn a_save_outlasts_a_flush_and_the_client_of_shutdown_waits_for_the_last_one() {
+fn a_save_outlasts_flushes_and_the_client_of_shutdown_waits_for_the_last_one() {
     let mut dir = RedisDir::with("unrelated", "");
     let mut client = dir.serve(&[]);
     client.send(&["EVAL", "for i = 1, 20000 do redis.call('SET', i, i) end return 1", "0"]);
     assert_eq!(client.hear(), ":1");
     client.expect(&[("SET a first", "+OK"), ("SELECT 1", "+OK"), ("SET cached 1", "+OK")]);
-    client.expect(&[("BGSAVE", "+Background saving started"), ("FLUSHDB", "+OK")]);
+    client.expect(&[("BGSAVE", "+Background saving started")]);
     await_condition("the save to end", || {
+        let flush = ["MULTI", "FLUSHDB", "SET cached 1", "EXEC", "SWAPDB 0 2"];
+        assert_eq!(client.pipeline(&flush)[3], "[+OK +OK]");
         persistence(&mut client, "rdb_bgsave_in_progress") == "0"
     });
-    assert!(has(&dir, "dump.rdb", "first"));
+    assert!(has(&dir, "dump.rdb", "first") && has(&dir, "dump.rdb", "cached"));
     client.expect(&[("SET a last", "+OK")]);
     client.send_line("SHUTDOWN");
     assert!(client.is_over() && has(&dir, "dump.rdb", "last"));
 }
 
 #[test]
-fn a_copy_of_the_last_save_is_a_restore_although_it_has_kept_its_time() {
+fn the_times_and_the_mode_of_a_file_make_no_restore() {
     let (mut dir, flags) = (RedisDir::with("unrelated", ""), ["--save", ""]);
+    dir.serve(&flags).expect(&[("SET n 0", "+OK"), ("SAVE", "+OK")]);
+    let copy_of_volume = "mkdir moved; cp -r raftkv dump.rdb moved; rm -r raftkv; mv moved/* .";
+    for (count, job) in (1..).zip(["chmod 640 dump.rdb", "touch dump.rdb", copy_of_volume]) {
+        dir.serve(&flags).expect(&[("INCR n", &format!(":{count}"))]);
+        dir.cluster.kill(0);
+        shell(&dir.path, job);
+    }
     let mut client = dir.serve(&flags);
-    client.expect(&[("SET a good", "+OK"), ("SAVE", "+OK")]);
-    await_time_after(&dir, "dump.rdb");
-    client.expect(&[("FLUSHALL", "+OK")]);
-    stop(&mut dir);
-    await_time_after(&dir, "raftkv");
-    shell(&dir.path, "cp -p dump.rdb copy; cp -p copy dump.rdb");
-    dir.refuses(&flags, "dump.rdb is new or has changed");
-    // Kubernetes does this whenever it mounts a volume.
-    shell(&dir.path, "chmod -R g+w .");
-    dir.serve(&flags).expect(&[("DBSIZE", ":0")]);
+    client.expect(&[("GET n", "3"), ("SAVE", "+OK")]);
+    shell(&dir.path, "cp dump.rdb copy; mv copy dump.rdb");
+    client.expect(&[("SAVE", "+OK")]);
+}
+
+#[test]
+fn a_restore_into_a_running_node_is_neither_overwritten_nor_ignored() {
+    for (flags, file) in [(&[][..], "dump.rdb"), (&APPEND_ONLY, BASE)] {
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve(flags);
+        client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
+        shell(&dir.path, &format!("cp {file} copy"));
+        client.expect(&[("SET a broken", "+OK"), ("SAVE", "+OK")]);
+        // The file keeps its inode, its length and its time.
+        shell(&dir.path, &format!("touch -r {file} copy; cp -p copy {file}"));
+        client.expect(&[("SET heartbeat 1", "+OK")]);
+        assert!(client.ask("SAVE").contains(&format!("{file}, so it may be a restore")));
+        assert_eq!(dir.cluster.terminate(0).code(), Some(1));
+        dir.refuses(flags, &format!("{file} is new or has changed"));
+        dir.remove_own_data();
+        dir.serve(flags).expect(&[("GET a", "backup"), ("DBSIZE", ":1")]);
+    }
+}
+
+#[test]
+fn a_copy_that_has_written_through_the_link_is_not_loaded() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&APPEND_ONLY).expect(&[("SET n 9", "+OK"), ("SAVE", "+OK")]);
+    dir.remove_own_data();
+    let copy_backup = |dir: &RedisDir| {
+        dir.write(BASE, rdb(&[("n", "0")]));
+        dir.write("appendonlydir/appendonly.aof.1.incr.aof", aof(&["INCR n"]));
+        dir.write("dump.rdb", rdb(&[("n", "1")]));
+    };
+    copy_backup(&dir);
+    dir.refuses(&APPEND_ONLY, "Remove both, and copy them again");
+    shell(&dir.path, &format!("rm dump.rdb {BASE}"));
+    copy_backup(&dir);
+    dir.serve(&APPEND_ONLY).expect(&[("GET n", "1")]);
+}
+
+#[test]
+fn changes_are_counted_as_in_redis() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let (mut client, mut sum) = (dir.serve(&[]), 0);
+    for (commands, changes) in [
+        ("PUBLISH news 1; DEL none; LPOP none", 0),
+        ("MSET a 1 b 2 c 3; SET a 1 NX", 3),
+        ("MULTI; INCR a; INCR a; PUBLISH news 1; EXPIRE a 1000; EXEC", 3),
+        ("HSET h a 1 b 2; RPUSH l a b c; SADD s a b; ZADD z 1 a 2 b; XADD x * a b", 10),
+        ("EVAL return{redis.call('set','d',1),redis.call('del','b')} 0", 2),
+        ("SELECT 1; SET a 1; FLUSHALL", 10),
+    ] {
+        client.pipeline(&commands.split("; ").collect::<Vec<_>>());
+        sum += changes;
+        let counted = persistence(&mut client, "rdb_changes_since_last_save");
+        assert_eq!(counted, sum.to_string(), "{commands}");
+    }
+    assert!(client.ask("INFO persistence").contains("rdb_last_bgsave_time_sec:-1"));
+    client.expect(&[("SAVE", "+OK")]);
+    assert_eq!(persistence(&mut client, "rdb_changes_since_last_save"), "0");
+    assert!(persistence(&mut client, "rdb_last_bgsave_time_sec").parse::<u32>().is_ok());
+}
+
+#[test]
+fn a_stop_saves_only_what_the_files_lack() {
+    let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "taken")]));
+    let run_and_stop = |dir: &mut RedisDir, flags: &[&str], command: &str| {
+        assert!(!dir.serve(flags).ask(command).starts_with('-'));
+        let before = inode(dir, "dump.rdb");
+        stop(dir);
+        inode(dir, "dump.rdb") != before
+    };
+    assert!(!run_and_stop(&mut dir, &[], "PUBLISH news 1"));
+    assert!(run_and_stop(&mut dir, &[], "SET a first"));
+    assert!(!run_and_stop(&mut dir, &[], "GET a"));
+    dir.serve(&[]).expect(&[("SET a killed", "+OK")]);
+    assert!(!run_and_stop(&mut dir, &["--shutdown-on-sigterm", "nosave"], "GET a"));
+    assert!(run_and_stop(&mut dir, &[], "GET a") && has(&dir, "dump.rdb", "killed"));
+}
+
+#[test]
+fn config_set_turns_the_append_only_files_on_and_off() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&[]);
+    assert_eq!(persistence(&mut client, "aof_enabled"), "0");
+    client.expect(&[("SET a first", "+OK"), ("CONFIG SET appendonly yes", "+OK")]);
+    await_condition("the files", || persistence(&mut client, "aof_rewrite_in_progress") == "0");
+    assert!(has(&dir, BASE, "first") && inode(&dir, BASE) == inode(&dir, "dump.rdb"));
+    client.expect(&[("CONFIG GET appendonly", "[appendonly yes]"), ("SET a second", "+OK")]);
+    client.expect(&[("CONFIG SET appendonly no", "+OK"), ("SAVE", "+OK")]);
+    assert!(has(&dir, BASE, "first") && has(&dir, "dump.rdb", "second"));
+}
+
+/// `other` loads the file.
+fn compress_and_load(other: &Path) {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&["--rdbcompression", "no"]);
+    let fill = "redis.call('SET', 'long', string.rep('some words ', 20000))
+        for i = 1, 3000 do
+            redis.call('RPUSH', 'list', 'job of the day ' .. i, 1 - i * i * i, '0' .. i)
+            redis.call('HSET', 'hash' .. i % 50, 'name of field ' .. i, 'the value ' .. i)
+            redis.call('ZADD', 'ranks' .. i % 50, i / 8, 'name of member ' .. i)
+        end
+        redis.call('RPUSH', 'list', string.rep('x', 5000), string.rep('y', 9000), '', 'last')
+        return redis.call('ZADD', 'edges', '-inf', 1, 'inf', 2, '1e300', 3, '-7', 4, '5e-7', 5)";
+    client.send(&["EVAL", fill, "0"]);
+    assert_eq!(client.hear(), ":5");
+    write_all_types(&mut client, "", 20, false);
+    let sizes = ["no", "yes"].map(|switch| {
+        client.expect(&[(&format!("CONFIG SET rdbcompression {switch}"), "+OK"), ("SAVE", "+OK")]);
+        dir.path.join("dump.rdb").metadata().unwrap().len()
+    });
+    assert!(sizes[1] < sizes[0] / 3, "{sizes:?}");
+    let scores =
+        ["ZCOUNT edges 1e300 1e300", "ZCOUNT edges 5e-7 5e-7", "ZRANGE edges 0 -1", "DEL edges"];
+    let before = (client.pipeline(&scores), contents(&mut client, false));
+    dir.remove_own_data();
+    let mut client = dir.serve_other(other, &[]);
+    assert_eq!((client.pipeline(&scores), contents(&mut client, false)), before);
+}
+
+#[test]
+fn a_save_is_compressed_unless_that_is_turned_off() {
+    compress_and_load(Path::new(env!("CARGO_BIN_EXE_srvraft")));
+}
+
+#[test]
+fn a_dump_of_redis_4_or_older_is_taken_over() {
+    let sorted_set = b"\x03\x01z\x03\x01a\x031.5\x01b\xfe\x01c\xff";
+    let zipmap = b"\x09\x01h\x0e\x02\x01f\x01\x02v..\x01g\x01\x00w\xff";
+    let ziplist = b"\x0a\x01l\x10\x10\0\0\0\x0d\0\0\0\x02\0\0\x01a\x03\xf8\xff";
+    for (name, checksum) in [(b"REDIS0003", &[][..]), (b"REDIS0006", &[0; 8])] {
+        let file = [name, &b"\xfe\0"[..], sorted_set, zipmap, ziplist, b"\xff", checksum].concat();
+        RedisDir::with("dump.rdb", file).serve(&[]).expect(&[
+            ("ZRANGE z 0 -1 WITHSCORES", "[c -inf a 1.5 b inf]"),
+            ("HGETALL h", "[f v g w]"),
+            ("LRANGE l 0 -1", "[a 7]"),
+        ]);
+    }
 }
 
 #[test]
@@ -191,6 +323,8 @@ fn a_save_that_fails_says_so_and_harms_nothing() {
     assert!(client.ask("SAVE").contains("is not done"));
     assert_eq!(persistence(&mut client, "rdb_last_bgsave_status"), "err");
     assert_eq!(persistence(&mut client, "rdb_saves"), "0");
+    assert!(client.ask("INFO health").contains("problem_0:save_failed"));
+    dir.cluster.await_log(0, "is not done");
     client.expect(&[("SET a new", "+OK")]);
     assert_eq!(dir.cluster.terminate(0).code(), Some(1));
     assert!(has(&dir, "dump.rdb", "old"));
@@ -221,29 +355,19 @@ fn a_kill_during_a_save_leaves_no_file_that_looks_like_a_restore() {
 }
 
 #[test]
-fn only_a_file_that_comes_while_the_node_is_stopped_is_a_restore() {
+fn an_earlier_file_and_an_export_are_restores() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "0")]));
     dir.serve(&[]).expect(&[("INCR a", ":1"), ("SAVE", "+OK"), ("INCR a", ":2")]);
-    dir.cluster.kill(0);
-    await_time_after(&dir, "dump.rdb");
-    shell(&dir.path, "mkdir moved; cp -r raftkv dump.rdb moved; rm -r raftkv; mv moved/* .");
-    dir.serve(&[]).expect(&[("INCR a", ":3"), ("SAVE", "+OK"), ("INCR a", ":4")]);
-    dir.cluster.kill(0);
-    await_time_after(&dir, "dump.rdb");
-    for same in ["dump.rdb", "dump.rdb.before-raftkv"] {
-        shell(&dir.path, &format!("cp {same} copy; cp copy dump.rdb"));
-        dir.refuses(&[], "dump.rdb is new or has changed");
-    }
+    shell(&dir.path, "cp dump.rdb.before-raftkv dump.rdb");
+    dir.refuses(&[], "dump.rdb is new or has changed");
     dir.refuses(&APPEND_ONLY, "start once with --appendonly no");
     fs::remove_file(dir.path.join("dump.rdb")).unwrap();
 
     let mut client = dir.serve(&[]);
-    client.expect(&[("INCR a", ":5")]);
+    client.expect(&[("INCR a", ":3")]);
     dir.export();
-    await_time_after(&dir, "dump.rdb");
-    client.expect(&[("INCR a", ":6")]);
-    dir.serve(&[]).expect(&[("GET a", "6")]);
-    dir.cluster.await_log(0, "dump.rdb is not loaded");
+    client.expect(&[("INCR a", ":4")]);
+    dir.refuses(&[], "dump.rdb is new or has changed");
 }
 
 #[test]
@@ -266,6 +390,7 @@ fn a_member_saves_but_never_loads() {
     fs::write(dir.join("dump.rdb"), rdb(&[("a", "restored")])).unwrap();
     start(&mut cluster).expect(&[("GET a", "shared")]);
     cluster.await_log(0, "is a member of a cluster");
+    assert!(Resp::connect(&cluster, 0).ask("SAVE").contains("may be a restore"));
 }
 
 #[test]

@@ -67,15 +67,38 @@ fn a_file_with_includes_and_quotes_is_obeyed_and_the_log_names_the_rest_once() {
         ("CONFIG GET timeout slowlog-max-len hz", "[hz 20 slowlog-max-len 9 timeout 70]"),
         ("CONFIG GET protected-mode loglevel", "[loglevel warning protected-mode yes]"),
         ("CONFIG SET hz 30 appendonly no", "+OK"),
-        ("CONFIG GET hz appendonly", "[appendonly yes hz 30]"),
+        ("CONFIG GET hz appendonly", "[appendonly no hz 30]"),
     ]);
     assert!(client.ask("CONFIG SET min-replicas-to-write 1").contains("needs a majority"));
     assert!(client.ask("CONFIG SET dir /").contains("immutable"));
     let log = cluster.log(0);
     let named = log.lines().filter_map(|line| Some(line.split_once("no effect here: ")?.1));
-    assert_eq!(named.collect::<Vec<_>>(), ["hz", "appendonly"]);
+    assert_eq!(named.collect::<Vec<_>>(), ["hz"]);
     assert!(!log.contains("INFO"), "{log}");
     assert!(path(&cluster, "raftkv").is_dir());
+}
+
+#[test]
+fn a_setting_of_a_later_redis_gets_a_warning_without_its_value() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let text = "backupdirname \"backupdir\"\nbackup-sealed-ttl 0\nlater-feature s3cret\n";
+    fs::write(path(&cluster, "redis.conf"), text).unwrap();
+    start(&mut cluster, &["redis.conf"]);
+    client(&cluster).expect(&[("SET a 1", "+OK")]);
+    let log = cluster.log(0);
+    assert!(log.contains("later-feature is unknown") && !log.contains("s3cret"), "{log}");
+    assert!(!log.contains("backup"), "{log}");
+}
+
+#[test]
+fn a_maxmemory_beyond_the_memory_limit_gets_a_warning_and_info_has_the_limit_in_force() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    start(&mut cluster, &["--maxmemory", "1gb", "--memory-limit", "256MiB"]);
+    let mut client = client(&cluster);
+    cluster.await_log(0, "maxmemory is 1024 MiB, but the memory limit leaves only 192 MiB");
+    client.expect(&[("CONFIG SET maxmemory 2gb", "+OK")]);
+    cluster.await_log(0, "maxmemory is 2048 MiB, but");
+    assert!(client.ask("INFO memory").contains("\r\nmaxmemory_human:192.00M\r\n"));
 }
 
 #[test]

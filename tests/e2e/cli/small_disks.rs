@@ -60,3 +60,25 @@ fn a_cache_evicts_to_fit_its_disk_and_a_tiny_disk_ends_the_start() {
     cluster.start_command(0, cache_on_tmpfs(&cluster, "24m", "60 1"));
     cluster.await_log(0, "has 24 MiB, so eviction begins at 4 MiB");
 }
+
+#[test]
+#[ignore = "needs unshare with user namespaces"]
+fn saves_get_the_space_of_older_snapshots() {
+    if run(&mut unshare("true")).0 != Some(0) {
+        return skip_outside_ci("no mount namespace can be made");
+    }
+    let mut cluster = Cluster::stopped(1, &[]);
+    let mut node = unshare(
+        "mount -t tmpfs -o size=64m tmpfs \"$1\" && exec \"$0\" /dev/null --dir \"$1\" \
+         --bind 127.0.0.1 --port \"$2\" --appendonly yes --rdbcompression no",
+    );
+    node.arg(env!("CARGO_BIN_EXE_srvraft")).arg(path(&cluster, "")).arg(cluster.port(0));
+    cluster.start_command(0, node);
+    let (mut client, page) = (client(&cluster), "p".repeat(50_000));
+    for round in 0..4 {
+        for number in 0..200 {
+            assert_eq!(client.ask(&format!("SET page:{number} {page}")), "+OK", "round {round}");
+        }
+        assert_eq!(client.ask("SAVE"), "+OK", "round {round}");
+    }
+}

@@ -52,7 +52,8 @@ fn info_has_the_fields_that_redis_tools_look_for() {
         assert!(info.contains(&format!("\r\n{field}")), "{field}");
     }
     client.expect(&[("PERSIST c", ":1")]);
-    assert!(client.ask("INFO keyspace").contains("db0:keys=3,expires=0,avg_ttl=0\r\n"));
+    assert_eq!(client.ask("INFO keyspace"), "# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\n");
+    assert!(client.ask("INFO").contains("\r\ndb0_strings:3\r\n"));
 }
 
 fn field<'a>(line: &'a str, name: &str) -> &'a str {
@@ -97,7 +98,7 @@ fn clients_are_listed_with_what_they_do() {
     }
     let id = field(lines[1], "id");
     assert_eq!(asking.ask("CLIENT LIST TYPE pubsub").lines().count(), 1);
-    assert_eq!(field(&asking.ask(&format!("CLIENT LIST ID {id} 999")), "id"), id);
+    assert_eq!(field(&asking.ask(&format!("CLIENT LIST ID {id} 999 0 -1")), "id"), id);
     assert_eq!(asking.ask("CLIENT LIST TYPE replica"), "");
     assert_eq!(field(&asking.ask("CLIENT INFO"), "cmd"), "client|info");
 }
@@ -156,6 +157,9 @@ fn a_client_that_caches_a_value_hears_once_that_it_changed() {
         // Nobody hears of the second change, because no client has read `a` again.
         cluster.await_same_applied();
         client.expect(&[("MGET a b", "[2 (nil)]")]);
+        writer.expect(&[("FLUSHALL", "+OK")]);
+        assert_eq!(client.hear(), ">[invalidate (nil)]");
+        // A client that has read nothing since is told, too.
         writer.expect(&[("FLUSHALL", "+OK")]);
         assert_eq!(client.hear(), ">[invalidate (nil)]");
         // With `OPTIN`, only the reads after `CLIENT CACHING YES` are tracked, also in a transaction.

@@ -20,6 +20,7 @@ fn short_passwords_work_with_a_warning() {
     let cluster = Cluster::start(1, &QUICK);
     cluster.await_leader();
     let (mut operator, mut other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    other.expect(&[("PING", "+PONG")]);
     operator.expect(&[
         ("ACL SETUSER ann on >hunter2 +info +slaveof -config|rewrite +json.get", "+OK"),
         ("CONFIG GET requirepass", "[requirepass ]"),
@@ -27,6 +28,8 @@ fn short_passwords_work_with_a_warning() {
         ("CONFIG GET requirepass", "[]"),
         ("SET a 1", "+OK"),
     ]);
+    other.expect(&[("GET a", "1"), ("RESET", "+RESET")]);
+    Resp::connect(&cluster, 0).expect(&[("GET a", NO_AUTH)]);
     other.expect(&[("GET a", NO_AUTH), ("AUTH ann hunter2", "+OK"), ("AUTH secret", "+OK")]);
     cluster.await_log(0, "the new password of user ann has fewer than 22 characters");
     cluster.await_log(0, "the new password of user default has fewer than 22 characters");
@@ -37,6 +40,16 @@ fn short_passwords_work_with_a_warning() {
     operator.send(&["CONFIG", "SET", "requirepass", ""]);
     assert_eq!(operator.hear(), "+OK");
     Resp::connect(&cluster, 0).expect(&[("GET a", "1")]);
+}
+
+#[test]
+fn in_a_cluster_a_first_password_shuts_out_open_connections() {
+    let cluster = Cluster::start(2, &STEADY);
+    let leader = cluster.await_voters(&[0, 1]);
+    let mut other = Resp::connect(&cluster, leader);
+    other.expect(&[("SET a 1", "+OK")]);
+    Resp::connect(&cluster, leader).expect(&[("CONFIG SET requirepass secret", "+OK")]);
+    other.expect(&[("GET a", NO_AUTH)]);
 }
 
 #[test]

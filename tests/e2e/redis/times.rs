@@ -80,7 +80,7 @@ fn expiry_times_are_as_in_redis_at_every_node() {
         assert!((1..=100_000).contains(&left), "{left}");
         let off = number(&client.ask("PEXPIRETIME a")) - unix_ms();
         assert!((1..=100_000).contains(&off), "{off}");
-        assert!(client.ask("INFO keyspace").contains("expiring_keys:1"));
+        assert!(client.ask("INFO store").contains("expiring_keys:1"));
         assert_eq!(client.ask("DEL a"), ":1");
     }
 }
@@ -129,7 +129,7 @@ fn a_key_expires_on_time_though_the_leader_died_and_never_comes_back() {
     for node in 0..3 {
         let mut client = Resp::connect(&cluster, node);
         client.expect(&[("GET goes", "(nil2)"), ("TTL goes", ":-2"), ("GET stays", "1")]);
-        let state = client.ask("INFO keyspace");
+        let state = client.ask("INFO store");
         assert!(state.contains("keys:1\r\n"), "{state}");
     }
 }

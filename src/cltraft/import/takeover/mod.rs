@@ -12,6 +12,7 @@ use super::redis::files::read_state;
 use crate::cltraft::backup::new_directory::NewDirectory;
 use crate::cltraft::commands::CliError;
 use crate::cltraft::{Exit, complain, exit_of};
+use crate::kv::RdbStream;
 use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
 use crate::wal::{Disk, FileDisk, holds_log, holds_snapshot};
 use receipt::Receipt;
@@ -57,6 +58,7 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     if Receipt::of(files).map_err(CliError::Input)? != receipt {
         return Err(CliError::Input(format!("{name} has changed meanwhile: stop Redis first")));
     }
+    let receipt = receipt.with_state(&source, RdbStream::digest_of(&machine));
     receipt.write(data_dir).map_err(CliError::Input)?;
     let Some(directory) = NewDirectory::open(disk, &plan.cluster, &plan.name)? else {
         // After an interrupted takeover, the node has run while Redis's files were elsewhere.

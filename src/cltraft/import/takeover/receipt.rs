@@ -3,7 +3,7 @@
 //! Times would be cheaper to compare, but a copy of the volume changes them.
 
 use super::source::all_files;
-use crate::takeover::{RECEIPT_FILE, RedisFiles, SAVED_FILES};
+use crate::takeover::{KnownFiles, RECEIPT_FILE, RedisFiles, SAVED_FILES};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -17,6 +17,11 @@ pub(super) struct Receipt(String);
 impl Receipt {
     pub fn of(files: &RedisFiles) -> Result<Self, String> {
         all_files(files)?.iter().map(|path| line_of(path)).collect::<Result<_, _>>().map(Receipt)
+    }
+
+    /// Notes the digest of the data in `source`, so that the node saves only once they have changed.
+    pub fn with_state(self, source: &Path, state: u64) -> Self {
+        Receipt(self.0 + &KnownFiles::line_of_loaded(source, state))
     }
 
     /// The receipt counts only once there is a snapshot, so a crash may tear it.

@@ -8,8 +8,7 @@ use super::receipt::{cannot, hash_of};
 use super::source;
 use crate::cltraft::backup::history;
 use crate::cltraft::complain;
-use crate::takeover::{KnownFiles, TakeoverPlan, arrived_ms, modified_ms};
-use std::fs;
+use crate::takeover::{KnownFiles, TakeoverPlan};
 use std::path::Path;
 
 pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
@@ -17,7 +16,7 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
     let known = KnownFiles::read(data_dir).map_err(|error| cannot("read", data_dir, &error))?;
     // Such a directory was never Redis's, and earlier releases start in it.
     let is_own_directory = known.is_none() && files.dir == *data_dir;
-    let (known, log_ms) = (known.unwrap_or_default(), log_modified_ms(data_dir));
+    let known = known.unwrap_or_default();
     let mut replaced = Vec::new();
     // Such as a copy that a job has compressed in place.
     let is_stray = |path: &Path| {
@@ -27,17 +26,11 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
     for path in
         source::all_files(files)?.into_iter().filter(|path| !path.is_dir() && !is_stray(path))
     {
-        if !is_own_directory {
-            let hash = hash_of(&path).map_err(|error| cannot("read", &path, &error))?;
-            if known.has(&path, hash, data_dir, log_ms) {
-                continue;
-            }
-        }
-        // A job may write its backups to this place while the node runs.
-        if is_own_directory || (source::is_export(files, &path) && arrived_ms(&path) < log_ms) {
+        if is_own_directory {
             let name = path.display();
             complain(&format!("warning: {name} is not loaded, because the node has data already"));
-        } else {
+        } else if !known.has(&path, hash_of(&path).map_err(|error| cannot("read", &path, &error))?)
+        {
             replaced.push(path);
         }
     }
@@ -48,8 +41,8 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
     let (name, own) = (path.display(), data_dir.display());
     if !plan.is_single || member_count(data_dir).is_ok_and(|count| count > 1) {
         complain(&format!(
-            "warning: {name} is not loaded, because {} is a member of a cluster, and a save will \
-             replace it. To load it into the cluster, use cltraft import --from-rdb",
+            "warning: {name} is not loaded, because {} is a member of a cluster. To load it into \
+             the cluster, use cltraft import --from-rdb. Saves fail until you move it away",
             plan.name
         ));
         return Ok(());
@@ -64,12 +57,6 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
          lacks. To load Redis's files, run: mv {own} {own}.old{setting}. To keep the node's data, move \
          Redis's files away"
     ))
-}
-
-fn log_modified_ms(data_dir: &Path) -> i64 {
-    let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
-    let log = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"wal-"));
-    log.map(|entry| modified_ms(&entry.path())).max().unwrap_or(0)
 }
 
 /// Others may have joined a node whose flags name no peers.

@@ -1,9 +1,11 @@
 //! Which files a Redis has left, and which of them it would load.
 
+use crate::kv::RdbRole;
 use crate::takeover::RedisFiles;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 /// A link whose target is missing counts, so that the attempt to read it fails.
 fn existing(path: PathBuf) -> Option<PathBuf> {
@@ -34,6 +36,14 @@ pub(super) fn all_files(files: &RedisFiles) -> Result<Vec<PathBuf>, String> {
 /// The file or the manifest that Redis would load. Where Redis would start empty beside files of the
 /// other kind, this fails: a node takes over only once, so it could not make up for a wrong setting.
 pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
+    if is_overwritten_through_link(files) {
+        return Err(format!(
+            "{} and {} are links to one file, so a copy has overwritten the one with the other. \
+             Remove both, and copy them again",
+            files.snapshot().display(),
+            files.part("1.base.rdb").display()
+        ));
+    }
     let manifest = files.part("manifest");
     let has_parts = !append_only_parts(files)?.is_empty();
     let log = if has_parts { Some(manifest) } else { existing(files.append_only_file()) };
@@ -50,14 +60,21 @@ pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// Whether raftkv has written this file, as for a backup with `redis-cli --rdb`. Redis and Valkey begin
-/// each file with properties, and raftkv writes none. An export under the name of the append-only file
-/// has no later commands: each Redis that can load it first moves it into `appenddirname`.
-pub(super) fn is_export(files: &RedisFiles, path: &Path) -> bool {
+/// A save links `dump.rdb` and the base of the append-only files. `cp` writes through links, so after a
+/// copy of all of a Redis's files, both names have the file that was copied last. The increment of the
+/// copy must not be replayed on its `dump.rdb`, and its base may be much older than its `dump.rdb`.
+fn is_overwritten_through_link(files: &RedisFiles) -> bool {
+    /// Redis and Valkey begin each file with properties, and raftkv writes none.
     const PROPERTY: u8 = 250;
-    let mut head = [0; 10];
-    (path == files.snapshot() || path == files.append_only_file())
-        && File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok()
-        && (head.starts_with(b"REDIS001") || head.starts_with(b"VALKEY"))
-        && head[9] != PROPERTY
+    const HEAD_BYTES: u64 = 4096;
+    let identity = |path: PathBuf| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let mut head = Vec::new();
+    let is_linked_file_of_redis = identity(files.snapshot()) == identity(files.part("1.base.rdb"))
+        && File::open(files.snapshot())
+            .and_then(|it| it.take(HEAD_BYTES).read_to_end(&mut head))
+            .is_ok()
+        && head.get(9) == Some(&PROPERTY);
+    is_linked_file_of_redis
+        && (RdbRole::of(&head) == RdbRole::Base) != files.appendonly
+        && files.part("1.incr.aof").metadata().is_ok_and(|increment| increment.len() > 0)
 }

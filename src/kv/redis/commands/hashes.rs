@@ -90,6 +90,7 @@ pub async fn hset(cx: &Context, mut args: Args<'_>) -> Done {
         added += usize::from(hash.set_field(field, value));
         hash.step(field.len() + value.len()).await;
     }
+    hash.count_members(pairs.len() - added);
     hash.note("hset");
     Ok(if args.name == "hmset" { cx.ok() } else { cx.count(added) })
 }

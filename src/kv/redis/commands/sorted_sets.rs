@@ -133,6 +133,7 @@ pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
             *if old.is_some() { &mut updated } else { &mut added } += 1;
         }
     }
+    set.count_members(updated);
     set.note_if(added + updated > 0, if incr { "zincr" } else { "zadd" });
     Ok(match last {
         Some(score) if incr => cx.double(score),

@@ -23,7 +23,8 @@ const ROWS: &[Row] = &[
             [Redis's files](docs/guides/swap-the-image.md#back-up-and-restore)."),
     command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
-        .differs("During a snapshot it is no error: another one follows if needed."),
+        .differs("During a save it is no error: another one follows if needed. A node in the place of \
+            a Redis writes only Redis's files."),
     command("bgrewriteaof", exactly(0), NoScript, "@admin @slow @dangerous", &[], bgrewriteaof)
         .doc("BGREWRITEAOF", "the same as BGSAVE, but for Redis's append-only files"),
     command("lastsave", exactly(0), Anywhere, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))

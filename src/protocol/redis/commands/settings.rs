@@ -64,6 +64,11 @@ pub(crate) enum Setting {
     AppendFsync(crate::node::AppendFsync),
     /// Seconds, and the changes that make a save of Redis's files due after them.
     SavePoints(Vec<(u64, u64)>),
+    AppendOnly(bool),
+    RdbCompression(bool),
+    /// Whether a stop by that signal saves `dump.rdb`. `None`: that depends on the save points.
+    SavesAtSigint(Option<bool>),
+    SavesAtSigterm(Option<bool>),
     LfuLogFactor(u64),
     /// In minutes; 0: frequencies never fall.
     LfuDecayTime(u64),
@@ -104,6 +109,10 @@ impl Setting {
             | Setting::ProtectedMode(_)
             | Setting::AppendFsync(_)
             | Setting::SavePoints(_)
+            | Setting::AppendOnly(_)
+            | Setting::RdbCompression(_)
+            | Setting::SavesAtSigint(_)
+            | Setting::SavesAtSigterm(_)
             | Setting::LfuLogFactor(_)
             | Setting::LfuDecayTime(_)
             | Setting::AlreadySo

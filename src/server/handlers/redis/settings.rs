@@ -20,10 +20,10 @@ use crate::protocol::redis::{
 };
 use crate::raft::number;
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::users::Access;
+use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_ms;
 use log::{info, warn};
 use std::time::Duration;
@@ -53,6 +53,22 @@ pub(crate) struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// `files` is `None` at a node that has replaced no Redis, and has only its log.
+    fn configure_saves(&mut self, setting: Setting, files: Option<&mut FileSaves>) {
+        match (setting, files) {
+            (Setting::SavePoints(points), Some(files)) => files.set_points(points),
+            (Setting::AppendOnly(is_on), Some(files)) => files.set_append_only(is_on),
+            (Setting::RdbCompression(is_on), Some(files)) => files.set_compression(is_on),
+            (Setting::SavesAtSigint(saves), Some(files)) => files.saves_at_sigint = saves,
+            (Setting::SavesAtSigterm(saves), Some(files)) => files.saves_at_sigterm = saves,
+            (Setting::SavePoints(points), None) if !points.is_empty() => {
+                self.note_without_effect("save", None);
+            }
+            (Setting::AppendOnly(false), None) => self.note_without_effect("appendonly", None),
+            _ => {}
+        }
+    }
+
     fn note_without_effect(&mut self, name: &'static str, shown: Option<String>) {
         if let Some(value) = shown {
             self.shown.retain(|(known, _)| *known != name);
@@ -118,6 +134,7 @@ impl RedisHandler {
         }
         if change.keeps_login {
             self.info.login.keep(context.node.users());
+            keep_other_logins(context);
         }
         self.ask_store(context, change.request, Shape::Plain.into())
     }
@@ -160,6 +177,39 @@ impl RedisHandler {
         context
             .answer_in(Version::Resp2, &Question::Config(&query), Some(self))
             .eq_ignore_ascii_case(&expected)
+    }
+}
+
+/// As in Redis, open connections need no login after `CONFIG SET requirepass`. That is safe only at a
+/// single node: a member that lags or is cut off admits clients after the cluster has got its password.
+fn keep_other_logins(context: &mut Context<'_>) {
+    let node = &*context.node;
+    if node.raft().membership().members.len() > 1 || !node.service().is_up_to_date() {
+        return;
+    }
+    for conn in context.shared.all.keys() {
+        if let Some(Handler::Redis(client)) = context.shared.all.get_mut(&conn) {
+            client.info.login.keep(node.users());
+        }
+    }
+}
+
+/// The smaller of `maxmemory` and what the memory limit leaves to the data.
+pub(crate) fn maxmemory_in_force(node: &Node, config: &Config) -> Option<usize> {
+    let share = config.memory_limit.map_or(usize::MAX, store_share);
+    node.maxmemory().map(|maxmemory| maxmemory.min(share))
+}
+
+#[cold]
+pub(crate) fn warn_of_high_maxmemory(node: &Node, config: &Config) {
+    if let Some((given, in_force)) = node.maxmemory().zip(maxmemory_in_force(node, config))
+        && given > in_force
+    {
+        let [given, in_force] = [given, in_force].map(|bytes| bytes >> 20);
+        warn!(
+            "maxmemory is {given} MiB, but the memory limit leaves only {in_force} MiB to the data, \
+             so eviction or OOM begins there. Raise the limit, or lower maxmemory"
+        );
     }
 }
 
@@ -255,11 +305,13 @@ impl RedisState {
                 Setting::LfuLogFactor(factor) => own.lfu.log_factor = factor,
                 Setting::LfuDecayTime(minutes) => own.lfu.decay_minutes = minutes,
                 Setting::WithoutEffect { name, shown } => own.note_without_effect(name, shown),
-                Setting::SavePoints(points) => match &mut self.saves.files {
-                    Some(files) => files.points = points,
-                    None if points.is_empty() => {}
-                    None => own.note_without_effect("save", None),
-                },
+                setting @ (Setting::SavePoints(_)
+                | Setting::AppendOnly(_)
+                | Setting::RdbCompression(_)
+                | Setting::SavesAtSigint(_)
+                | Setting::SavesAtSigterm(_)) => {
+                    own.configure_saves(setting, self.saves.files.as_deref_mut());
+                }
                 Setting::SlowerThan(micros) => self.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => self.slow_log.set_entries_max(entries),
                 Setting::LatencyThreshold(ms) => self.latency.threshold_ms = ms,

@@ -13,7 +13,7 @@ pub const TOO_LONG: &str =
 const PACKED_EXTRA_BYTES: usize = 1024 * 1024;
 const ZIPLIST_HEAD_BYTES: usize = 10;
 /// The first byte of a compressed string. Three bytes of LZF stand for at most 264.
-const COMPRESSED: u8 = 0xC3;
+pub const COMPRESSED: u8 = 0xC3;
 const LZF_TIMES_MAX: u64 = 88;
 
 pub type Parsed<T> = Result<T, &'static str>;
@@ -45,7 +45,7 @@ fn within(element: Vec<u8>, bytes_max: usize) -> Parsed<Vec<u8>> {
 }
 
 /// Expands LZF: runs of literal bytes, and copies of earlier output.
-fn decompress(mut input: &[u8], length: usize) -> Parsed<Vec<u8>> {
+pub fn decompress(mut input: &[u8], length: usize) -> Parsed<Vec<u8>> {
     let mut out = Vec::new();
     while let Some(control) = input.split_off_first().map(|byte| usize::from(*byte)) {
         if control < 32 {
@@ -165,6 +165,12 @@ impl<'a> Input<'a> {
 
     pub fn element(&mut self) -> Parsed<Vec<u8>> {
         self.string(self.cx.value_bytes_max)
+    }
+
+    /// So many bytes, without a length before them.
+    #[cfg(feature = "server")]
+    pub fn raw(&mut self, length: u8) -> Parsed<&'a [u8]> {
+        self.take_string(length.into(), usize::MAX)
     }
 
     #[inline(never)]

@@ -8,6 +8,7 @@
 pub(in crate::kv) mod file;
 mod input;
 mod libraries;
+mod lzf;
 mod output;
 mod streams;
 

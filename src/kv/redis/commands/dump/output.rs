@@ -1,6 +1,13 @@
 //! Writes the lengths, strings and listpacks of a payload into the reply.
 
+use super::input::COMPRESSED;
+use super::lzf::{self, LZF_PART_BYTES_MAX};
 use crate::kv::redis::context::{Context, PART_BYTES, Replied};
+
+/// As in Redis, a shorter string is not compressed.
+const COMPRESSED_BYTES_MIN: usize = 21;
+/// What compression has to save at least, for the longer head of the string.
+const COMPRESSED_HEAD_BYTES: usize = 4;
 
 /// The Jones polynomial, reflected.
 const CRC_POLYNOMIAL: u64 = 0x95AC_9329_AC4B_C9B5;
@@ -26,11 +33,13 @@ pub struct Output<'a> {
     crc: u64,
     /// In a file, the key of the value. The file has one checksum for all its bytes.
     key: Option<&'a [u8]>,
+    /// Never for `DUMP`, whose reply is part of the log's format.
+    pub is_compressed: bool,
 }
 
 impl<'a> Output<'a> {
     pub fn new(cx: &'a Context) -> Self {
-        Output { cx, begin: cx.mark(), crc: 0, key: None }
+        Output { cx, begin: cx.mark(), crc: 0, key: None, is_compressed: false }
     }
 
     #[cfg(feature = "server")]
@@ -72,7 +81,40 @@ impl<'a> Output<'a> {
     }
 
     pub async fn long_string(&mut self, bytes: &[u8]) {
-        self.length(bytes.len() as u64).in_parts(bytes).await;
+        let is_worth_trying = self.is_compressed && bytes.len() >= COMPRESSED_BYTES_MIN;
+        // The box keeps the future of `DUMP` small.
+        if !is_worth_trying || !Box::pin(self.compressed(bytes)).await {
+            self.length(bytes.len() as u64).in_parts(bytes).await;
+        }
+    }
+
+    /// Returns false, and writes nothing, unless compression makes the string shorter. The compressed
+    /// length comes first, so a string of several parts is compressed twice instead of being held.
+    async fn compressed(&mut self, bytes: &[u8]) -> bool {
+        let (mut compressed, mut length) = (Vec::new(), 0);
+        for part in bytes.chunks(LZF_PART_BYTES_MAX) {
+            self.compress(part, &mut compressed).await;
+            length += compressed.len();
+        }
+        if length + COMPRESSED_HEAD_BYTES > bytes.len() {
+            return false;
+        }
+        self.bytes(&[COMPRESSED]).length(length as u64).length(bytes.len() as u64);
+        for part in bytes.chunks(LZF_PART_BYTES_MAX) {
+            if part.len() < bytes.len() {
+                self.compress(part, &mut compressed).await;
+            }
+            self.bytes(&compressed);
+        }
+        true
+    }
+
+    async fn compress(&self, part: &[u8], compressed: &mut Vec<u8>) {
+        compressed.clear();
+        compressed.reserve(part.len() + part.len() / 16);
+        lzf::compress(part, compressed);
+        self.cx.add_work(part.len() as u64);
+        self.cx.pause().await;
     }
 
     #[inline(never)]
@@ -93,6 +135,10 @@ impl<'a> Output<'a> {
         let bytes = LISTPACK_HEAD_BYTES + listpack.len() + 1;
         // The highest count means that a reader has to count.
         let count = u16::try_from(listpack.count).unwrap_or(u16::MAX);
+        if self.is_compressed && listpack.long.is_empty() {
+            let (size, count) = ((bytes as u32).to_le_bytes(), count.to_le_bytes());
+            return self.long_string(&[&size[..], &count, &listpack.bytes, &[END]].concat()).await;
+        }
         self.length(bytes as u64).bytes(&(bytes as u32).to_le_bytes()).bytes(&count.to_le_bytes());
         let mut written = 0;
         for &(at, body) in &listpack.long {
@@ -156,6 +202,24 @@ impl<'a> Listpack<'a> {
                 self.long.push((self.bytes.len(), bytes));
                 self.end_entry(head.len() + bytes.len());
             }
+        }
+    }
+
+    /// Copies a string, and stores a number in the fewest bytes, as Redis does.
+    #[cfg(feature = "server")]
+    pub fn element(&mut self, bytes: &[u8]) {
+        let [first, second, third, fourth] = (bytes.len() as u32).to_le_bytes();
+        match crate::kv::parse_integer(bytes) {
+            Some(number @ 0..0x1000) => self.number(number as u64),
+            Some(number) => {
+                let widths = [(0xF1, 2), (0xF2, 3), (0xF3, 4)];
+                let fits = |(_, width): &(u8, usize)| matches!(number >> (8 * width - 1), 0 | -1);
+                let (kind, width) = widths.into_iter().find(fits).unwrap_or((0xF4, 8));
+                self.entry(&[kind], &number.to_le_bytes()[..width]);
+            }
+            None if bytes.len() < 0x40 => self.entry(&[0x80 | first], bytes),
+            None if bytes.len() < 0x1000 => self.entry(&[0xE0 | second, first], bytes),
+            None => self.entry(&[0xF0, first, second, third, fourth], bytes),
         }
     }
 

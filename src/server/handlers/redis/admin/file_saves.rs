@@ -1,98 +1,180 @@
 //! When a node in the place of a Redis writes that server's files, and how the last attempts have ended.
 //!
-//! One save runs at a time, and each turn adds one piece to it, as for `redis-cli --rdb`. Requests that
-//! come meanwhile share the next save. With `appendonly yes`, Redis would load only the append-only
-//! files, so every save renews those too.
+//! One save runs at a time, and requests that come meanwhile share the next one. With `appendonly yes`,
+//! Redis would load only the append-only files, so every save renews those too. They get no writes in
+//! between, so they also have a schedule of their own.
 
-use crate::kv::RdbStream;
+use super::running_save::{DataVersion, RunningSave, SaveTarget, Space};
+use super::saves::SaveTimes;
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::raft::Index;
-use crate::takeover::{FileKinds, FileSave, RedisFiles};
+use crate::takeover::{FileHashes, FileKinds, KnownFiles, RedisFiles};
 use crate::util::stamp::unix_time;
 use log::{info, warn};
-use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// After a failure, the save points wait so long, as in Redis.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// A save begins anew if a client empties a database meanwhile. The limit ends the wait of `SAVE`.
-const SAVE_RESTARTS_MAX: u8 = 3;
+/// Each save writes all data. So the time between two saves of the append-only files grows with the
+/// data, and their schedule writes no more than this on average, up to the longest time.
+const AOF_BYTES_PER_SECOND: usize = 32 * 1024;
+const AOF_INTERVAL_MIN: Duration = Duration::from_secs(60);
+/// It leaves the save some minutes until the files are an hour old.
+const AOF_INTERVAL_MAX: Duration = Duration::from_secs(55 * 60);
 
 pub struct FileSaves {
-    files: RedisFiles,
-    data_dir: PathBuf,
+    target: SaveTarget,
     /// Redis's setting `save`: seconds, and the changes that make a save due after them.
-    pub points: Vec<(u64, u64)>,
+    points: Vec<(u64, u64)>,
     /// `SHUTDOWN SAVE` or `SHUTDOWN NOSAVE`.
     pub saves_at_stop: Option<bool>,
+    /// The same from Redis's settings `shutdown-on-sigint` and `shutdown-on-sigterm`.
+    pub saves_at_sigint: Option<bool>,
+    pub saves_at_sigterm: Option<bool>,
     /// The senders of `SHUTDOWN`, which take the end of their connections for the end of the save.
     pub(crate) awaiting_stop: Vec<ConnId>,
-    /// The disk space that the node needs for its own files.
-    reserved_bytes: u64,
     wanted: FileKinds,
     /// The entry that the next save has to include.
     wanted_index: Index,
     running: Option<RunningSave>,
-    /// Of the present save.
-    restarts: u8,
-    /// How many saves have begun. A restart counts, and takes over the clients that wait.
+    /// How many saves have begun.
     begun: u64,
     /// The number of the last save that has ended, well or not.
     ended: u64,
     ended_at: Instant,
-    /// Of the last RDB file, or of the start.
-    saved_index: Index,
-    saved_at: Instant,
     pub last_at_s: u64,
     pub count: u64,
-    pub rdb_error: Option<String>,
-    pub has_aof_failed: bool,
-    /// Like `saved_index` and `saved_at`, for the append-only files.
-    aof_saved: (Index, Instant),
+    pub rdb: SavedKind,
+    pub aof: SavedKind,
 }
 
-struct RunningSave {
-    kinds: FileKinds,
-    index: Index,
-    stream: RdbStream,
-    save: FileSave,
-    /// When the stream began.
-    free_memory_bytes: usize,
+/// What the node knows about `dump.rdb`, or about the append-only files.
+pub struct SavedKind {
+    /// The digest of the data in the files. `None`: there are no files, or their data are unknown.
+    digest: Option<u64>,
+    /// The store's count of changes at the last save. Before the first save, it is the count at which
+    /// the node has caught up, because a start applies old entries again.
+    changes: Option<u64>,
+    /// The last save, or the start.
+    at: Instant,
+    /// The files lacked writes at the start already, so they are older than `at`.
+    is_older: bool,
+    pub error: Option<String>,
+    pub times: SaveTimes,
+}
+
+impl SavedKind {
+    fn at_start(path: &Path, known: &KnownFiles, now: Instant) -> Self {
+        let digest = known.state_of(path).filter(|_| path.exists());
+        let times = SaveTimes::default();
+        SavedKind { digest, changes: None, at: now, is_older: false, error: None, times }
+    }
+
+    /// As Redis counts them. What the store does not count, such as the writes before a crash or a new
+    /// function, is one change.
+    pub fn changes(&self, node: &Node) -> u64 {
+        let present = node.machine().store().changes();
+        match present.saturating_sub(self.changes.unwrap_or(present)) {
+            0 => u64::from(DataVersion::of(node).digest != self.digest.unwrap_or(0)),
+            changes => changes,
+        }
+    }
+
+    fn note_caught_up(&mut self, node: &Node) {
+        let DataVersion { changes, digest } = DataVersion::of(node);
+        self.changes = Some(changes);
+        self.is_older = self.digest != Some(digest);
+    }
+
+    fn is_current(&self, path: &Path, node: &Node) -> bool {
+        self.digest.is_some() && self.changes(node) == 0 && path.exists()
+    }
+
+    fn end(&mut self, saved: &Result<DataVersion, String>, now: Instant) {
+        self.times.end(now);
+        self.error = saved.as_ref().err().cloned();
+        if let Ok(version) = saved {
+            self.digest = Some(version.digest);
+            self.changes = Some(version.changes);
+            self.at = now;
+            self.is_older = false;
+        }
+    }
+}
+
+fn aof_interval(data_bytes: usize) -> Duration {
+    let interval = Duration::from_secs((data_bytes / AOF_BYTES_PER_SECOND) as u64);
+    interval.clamp(AOF_INTERVAL_MIN, AOF_INTERVAL_MAX)
 }
 
 impl FileSaves {
     pub(crate) const DEFAULT_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
 
-    pub(crate) fn new(files: RedisFiles, data_dir: PathBuf, node: &Node, now: Instant) -> Self {
+    pub(crate) fn new(files: RedisFiles, data_dir: PathBuf, now: Instant) -> Self {
+        // If the list cannot be read, the first save reports that.
+        let known = KnownFiles::read(&data_dir).ok().flatten().unwrap_or_default();
+        let hashes = FileHashes::default();
         FileSaves {
-            files,
-            data_dir,
+            rdb: SavedKind::at_start(&files.snapshot(), &known, now),
+            aof: SavedKind::at_start(&files.append_only_entry(), &known, now),
+            target: SaveTarget { files, data_dir, hashes, is_compressed: true, reserved_bytes: 0 },
             points: Vec::new(),
             saves_at_stop: None,
+            saves_at_sigint: None,
+            saves_at_sigterm: None,
             awaiting_stop: Vec::new(),
-            reserved_bytes: 0,
             wanted: FileKinds::default(),
             wanted_index: 0,
             running: None,
-            restarts: 0,
             begun: 0,
             ended: 0,
             ended_at: now,
-            saved_index: node.machine().applied(),
-            saved_at: now,
             last_at_s: unix_time().as_secs(),
             count: 0,
-            rdb_error: None,
-            has_aof_failed: false,
-            aof_saved: (node.machine().applied(), now),
         }
     }
 
-    /// In entries of the log.
-    pub fn changes(&self, node: &Node) -> u64 {
-        node.machine().applied().saturating_sub(self.saved_index)
+    pub fn points(&self) -> &[(u64, u64)] {
+        &self.points
+    }
+
+    /// Turning saves off also ends the problem of those that have failed.
+    pub(crate) fn set_points(&mut self, points: Vec<(u64, u64)>) {
+        if points.is_empty() {
+            self.rdb.error = None;
+        }
+        self.points = points;
+    }
+
+    pub fn is_append_only(&self) -> bool {
+        self.target.files.appendonly
+    }
+
+    /// As in Redis, turning the append-only files on writes them.
+    pub(crate) fn set_append_only(&mut self, is_on: bool) {
+        let was_on = std::mem::replace(&mut self.target.files.appendonly, is_on);
+        if !is_on {
+            self.wanted.aof &= !was_on;
+            self.aof.error = None;
+        } else if !was_on {
+            self.want(FileKinds { rdb: false, aof: true }, 0);
+        }
+    }
+
+    pub fn is_compressed(&self) -> bool {
+        self.target.is_compressed
+    }
+
+    pub(crate) fn set_compression(&mut self, is_on: bool) {
+        self.target.is_compressed = is_on;
+    }
+
+    /// Why the last save of either kind has failed.
+    pub fn failure(&self) -> Option<&String> {
+        self.rdb.error.as_ref().or(self.aof.error.as_ref())
     }
 
     pub fn is_running(&self) -> bool {
@@ -107,8 +189,9 @@ impl FileSaves {
 
     /// Returns the number of the save that will have this entry, for [`FileSaves::has_ended`].
     pub(super) fn want(&mut self, kinds: FileKinds, index: Index) -> u64 {
-        self.wanted.rdb |= kinds.rdb;
-        self.wanted.aof |= kinds.aof || self.files.appendonly;
+        // Where the node renews both kinds by itself, they stay one file.
+        self.wanted.rdb |= kinds.rdb || (self.is_append_only() && !self.points.is_empty());
+        self.wanted.aof |= kinds.aof || self.is_append_only();
         self.wanted_index = self.wanted_index.max(index);
         self.begun + 1
     }
@@ -117,39 +200,52 @@ impl FileSaves {
         self.ended >= number
     }
 
-    /// Follows the save points. Redis keeps its append-only files current without any, so those then
-    /// follow the default points.
+    /// Follows the save points, and the schedule of the append-only files.
     pub(super) fn tick(&mut self, node: &Node, reserved_bytes: u64, now: Instant) {
-        self.reserved_bytes = reserved_bytes;
-        let rdb = !self.points.is_empty() || !self.files.appendonly;
-        let (points, (index, at), has_failed) = if rdb {
-            (&self.points[..], (self.saved_index, self.saved_at), self.rdb_error.is_some())
-        } else {
-            (&Self::DEFAULT_POINTS[..], self.aof_saved, self.has_aof_failed)
-        };
-        let changes = node.machine().applied().saturating_sub(index);
-        let is_due =
-            points.iter().any(|point| (now - at).as_secs() >= point.0 && changes >= point.1);
-        let may_retry = !has_failed || now >= self.ended_at + SAVE_RETRY_DELAY;
-        if is_due && may_retry && !self.is_running() && has_whole_state(node) {
-            self.want(FileKinds { rdb, aof: false }, 0);
+        self.target.reserved_bytes = reserved_bytes;
+        let may_retry = self.failure().is_none() || now >= self.ended_at + SAVE_RETRY_DELAY;
+        if !may_retry
+            || self.is_running()
+            || !has_whole_state(node)
+            || node.machine().is_incomplete()
+        {
+            return;
+        }
+        let rdb = self.points.iter().any(|&(seconds, changes)| {
+            (now - self.rdb.at).as_secs() >= seconds && self.rdb.changes(node) >= changes.max(1)
+        });
+        let aof = self.is_append_only() && self.is_aof_due(node, now);
+        if rdb || aof {
+            self.want(FileKinds { rdb, aof }, 0);
         }
     }
 
+    fn is_aof_due(&self, node: &Node, now: Instant) -> bool {
+        let data_bytes = if self.aof.is_older { 0 } else { node.machine().store().total_bytes() };
+        self.aof.error.is_some()
+            || (now - self.aof.at >= aof_interval(data_bytes) && self.aof.changes(node) > 0)
+    }
+
     /// Once a turn.
-    pub(super) fn go_on(&mut self, node: &mut Node, now: Instant) {
+    pub(crate) fn go_on(&mut self, node: &mut Node, now: Instant) {
+        if self.rdb.changes.is_none() && has_whole_state(node) {
+            self.rdb.note_caught_up(node);
+            self.aof.note_caught_up(node);
+            let loaded = if self.is_append_only() { &self.aof } else { &self.rdb };
+            // Somebody may have put a copy of the last save there, and expect a restore.
+            if loaded.is_older && loaded.digest.is_some() {
+                info!(
+                    "Redis's files lack the node's last writes, and are not loaded. They would be at \
+                     a start without {}",
+                    self.target.data_dir.display()
+                );
+            }
+        }
         if let Some(running) = self.running.take() {
-            let (kinds, index) = (running.kinds, running.index);
-            match self.add_piece(running, node) {
-                Ok(None) => self.end(kinds, Ok(index), now),
+            let (kinds, version) = (running.kinds, running.version);
+            match running.go_on(&mut self.target, node) {
+                Ok(None) => self.end(kinds, Ok(version), now),
                 Ok(running) => self.running = running,
-                Err(error)
-                    if error.kind() == ErrorKind::Interrupted
-                        && self.restarts < SAVE_RESTARTS_MAX =>
-                {
-                    self.restarts += 1;
-                    self.want(kinds, index);
-                }
                 Err(error) => self.end(kinds, Err(error), now),
             }
         } else if self.wanted != FileKinds::default()
@@ -157,97 +253,91 @@ impl FileSaves {
             && node.machine().applied() >= self.wanted_index
         {
             let kinds = std::mem::take(&mut self.wanted);
-            self.begun += 1;
-            match self.begin(kinds, node) {
-                Ok(running) => self.running = Some(running),
-                Err(error) => self.end(kinds, Err(error), now),
-            }
+            self.begin(kinds, node, now);
         }
     }
 
-    /// The node has stopped serving, so this takes all pieces at once.
-    pub fn save_at_stop(&mut self, node: &mut Node) -> Result<(), String> {
+    /// Whether the running save waits until the node has freed disk space.
+    #[inline]
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.space == Space::Lacking)
+    }
+
+    /// The running save fails unless it finds enough space now.
+    pub(crate) fn note_no_more_space(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.space = Space::Exhausted;
+        }
+    }
+
+    /// Begins the last save, if the files lack anything. `by_signal` is the setting of the signal that
+    /// has stopped the node. Returns whether [`FileSaves::result_at_stop`] has to follow.
+    pub(crate) fn begin_at_stop(
+        &mut self,
+        by_signal: Option<bool>,
+        node: &mut Node,
+        now: Instant,
+    ) -> bool {
         self.running = None;
-        let rdb = self.saves_at_stop.unwrap_or(!self.points.is_empty());
-        let kinds = FileKinds { rdb, aof: self.files.appendonly };
+        self.wanted = FileKinds::default();
+        let ordered = if self.awaiting_stop.is_empty() { by_signal } else { self.saves_at_stop };
+        let files = &self.target.files;
+        let kinds =
+            FileKinds { rdb: ordered.unwrap_or(!self.points.is_empty()), aof: files.appendonly };
         if kinds == FileKinds::default() {
-            return Ok(());
+            return false;
         }
-        let dir = self.files.dir.display();
         if !has_whole_state(node) {
+            let dir = files.dir.display();
             warn!("Redis's files in {dir} are not renewed, because the node has not caught up");
-            return Ok(());
+            return false;
         }
-        let mut save_all = || -> io::Result<()> {
-            let mut unfinished = Some(self.begin(kinds, node)?);
-            while let Some(running) = unfinished {
-                unfinished = self.add_piece(running, node)?;
-            }
-            Ok(())
-        };
-        save_all().map_err(|error| self.describe(&error))?;
-        info!("Redis's files in {dir} are saved");
+        let is_needed = self.saves_at_stop == Some(true)
+            || (kinds.rdb && !self.rdb.is_current(&files.snapshot(), node))
+            || (kinds.aof && !self.aof.is_current(&files.append_only_entry(), node));
+        if is_needed {
+            self.rdb.error = None;
+            self.aof.error = None;
+            self.begin(kinds, node, now);
+        }
+        is_needed
+    }
+
+    pub(crate) fn result_at_stop(&self) -> Result<(), String> {
+        if let Some(error) = self.failure() {
+            return Err(error.clone());
+        }
+        info!("Redis's files in {} are saved", self.target.files.dir.display());
         Ok(())
     }
 
-    fn begin(&self, kinds: FileKinds, node: &mut Node) -> io::Result<RunningSave> {
-        if node.machine().is_incomplete() {
-            return Err(io::Error::other("a restore or an import has begun, so keys would lack"));
-        }
-        Ok(RunningSave {
-            kinds,
-            index: node.machine().applied(),
-            save: FileSave::begin(&self.files, &self.data_dir, kinds)?,
-            free_memory_bytes: node.free_memory_bytes(),
-            stream: node.begin_rdb(true),
-        })
+    fn saved_kinds(&mut self, kinds: FileKinds) -> impl Iterator<Item = &mut SavedKind> {
+        kinds.rdb.then_some(&mut self.rdb).into_iter().chain(kinds.aof.then_some(&mut self.aof))
     }
 
-    /// `None`: the files have their names.
-    fn add_piece(&self, mut running: RunningSave, node: &Node) -> io::Result<Option<RunningSave>> {
-        if super::rdb::has_used_up_memory(node, running.free_memory_bytes) {
-            return Err(io::Error::other(super::rdb::NO_MEMORY));
+    fn begin(&mut self, kinds: FileKinds, node: &mut Node, now: Instant) {
+        self.begun += 1;
+        self.saved_kinds(kinds).for_each(|kind| kind.times.begin(now));
+        match RunningSave::begin(kinds, &self.target, node) {
+            Ok(running) => self.running = Some(running),
+            Err(error) => self.end(kinds, Err(error), now),
         }
-        let mut piece = Vec::new();
-        let is_whole = running.stream.go_on(node.machine().store(), &mut piece);
-        let is_whole = is_whole
-            .map_err(|_| io::Error::new(ErrorKind::Interrupted, super::rdb::MOMENT_IS_LOST))?;
-        running.save.write(&piece, self.reserved_bytes)?;
-        if !is_whole {
-            return Ok(Some(running));
-        }
-        running.save.finish(&self.files, &self.data_dir).map(|()| None)
     }
 
-    fn describe(&self, error: &io::Error) -> String {
-        let dir = self.files.dir.display();
-        format!(
-            "saving Redis's files in {dir} is not done: {error}. The node's log has every write"
-        )
-    }
-
-    fn end(&mut self, kinds: FileKinds, saved: io::Result<Index>, now: Instant) {
-        (self.ended, self.restarts) = (self.begun, 0);
+    /// The log has the failure as a problem (`observe/alarms.rs`).
+    fn end(&mut self, kinds: FileKinds, saved: io::Result<DataVersion>, now: Instant) {
+        self.ended = self.begun;
         self.ended_at = now;
-        let error = saved.as_ref().err().map(|error| self.describe(error));
-        let is_repeated = if kinds.rdb { error == self.rdb_error } else { self.has_aof_failed };
-        if let Some(what) = error.as_ref().filter(|_| !is_repeated) {
-            warn!("{what}");
-        }
-        if kinds.aof {
-            self.has_aof_failed = error.is_some();
-            if let Ok(index) = saved {
-                self.aof_saved = (index, now);
-            }
-        }
-        if kinds.rdb {
-            self.rdb_error = error;
-            if let Ok(index) = saved {
-                self.saved_index = index;
-                self.saved_at = now;
-                self.last_at_s = unix_time().as_secs();
-                self.count += 1;
-            }
+        let dir = self.target.files.dir.display();
+        let saved = saved.map_err(|error| {
+            format!(
+                "saving Redis's files in {dir} is not done: {error}. The node's log has every write"
+            )
+        });
+        self.saved_kinds(kinds).for_each(|kind| kind.end(&saved, now));
+        if kinds.rdb && saved.is_ok() {
+            self.last_at_s = unix_time().as_secs();
+            self.count += 1;
         }
     }
 }
@@ -255,4 +345,16 @@ impl FileSaves {
 /// The state of a node that has not caught up may be older than the files that it would replace.
 fn has_whole_state(node: &Node) -> bool {
     node.has_caught_up_once() && !node.raft().is_damaged() && !node.machine().is_applying()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_small_data_are_saved_every_minute_and_none_wait_for_an_hour() {
+        let minutes =
+            [0, 1 << 20, 30 << 20, usize::MAX].map(|bytes| aof_interval(bytes).as_secs() / 60);
+        assert_eq!(minutes, [1, 1, 16, 55]);
+    }
 }

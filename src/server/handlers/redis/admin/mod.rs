@@ -9,6 +9,7 @@ mod monitor;
 pub(super) mod oversight;
 mod rdb;
 mod replica;
+mod running_save;
 mod saves;
 
 pub use file_saves::FileSaves;
@@ -31,6 +32,7 @@ use crate::server::handlers::table::RedisClients;
 use crate::server::handlers::users::Access;
 use crate::takeover::FileKinds;
 use log::info;
+use saves::begin_snapshot;
 use std::time::Instant;
 
 impl RedisHandler {
@@ -49,7 +51,13 @@ impl RedisHandler {
             Admin::Save => self.save(context),
             Admin::BeginSave(reply) | Admin::BeginRewrite(reply) => {
                 let aof = matches!(command, Admin::BeginRewrite(_));
-                self.begin_save(context, FileKinds { rdb: !aof, aof });
+                if state.saves.files.is_some() {
+                    // After a power cut, the node starts from its log, which must not lack these writes.
+                    context.node.want_sync();
+                    self.begin_file_save(context, FileKinds { rdb: !aof, aof });
+                } else {
+                    begin_snapshot(context);
+                }
                 context.say(self, |out, _| put_simple(out, reply))
             }
             Admin::LastSave => {

@@ -30,7 +30,6 @@ const INCOMPLETE: &str =
     "ERR a restore or an import has begun, so the file would lack keys; not done";
 
 pub(super) const NO_MEMORY: &str = "this node has no memory left to keep old values for it";
-pub(super) const MOMENT_IS_LOST: &str = "a database was emptied, or too many keys have changed";
 
 /// A node that is short of memory refuses writes. One that was so before may still be copied.
 pub(super) fn has_used_up_memory(node: &Node, free_bytes_before: usize) -> bool {
@@ -112,10 +111,10 @@ impl Transfer {
         }
         self.moved_at = Some(now);
         let Some(stream) = &mut self.stream else { return self.begin(node, outbox) };
-        match stream.go_on(node.machine().store(), outbox) {
-            Ok(true) => Progress::Finished(self.mark.to_vec()),
-            Ok(false) => Progress::Unfinished,
-            Err(_) => Progress::Broken(MOMENT_IS_LOST),
+        if stream.go_on(node.machine().store(), outbox) {
+            Progress::Finished(self.mark.to_vec())
+        } else {
+            Progress::Unfinished
         }
     }
 

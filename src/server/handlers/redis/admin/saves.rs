@@ -32,6 +32,33 @@ pub struct Snapshots {
     pub needed_bytes: u64,
 }
 
+/// How long saves take, for `INFO`.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct SaveTimes {
+    began: Option<Instant>,
+    last: Option<Duration>,
+}
+
+impl SaveTimes {
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.began = Some(now);
+    }
+
+    pub(super) fn end(&mut self, now: Instant) {
+        self.last = self.began.take().map(|began| now - began);
+    }
+
+    /// -1: no save has ended.
+    pub fn last_s(self) -> i64 {
+        self.last.map_or(-1, |time| time.as_secs() as i64)
+    }
+
+    /// -1: no save runs.
+    pub fn current_s(self, now: Instant) -> i64 {
+        self.began.map_or(-1, |began| (now - began).as_secs() as i64)
+    }
+}
+
 pub struct Saves {
     /// The entry that the next snapshot has to include.
     wanted: Option<Index>,
@@ -39,6 +66,8 @@ pub struct Saves {
     newest: Option<Index>,
     last_at_s: u64,
     count: u64,
+    /// Of the snapshots that clients have asked for.
+    times: SaveTimes,
     waiters: BTreeMap<ConnId, Waiter>,
     /// `None`: the node has replaced no Redis, so a save is only a snapshot.
     pub files: Option<Box<FileSaves>>,
@@ -73,6 +102,7 @@ impl Default for Saves {
             newest: None,
             last_at_s,
             count: 0,
+            times: SaveTimes::default(),
             waiters: BTreeMap::new(),
             files: None,
         }
@@ -101,6 +131,10 @@ impl Saves {
         self.files.as_ref().map_or(self.count, |files| files.count)
     }
 
+    pub fn times(&self) -> SaveTimes {
+        self.files.as_ref().map_or(self.times, |files| files.rdb.times)
+    }
+
     pub fn is_wanted(&self) -> bool {
         self.wanted.is_some()
     }
@@ -109,9 +143,13 @@ impl Saves {
         self.waiters.remove(&conn);
     }
 
-    fn look(&mut self, newest: Index) {
+    fn look(&mut self, newest: Index, now: Instant) {
         let is_new = self.newest.replace(newest).is_some_and(|before| before != newest);
-        if self.wanted.take_if(|wanted| *wanted <= newest).is_some() || is_new {
+        let is_done = self.wanted.take_if(|wanted| *wanted <= newest).is_some();
+        if is_done {
+            self.times.end(now);
+        }
+        if is_done || is_new {
             (self.last_at_s, self.count) = (unix_time().as_secs(), self.count + 1);
         }
     }
@@ -131,7 +169,7 @@ impl Awaited {
             Awaited::Snapshot(_, save) if files.is_some_and(|it| !it.has_ended(save)) => {
                 return None;
             }
-            Awaited::Snapshot(index, _) => match files.and_then(|it| it.rdb_error.as_ref()) {
+            Awaited::Snapshot(index, _) => match files.and_then(|it| it.rdb.error.as_ref()) {
                 Some(what) => put_error(&mut reply, &format!("ERR {what}")),
                 None if index <= snapshots.newest => put_simple(&mut reply, "OK"),
                 None if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
@@ -160,20 +198,28 @@ impl AwaitedEntry {
     }
 }
 
+/// Returns the entry that the snapshot will include.
+pub(super) fn begin_snapshot(context: &mut Context<'_>) -> Index {
+    let saves = &mut context.shared.redis.saves;
+    if saves.wanted.is_none() {
+        saves.times.begin(context.now);
+    }
+    *saves.wanted.insert(context.node.want_snapshot())
+}
+
 impl RedisHandler {
     pub(super) fn save(&mut self, context: &mut Context<'_>) -> Step {
-        let (index, save) = self.begin_save(context, FileKinds { rdb: true, aof: false });
+        let index = begin_snapshot(context);
+        let save = self.begin_file_save(context, FileKinds { rdb: true, aof: false });
         self.wait_for(context, Awaited::Snapshot(index, save))
     }
 
-    /// Returns the fields of [`Awaited::Snapshot`].
-    pub(super) fn begin_save(&self, context: &mut Context<'_>, kinds: FileKinds) -> (Index, u64) {
-        let saves = &mut context.shared.redis.saves;
-        let index = *saves.wanted.insert(context.node.want_snapshot());
+    /// Returns the number of the save.
+    pub(super) fn begin_file_save(&self, context: &mut Context<'_>, kinds: FileKinds) -> u64 {
         // A follower answers a write before it has applied it.
         let written =
             self.written.max(self.written_earlier).max(context.node.raft().known_commit());
-        (index, saves.files.as_mut().map_or(0, |files| files.want(kinds, written)))
+        context.shared.redis.saves.files.as_mut().map_or(0, |files| files.want(kinds, written))
     }
 
     pub(super) fn wait_for_disk(
@@ -216,7 +262,7 @@ impl Saves {
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
-        self.look(snapshots.newest);
+        self.look(snapshots.newest, now);
         if let Some(files) = &mut self.files {
             files.tick(node, snapshots.needed_bytes, now);
         }

@@ -5,6 +5,8 @@
 //! record begins with one of the opcodes below, or it is the type of a value, a key and the value. The
 //! expiry time of a key is a record before it.
 
+mod listpacks;
+mod old_types;
 mod reader;
 mod store;
 mod stream;
@@ -59,6 +61,7 @@ fn detached_context(now_ms: u64) -> Context {
         work: Cell::default(),
         search_work: Cell::default(),
         edits: Cell::default(),
+        changed_members: Cell::default(),
         built_bytes: Cell::default(),
         is_builder: false,
         result_bytes: Cell::default(),

@@ -10,7 +10,7 @@ use crate::kv::{Data, Key, SavedKey};
 
 const NAME_BYTES: usize = 9;
 /// The oldest version with a checksum, which Redis 2.6 wrote.
-const VERSION_MIN: u16 = 5;
+const CHECKSUM_VERSION_MIN: u16 = 5;
 const MODULE_VALUE: u8 = 7;
 /// A master that streams a file marks its end with so many hexadecimal digits. `redis-cli --rdb -`
 /// cannot remove them.
@@ -211,6 +211,7 @@ impl RdbReader {
         let expiry = |at_ms: i64| Record::Expiry(at_ms.max(1) as u64);
         let [kind] = input.array()?;
         match kind {
+            END if self.version < CHECKSUM_VERSION_MIN => return Ok(Record::End { checksum: 0 }),
             END => return Ok(Record::End { checksum: u64::from_le_bytes(input.array()?) }),
             DATABASE => return Ok(Record::Database(input.size()?)),
             EXPIRY_MS => return Ok(expiry(i64::from_le_bytes(input.array()?))),
@@ -240,6 +241,10 @@ impl RdbReader {
         if kind == MODULE_VALUE {
             return skip_module(input).map(|()| Record::Item(RdbItem::ModuleKey { db, key }));
         }
+        if old_types::is_old(kind) {
+            let data = old_types::read(&self.cx, input, kind)?;
+            return Ok(Record::Item(RdbItem::Key(SavedKey::new(db, key, data, self.expires_at))));
+        }
         if layout_of(kind).is_err() || (kind == VALKEY_HASH && self.version < VALKEY_VERSION) {
             let (name, at) = (key[..key.len().min(SHOWN_NAME_BYTES)].escape_ascii(), self.offset);
             return Ok(Record::Unknown(format!(
@@ -260,9 +265,8 @@ fn version_of(file: &[u8]) -> Result<u16, String> {
     let name = file.get(..NAME_BYTES).unwrap_or_default();
     let digits = name.strip_prefix(b"REDIS").or_else(|| name.strip_prefix(b"VALKEY"));
     match digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()) {
-        Some(version @ VERSION_MIN..) => Ok(version),
-        Some(version) => Err(format!("has version {version} of the RDB format, which is too old")),
-        None => Err("is no RDB file of Redis or Valkey".to_owned()),
+        Some(version @ 1..) => Ok(version),
+        _ => Err("is no RDB file of Redis or Valkey".to_owned()),
     }
 }
 

@@ -4,11 +4,11 @@
 //! collections, and takes the oldest format that holds them.
 
 use super::{RdbFormat, RdbWriter};
-use crate::kv::snapshot::moment::{KeysOfMoment, MomentIsLost};
+use crate::kv::snapshot::moment::KeysOfMoment;
 use crate::kv::{Library, Machine, Store};
 use std::rc::Rc;
 
-/// A piece ends once it has so many bytes, or after so many keys.
+/// A piece ends once it has so many bytes, before or after compression, or after so many keys.
 const RDB_PIECE_BYTES: usize = 128 * 1024;
 const RDB_PIECE_KEYS: usize = 512;
 
@@ -18,6 +18,7 @@ pub(crate) struct RdbStream {
     keys: KeysOfMoment,
     libraries: Vec<Rc<Library>>,
     format: RdbFormat,
+    is_compressed: bool,
     /// A lease's time to live counts from here, in milliseconds of Unix time.
     now_ms: u64,
 }
@@ -30,44 +31,57 @@ impl RdbStream {
             keys: if has_keys { KeysOfMoment::of(machine) } else { KeysOfMoment::default() },
             libraries: machine.functions().libraries().cloned().collect(),
             format: RdbFormat::Redis70,
+            is_compressed: false,
             now_ms,
         }
     }
 
+    pub fn with_compression(self, is_compressed: bool) -> Self {
+        RdbStream { is_compressed, ..self }
+    }
+
+    /// States with the same digest give files with the same data. It is 0 without any data.
+    pub fn digest_of(machine: &Machine) -> u64 {
+        // A file has the held jobs in their queues.
+        let held = machine.queues().held_elements() as u64;
+        machine.store().digest().wrapping_add(machine.functions().digest()).wrapping_add(held)
+    }
+
     /// Appends the next piece, which may be empty. Returns whether the file is whole.
-    pub fn go_on(&mut self, store: &Store, out: &mut Vec<u8>) -> Result<bool, MomentIsLost> {
+    pub fn go_on(&mut self, store: &Store, out: &mut Vec<u8>) -> bool {
         let Some(writer) = &mut self.writer else {
-            self.survey(store, out)?;
-            return Ok(false);
+            self.survey(store, out);
+            return false;
         };
         let end = out.len() + RDB_PIECE_BYTES;
+        let work_end = writer.work() + RDB_PIECE_BYTES as u64;
         for _ in 0..RDB_PIECE_KEYS {
-            if !writer.go_on(out) || out.len() >= end {
+            if !writer.go_on(out) || out.len() >= end || writer.work() >= work_end {
                 break;
             } else if let Some(library) = self.libraries.pop() {
                 writer.add_library(&library.code, out);
             } else if self.keys.is_at_end() {
                 writer.end(out);
-                return Ok(true);
-            } else if let Some(mut key) = self.keys.next(store)? {
+                return true;
+            } else if let Some(mut key) = self.keys.next(store) {
                 key.end_lease_from(self.now_ms);
                 writer.begin_key(key).expect("the format holds every key");
             }
         }
-        Ok(false)
+        false
     }
 
-    fn survey(&mut self, store: &Store, out: &mut Vec<u8>) -> Result<(), MomentIsLost> {
+    fn survey(&mut self, store: &Store, out: &mut Vec<u8>) {
         let is_known = self.keys.survey(store, RDB_PIECE_KEYS, |collection| {
             match RdbFormat::needed_for(collection) {
                 RdbFormat::Redis70 => {}
                 _ if self.format == RdbFormat::Redis88 => {}
                 needed => self.format = needed,
             }
-        })?;
+        });
         if is_known {
-            self.writer = Some(RdbWriter::begin(self.format, out));
+            self.writer =
+                Some(RdbWriter::begin(self.format, out).with_compression(self.is_compressed));
         }
-        Ok(())
     }
 }

@@ -54,6 +54,7 @@ impl RdbFormat {
 pub(crate) struct RdbWriter {
     cx: Rc<Context>,
     format: RdbFormat,
+    is_compressed: bool,
     crc: u64,
     db: Option<usize>,
     /// The key that is being written.
@@ -70,7 +71,24 @@ impl RdbWriter {
         };
         out.extend_from_slice(name);
         let cx = Rc::new(detached_context(0));
-        RdbWriter { cx, format, crc: crc64(0, name), db: None, unfinished: None }
+        RdbWriter {
+            cx,
+            format,
+            is_compressed: false,
+            crc: crc64(0, name),
+            db: None,
+            unfinished: None,
+        }
+    }
+
+    /// As Redis's setting `rdbcompression`.
+    pub fn with_compression(self, is_compressed: bool) -> Self {
+        RdbWriter { is_compressed, ..self }
+    }
+
+    /// The work so far. Each byte that was compressed counts as one unit.
+    pub fn work(&self) -> u64 {
+        self.cx.all_work()
     }
 
     /// The error says what the key has that the format lacks.
@@ -88,10 +106,11 @@ impl RdbWriter {
             Data::Collection(collection) if collection.is_empty() => return Ok(()),
             Data::Collection(collection) => self.format.check(collection)?,
         }
-        let (cx, format) = (self.cx.clone(), self.format);
+        let (cx, format, is_compressed) = (self.cx.clone(), self.format, self.is_compressed);
         let selects = self.db.replace(saved.db) != Some(saved.db);
         self.unfinished = Some(Box::pin(async move {
             let out = &mut Output::in_file(&cx, &saved.key);
+            out.is_compressed = is_compressed;
             if selects {
                 out.bytes(&[DATABASE]).length(saved.db as u64);
             }
@@ -142,7 +161,9 @@ async fn put_collection(cx: &Context, out: &mut Output<'_>, it: &Collection, for
             let at_ms = it.field_deadline(&field).map_or(-1, |at_ms| at_ms as i64);
             out.string(&field).string(value).bytes(&at_ms.to_le_bytes());
         }
-    } else {
+    } else if out.is_compressed && it.key_type() == Type::List {
+        listpacks::put_list(cx, out, it).await;
+    } else if !(out.is_compressed && listpacks::put_small(out, it).await) {
         dump_members(cx, out, it).await;
     }
 }

@@ -1,0 +1,36 @@
+//! Counts changes as Redis does for its save points: one for each key or element that a command writes
+//! or removes. The count is no part of the state, and starts anew with each process.
+
+use super::Store;
+use crate::raft::Index;
+use std::fmt;
+
+#[derive(Default, Clone, Copy)]
+pub(super) struct ChangeCount(pub u64);
+
+/// Shows no contents, so equal states look alike.
+impl fmt::Debug for ChangeCount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ChangeCount")
+    }
+}
+
+impl Store {
+    /// Of all databases.
+    pub(crate) fn changes(&self) -> u64 {
+        self.databases().map(|(_, store)| store.changes.0).sum()
+    }
+
+    #[inline]
+    pub(in crate::kv) fn count_changes(&mut self, count: usize) {
+        self.changes.0 += count as u64;
+    }
+
+    /// Like [`Store::remove_key`], for a key that expires or is evicted. Redis counts neither.
+    pub(in crate::kv) fn remove_uncounted(&mut self, key: &[u8], at: Index) -> bool {
+        let changes = self.changes;
+        let existed = self.remove_key(key, at);
+        self.changes = changes;
+        existed
+    }
+}
