@@ -80,6 +80,14 @@ spec:
           annotations:
             summary: "{{ or $labels.pod $labels.instance }} has too little disk space"
             description: While it leads, it refuses writes that need space. Delete keys, or give it a larger disk.
+        - alert: RaftkvSaveFailed
+          expr: raftkv_problems{problem="save_failed"} > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ or $labels.pod $labels.instance }} cannot save Redis's files"
+            description: Its log has every write, but copies of those files grow old. `cltraft why` names the cause.
         - alert: RaftkvStoreFilling
           expr: max by (namespace, job) (raftkv_store_bytes / (raftkv_store_bytes_max > 0)) > 0.8
           for: 5m

@@ -323,6 +323,19 @@ tests:
               summary: The continuous backup lacks the writes of the last 10m 0s
               description: The log of `cltraft archive` says why.
       - {eval_time: 25m, alertname: RaftkvArchiveBehind}
+  - name: saves keep failing
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_problems{job="j",instance="a:6100",problem="save_failed"}', values: 0x5 1x10}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: RaftkvSaveFailed}
+      - eval_time: 12m
+        alertname: RaftkvSaveFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, instance: "a:6100", problem: save_failed}
+            exp_annotations:
+              summary: a:6100 cannot save Redis's files
+              description: Its log has every write, but copies of those files grow old. `cltraft why` names the cause.
   - name: jobs are parked
     interval: 1m
     input_series:
