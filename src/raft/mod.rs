@@ -12,7 +12,7 @@
 //! Clients send their commands to the leader. The leader appends them to its log and sends them to the
 //! others. An entry is committed once a majority has it on disk. Then every node applies the committed
 //! entries in order. A leader that has not heard from a majority for an election timeout steps down.
-//! `held.rs` lets entries commit before their sync, if all voters want that.
+//! `stretch.rs` lets entries commit before their sync, if all voters want that.
 //!
 //! # How it is driven
 //!
@@ -38,9 +38,6 @@ mod election;
 mod follower_commit;
 mod granted_leases;
 mod handover;
-mod held;
-#[cfg(test)]
-mod held_tests;
 mod log;
 mod membership;
 mod message;
@@ -56,13 +53,15 @@ mod ready;
 mod replication;
 mod role;
 mod snapshot;
+mod stretch;
+#[cfg(test)]
+mod stretch_tests;
 
 pub use bytes::Bytes;
 pub use config::RaftConfig;
 pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};
 pub(crate) use handover::DEFAULT_PRIORITY;
 pub use handover::HandoverError;
-pub(crate) use held::HoldRules;
 pub use log::{Evicted, Log, Position};
 pub use membership::{
     ChangeError, FOUNDING_TERM, MEMBERS_MAX, Member, Membership, MembershipChange, REMOVED_MAX,
@@ -80,16 +79,17 @@ pub(crate) use replication::QUEUED_BYTES_MAX;
 pub use replication::{LogRead, ProposeError};
 pub use role::Role;
 pub use snapshot::{SnapshotChunk, SnapshotRead};
+pub(crate) use stretch::HoldRules;
 
 use follower_commit::Announced;
 use granted_leases::HeldLease;
-use held::Holding;
 use membership::Memberships;
 use read_lease::Promises;
 use replication::Append;
 use role::RoleState;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use stretch::Holding;
 
 // Names and paths of earlier releases.
 pub use self::{MembershipChange as Change, RaftConfig as Config};

@@ -1,4 +1,4 @@
-//! The messages that save round trips or syncs (`follower_commit.rs`, `granted_leases.rs`, `held.rs`).
+//! The messages that save round trips or syncs (`follower_commit.rs`, `granted_leases.rs`, `stretch.rs`).
 //! Their loss costs only time. A notice counts only in its own term, and never changes a term.
 
 use super::{Index, NodeId, Raft, Term};

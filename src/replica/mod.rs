@@ -7,16 +7,16 @@
 //! pieces that a leader has sent. Each is synced before much is unsynced, so that no single sync is
 //! large.
 //!
-//! The turn is here. `holding.rs` lets a node answer before the sync, if its operator wants that.
+//! The turn is here. `persisting.rs` lets a node answer before the sync, if its operator wants that.
 //! `taking.rs` writes this node's own snapshots and watches the free disk space.
 //! `receiving.rs` accepts a leader's snapshot. `reading.rs` reads from the disk for followers and
 //! clients. `new_cluster.rs` writes the state of a cluster that begins from a backup or a recovery.
 
-mod holding;
 mod leaving;
 mod logged_users;
 mod new_cluster;
 mod past;
+mod persisting;
 mod reading;
 mod receiving;
 mod taking;

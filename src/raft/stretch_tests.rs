@@ -1,4 +1,4 @@
-//! The rules of `held.rs` that random runs rarely meet. Node 0 leads.
+//! The rules of `stretch.rs` that random runs rarely meet. Node 0 leads.
 
 use super::notice_tests::Cluster;
 use super::*;
