@@ -253,7 +253,7 @@ impl Node {
     /// A node as restored from its disk. `machine` is the state of its newest snapshot.
     pub fn new(config: NodeConfig, restored: Restored, machine: Machine) -> Self {
         let mut raft = Raft::restore(config.raft.clone(), restored);
-        raft.set_hold_rules(syncing::hold_rules());
+        raft.set_stretch_rules(syncing::stretch_rules());
         let is_fresh = raft.log().last().index == 0;
         let log_growth = LogGrowth::new(config.raft.id, is_fresh);
         let mut rng = fastrand::Rng::with_seed(config.raft.seed);

@@ -3,9 +3,9 @@
 //! `raft/stretch.rs` has the rules of a cluster. A sole member needs no stretch: nobody can contradict its
 //! log, so to lose the end of that log is the same as to have crashed earlier.
 //!
-//! Raft takes a held entry for a durable one, and [`Node::synced_index`] says what outlasts a power cut.
-//! A committed entry is safe once this node has synced it. So it syncs before anything learns of the
-//! entry that would outlast a power cut of all voters:
+//! Raft takes an unsynced entry for a durable one, and [`Node::synced_index`] says what outlasts a
+//! power cut. A committed entry is safe once this node has synced it. So it syncs before anything
+//! learns of the entry that would outlast a power cut of all voters:
 //!
 //! - A turn that changes the members syncs before it sends entries.
 //! - A snapshot begins, and the log is read for an archive, only after a sync.
@@ -17,17 +17,17 @@
 use super::snapshot::log_in_memory_bytes;
 use super::{Feature, Node};
 use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
-use crate::raft::{Entry, HoldRules, Index, NodeId, Payload, Ready};
+use crate::raft::{Entry, Index, NodeId, Payload, Ready, StretchRules};
 
 /// The most bytes of unsynced entries. It bounds the time of one sync, and what a start has to skip.
 const UNSYNCED_BYTES_MAX: usize = 1 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX / Entry::OVERHEAD_BYTES < SKIPPED_REVISIONS as usize);
 
 /// The marker is a fence of no node, so it changes no state. Its bytes are part of the protocol.
-pub(super) fn hold_rules() -> HoldRules {
+pub(super) fn stretch_rules() -> StretchRules {
     let marker = Envelope { node: 0, id: 1, reply: &[], command: &[] }.seal(0);
     let skip = Load { id: 1, step: LoadStep::SkipRevisions }.to_bytes();
-    HoldRules {
+    StretchRules {
         marker: Payload::Command(marker),
         needs_disk,
         after_loss: Payload::Command(skip.into()),
@@ -76,11 +76,11 @@ pub(crate) enum SyncPolicy {
 impl SyncPolicy {
     /// The value of `appendfsync` that is in force.
     pub fn name(self) -> &'static str {
-        if self.holds() { "everysec" } else { "always" }
+        if self.skips_syncs() { "everysec" } else { "always" }
     }
 
     #[inline]
-    fn holds(self) -> bool {
+    fn skips_syncs(self) -> bool {
         matches!(self, SyncPolicy::EverySecond | SyncPolicy::EverySecondInCluster)
     }
 
@@ -122,7 +122,7 @@ pub(super) struct Syncing {
     unsynced: Option<Unsynced>,
 }
 
-/// The entries that are held, and not synced.
+/// The entries that are only in the tail of the log.
 #[derive(Debug)]
 struct Unsynced {
     first: Index,
@@ -166,15 +166,15 @@ impl Node {
 
     #[inline]
     pub(crate) fn commits_from_memory(&self) -> bool {
-        self.sync_policy().holds()
+        self.sync_policy().skips_syncs()
     }
 
     /// Whether a write that is proposed now is on the disks of a majority once it has committed.
     pub(crate) fn syncs_commits(&self) -> bool {
-        !self.own_sync_policy().holds() && !self.raft.is_in_stretch()
+        !self.own_sync_policy().skips_syncs() && !self.raft.is_in_stretch()
     }
 
-    pub(super) fn may_send_hold_notices(&self, peer: NodeId) -> bool {
+    pub(super) fn may_send_stretch_notices(&self, peer: NodeId) -> bool {
         self.syncing.setting.is_some() && self.peer_has(peer, Feature::MemoryCommits)
     }
 
@@ -200,7 +200,7 @@ impl Node {
         self.want_sync();
     }
 
-    /// The next flush syncs what is held.
+    /// The next flush syncs the unsynced entries.
     pub(crate) fn want_sync(&mut self) {
         if let Some(unsynced) = &mut self.syncing.unsynced {
             unsynced.is_awaited = true;
@@ -237,23 +237,23 @@ impl Node {
 
     /// Whether this turn, whose entries have so many `bytes`, may end without a sync.
     #[inline]
-    pub(crate) fn may_hold(&self, ready: &Ready, bytes: usize) -> bool {
+    pub(crate) fn may_skip_sync(&self, ready: &Ready, bytes: usize) -> bool {
         if !self.commits_from_memory() {
             return false;
         }
         let in_memory_bytes = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
-        let held_bytes = self.syncing.unsynced.as_ref().map_or(0, |unsynced| unsynced.bytes);
+        let unsynced_bytes = self.syncing.unsynced.as_ref().map_or(0, |unsynced| unsynced.bytes);
         (self.raft.is_in_stretch() || (self.raft.is_leader() && ready.messages.is_empty()))
             && self.raft.is_sure()
             && !self.is_sync_awaited()
             && !self.has_log_reads()
-            && held_bytes + bytes <= UNSYNCED_BYTES_MAX.min(in_memory_bytes)
+            && unsynced_bytes + bytes <= UNSYNCED_BYTES_MAX.min(in_memory_bytes)
             && !ready.entries.iter().any(|entry| needs_disk(&entry.payload))
     }
 
     /// The turn has ended without a sync.
     #[inline]
-    pub(crate) fn note_held(&mut self, ready: &Ready, bytes: usize) {
+    pub(crate) fn note_unsynced(&mut self, ready: &Ready, bytes: usize) {
         if let Some(entry) = ready.entries.first() {
             let none = Unsynced { first: entry.index, bytes: 0, is_awaited: false };
             self.syncing.unsynced.get_or_insert(none).bytes += bytes;
@@ -265,7 +265,7 @@ impl Node {
         self.syncing.unsynced = None;
     }
 
-    /// `has_tail`: the last process has ended while it was allowed to hold entries.
+    /// `has_tail`: the last process has ended while it was allowed to skip syncs.
     #[cold]
     pub(crate) fn note_start(&mut self, has_tail: bool) {
         // A membership that allows no stretch was synced, with all before it.
@@ -288,7 +288,7 @@ impl Node {
 #[cfg(feature = "simulation")]
 impl Node {
     pub fn simulate_appendfsync(&mut self, is_everysec: bool) {
-        self.raft.set_hold_rules(HoldRules { after_loss: Payload::Noop, ..hold_rules() });
+        self.raft.set_stretch_rules(StretchRules { after_loss: Payload::Noop, ..stretch_rules() });
         self.set_appendfsync(if is_everysec {
             AppendFsync::EverySecond
         } else {
@@ -313,8 +313,8 @@ mod tests {
     use crate::kv::{BackupRequest, Command, Machine, Request, WriteOp};
     use crate::raft::{MembershipChange, RaftConfig, Restored, Waits};
 
-    /// A single node that holds its last entry.
-    fn holding() -> Node {
+    /// A single node that has not synced its last entry.
+    fn unsynced() -> Node {
         let mut config = testing::config(RaftConfig::new(1, [], 1));
         config.initial = [(0, config.name.clone())].into();
         let mut node = Node::new(config, Restored::default(), Machine::default());
@@ -326,8 +326,10 @@ mod tests {
         let put = Command::Write { request: None, op: WriteOp::Put { key: b"a", value: b"1" } };
         node.request(1, Request::Write { command: put.to_bytes().into() }, Routing::Redirect);
         let (ready, _) = node.begin_flush(Waits::default());
-        assert!(node.may_hold(&ready, 100) && !node.may_hold(&ready, UNSYNCED_BYTES_MAX + 1));
-        node.note_held(&ready, 100);
+        assert!(
+            node.may_skip_sync(&ready, 100) && !node.may_skip_sync(&ready, UNSYNCED_BYTES_MAX + 1)
+        );
+        node.note_unsynced(&ready, 100);
         node.note_persisted(ready);
         assert_eq!(node.end_flush().unwrap().answers.len(), 1);
         node
@@ -335,24 +337,24 @@ mod tests {
 
     #[test]
     fn an_archiver_gets_no_entry_before_its_sync() {
-        let mut node = holding();
+        let mut node = unsynced();
         let piece =
             BackupRequest::Piece { index: node.machine.applied(), term: LOG_TERM, offset: 0 };
         node.request(2, Request::Backup(piece), Routing::Redirect);
         let (ready, _) = node.begin_flush(Waits::default());
         assert!(node.answers.is_empty() && node.take_backup_reads().is_empty());
-        assert!(!node.may_hold(&ready, 0));
+        assert!(!node.may_skip_sync(&ready, 0));
         node.note_synced();
         assert_eq!(node.take_backup_reads().len(), 1);
     }
 
     #[test]
     fn a_new_member_hears_nothing_before_the_sync() {
-        let mut node = holding();
+        let mut node = unsynced();
         let (name, address) = ("raft-2".to_owned(), "host:2".to_owned());
         let change = MembershipChange::AddLearner { id: 2, name, address, replaces: None };
         node.raft.propose_change(&change).unwrap();
         let (ready, early) = node.begin_flush(Waits::default());
-        assert!(early.is_empty() && !ready.messages.is_empty() && !node.may_hold(&ready, 0));
+        assert!(early.is_empty() && !ready.messages.is_empty() && !node.may_skip_sync(&ready, 0));
     }
 }

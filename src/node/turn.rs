@@ -76,7 +76,7 @@ impl Node {
             self.evict_cache();
             self.serve_listed_pops();
         }
-        self.raft.want_to_hold(self.own_sync_policy() == SyncPolicy::EverySecond);
+        self.raft.want_stretch(self.own_sync_policy() == SyncPolicy::EverySecond);
         let mut ready = self.raft.take_ready(waits);
         self.defer_early_messages(&mut ready);
         let mut early = std::mem::take(&mut self.messages);
@@ -106,7 +106,7 @@ impl Node {
     fn add_notices(&mut self, messages: &mut Vec<(NodeId, NodeMessage)>) {
         for (to, term, notice) in self.raft.take_notices() {
             let is_known = match notice {
-                Notice::WantsStretch(_) | Notice::SureVote => self.may_send_hold_notices(to),
+                Notice::WantsStretch(_) | Notice::SureVote => self.may_send_stretch_notices(to),
                 _ => self.peer_has(to, Feature::Notices),
             };
             if is_known {

@@ -3,7 +3,7 @@
 //!
 //! 1. The leader *announces* how much of its log is on its own disk.
 //! 2. Only the voters that are a majority with it get the announcement, and none while members change,
-//!    or while entries may be held (`stretch.rs`).
+//!    or while entries may be unsynced (`stretch.rs`).
 //! 3. Such a follower commits the announced entries that are on its own disk too, if the last of them is
 //!    of the present term. This is the leader's rule (section 5.4.2), evaluated one message earlier.
 //! 4. The follower also waits for the other holders of read leases, as the leader does.
@@ -37,7 +37,7 @@ impl Raft {
         let index = upto.min(self.log.durable_index());
         if self.read_index().is_none_or(|covered| index <= covered)
             || !self.membership_is_committed()
-            || self.holding.has_runs()
+            || self.stretches.has_runs()
         {
             return;
         }

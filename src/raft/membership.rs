@@ -442,7 +442,7 @@ impl Raft {
     pub(super) fn append_entry(&mut self, entry: Entry) {
         let says_members = matches!(entry.payload, Payload::Members(_));
         self.memberships.appended(&entry);
-        self.holding.appended(&entry, entry.term == self.hard_state.term);
+        self.stretches.appended(&entry, entry.term == self.hard_state.term);
         self.log.append(entry);
         if says_members {
             self.members_changed();
@@ -452,7 +452,7 @@ impl Raft {
     pub(super) fn truncate_log(&mut self, index: Index) {
         self.log.truncate_from(index);
         self.memberships.truncated_from(index);
-        self.holding.truncated_from(index);
+        self.stretches.truncated_from(index);
     }
 
     /// A leader begins to send to new members. It keeps sending to removed members until their removal

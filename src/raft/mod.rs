@@ -79,7 +79,7 @@ pub(crate) use replication::QUEUED_BYTES_MAX;
 pub use replication::{LogRead, ProposeError};
 pub use role::Role;
 pub use snapshot::{SnapshotChunk, SnapshotRead};
-pub(crate) use stretch::HoldRules;
+pub(crate) use stretch::StretchRules;
 
 use follower_commit::Announced;
 use granted_leases::HeldLease;
@@ -89,7 +89,7 @@ use replication::Append;
 use role::RoleState;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use stretch::Holding;
+use stretch::Stretches;
 
 // Names and paths of earlier releases.
 pub use self::{MembershipChange as Change, RaftConfig as Config};
@@ -139,7 +139,7 @@ pub struct Raft {
     promises: Promises,
     held_lease: HeldLease,
     announced: Announced,
-    holding: Holding,
+    stretches: Stretches,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
     /// More than 0: something is lost, see [`Restored::lost_in_term`].
@@ -204,7 +204,7 @@ impl Raft {
             promises: Promises::default(),
             held_lease: HeldLease::default(),
             announced: Announced::default(),
-            holding: Holding::default(),
+            stretches: Stretches::default(),
             snapshot,
             lost_in_term,
             snapshot_chunks: Vec::new(),
@@ -232,7 +232,7 @@ impl Raft {
             _ if self.is_leader_excused() => {}
             _ => self.tick_election(),
         }
-        self.tick_holding();
+        self.tick_stretches();
         self.shorten_excuses(1);
     }
 

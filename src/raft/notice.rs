@@ -32,7 +32,7 @@ pub(crate) enum Notice {
     ReturnLease {
         at: Duration,
     },
-    /// To the leader: whether the sender would hold entries.
+    /// To the leader: whether the sender would skip syncs.
     WantsStretch(bool),
     /// To a candidate: the sender has voted for it, and has forgotten no entry.
     SureVote,

@@ -156,7 +156,7 @@ pub struct Progress {
     pub priority: u8,
     /// The voters that do not answer this follower, as it has reported on its present connection.
     pub unreached: Vec<super::NodeId>,
-    /// It would hold entries (`stretch.rs`), as it has said since contact was last lost.
+    /// The follower would skip syncs (`stretch.rs`), as it has said since contact was last lost.
     pub wants_stretch: bool,
 }
 

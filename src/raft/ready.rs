@@ -100,7 +100,7 @@ impl Raft {
     pub fn persisted(&mut self) {
         let (hard_state, last) = self.persisting.take().expect("a Ready is outstanding");
         self.log.mark_durable(last);
-        self.note_holding_persisted(hard_state == self.hard_state);
+        self.note_stretches_persisted(hard_state == self.hard_state);
         if hard_state == self.hard_state && hard_state.voted_for == Some(self.config.id) {
             self.count_vote(self.config.id, true);
         }

@@ -433,7 +433,7 @@ impl Raft {
             leadership.uncommitted_bytes -= bytes;
         }
         self.commit_index = index;
-        self.holding.committed(index);
+        self.stretches.committed(index);
         self.membership_committed();
     }
 }

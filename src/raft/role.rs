@@ -147,7 +147,7 @@ impl Raft {
     fn set_term(&mut self, term: Term, voted_for: Option<NodeId>) {
         self.announced = Default::default();
         self.held_lease = Default::default();
-        self.holding.begin_term();
+        self.stretches.begin_term();
         self.heard_commit = self.heard_commit.min(self.commit_index);
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;

@@ -171,7 +171,7 @@ impl Raft {
         let is_void = self.log.install(position);
         let first = self.config.or_voters(membership);
         self.memberships.installed(position.index, first, is_void);
-        self.holding.installed(position.index, is_void);
+        self.stretches.installed(position.index, is_void);
         self.commit_index = position.index;
         self.snapshot = Some(position);
         self.accept(chunk, position.index);

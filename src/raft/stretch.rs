@@ -1,14 +1,15 @@
-//! Commits from memory, for `appendfsync everysec`. A node *holds* an entry that it has written to the
-//! page cache. Such an entry counts as durable here, and is acknowledged as usual. A power cut may take
+//! Commits from memory, for `appendfsync everysec`. An *unsynced* entry is only in a node's page
+//! cache. Such an entry counts as durable here, and is acknowledged as usual. A power cut may take
 //! it, so three rules replace the assumption of stable storage.
 //!
-//! 1. **The log says what may be held.** The leader opens a *stretch* with a marker entry. Its term, a
-//!    no-op or a change of members closes it. A node holds only commands of data within a stretch.
-//!    Every other entry is a *barrier*, which a node syncs, with all before it, before it acknowledges.
-//! 2. **An entry that may be held commits when all voters have it,** or with a later barrier, which
+//! 1. **The log says what may stay unsynced.** The leader opens a *stretch* with a marker entry. Its
+//!    term, a no-op or a change of members closes it. Only commands of data within a stretch stay
+//!    unsynced. Every other entry is a *barrier*, which a node syncs, with all before it, before it
+//!    acknowledges.
+//! 2. **An entry that may be unsynced commits when all voters have it,** or with a later barrier, which
 //!    needs only a majority. While members change, it waits for the barrier.
 //! 3. **A candidate needs a majority with one sure voter in it, or else all voters.** A node that may
-//!    have held entries when its process ended is *unsure*, until it has synced a new barrier.
+//!    have had unsynced entries when its process ended is *unsure*, until it has synced a new barrier.
 //!
 //! Every voter had an entry that committed from memory, so a sure voter has it, and votes only for a
 //! candidate that has it too. An unsure node can have forgotten only entries after its last barrier. A
@@ -30,7 +31,7 @@ const REVIEW_TICKS: u32 = 2;
 
 /// What Raft has to know about commands for this purpose.
 #[derive(Debug)]
-pub(crate) struct HoldRules {
+pub(crate) struct StretchRules {
     /// The command that opens a stretch. Within one, it is only a barrier.
     pub marker: Payload,
     /// Whether an entry is a barrier even within a stretch. All nodes must agree on this.
@@ -40,13 +41,13 @@ pub(crate) struct HoldRules {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Holding {
-    /// `None`: this node never holds.
-    rules: Option<HoldRules>,
+pub(super) struct Stretches {
+    /// `None`: this node syncs every entry.
+    rules: Option<StretchRules>,
     is_wanted: bool,
     /// The log ends in a stretch of the present term, and this process has seen its marker.
     is_open: bool,
-    /// The entries that may be held, and that no committed barrier follows yet. Oldest first.
+    /// The entries that may be unsynced, and that no committed barrier follows yet. Oldest first.
     runs: VecDeque<Range<Index>>,
     /// `None`: this node is sure. Otherwise it will be once its disk has this entry.
     sure_at: Option<Index>,
@@ -61,7 +62,7 @@ pub(super) struct Holding {
     steady_ticks: u32,
 }
 
-impl Holding {
+impl Stretches {
     #[inline]
     pub fn appended(&mut self, entry: &Entry, is_of_present_term: bool) {
         let Some(rules) = &self.rules else { return };
@@ -124,35 +125,35 @@ impl Holding {
 
 /// Rules 1 and 2.
 impl Raft {
-    pub(crate) fn set_hold_rules(&mut self, rules: HoldRules) {
-        self.holding.rules = Some(rules);
+    pub(crate) fn set_stretch_rules(&mut self, rules: StretchRules) {
+        self.stretches.rules = Some(rules);
     }
 
-    /// Whether this node would hold entries now. Whatever it says, it may sync more than it must.
+    /// Whether this node would skip syncs now. Whatever it says, it may sync more than it must.
     #[inline]
-    pub(crate) fn want_to_hold(&mut self, is_wanted: bool) {
-        self.holding.is_wanted = is_wanted;
-        if !is_wanted && self.holding.is_open {
+    pub(crate) fn want_stretch(&mut self, is_wanted: bool) {
+        self.stretches.is_wanted = is_wanted;
+        if !is_wanted && self.stretches.is_open {
             self.close_stretch();
         }
     }
 
-    /// Whether data at the end of the log may be held. A node without a leader syncs, so that it is
-    /// sure if it fails next.
+    /// Whether data at the end of the log may stay unsynced. A node without a leader syncs, so that it
+    /// is sure if it fails next.
     #[inline]
     pub(crate) fn is_in_stretch(&self) -> bool {
-        self.holding.is_open && self.leader().is_some()
+        self.stretches.is_open && self.leader().is_some()
     }
 
     /// Whether a committed entry may be missing on the disks of a majority.
     pub(crate) fn awaits_barrier(&self, index: Index) -> bool {
-        self.holding.run_with(index).is_some()
+        self.stretches.run_with(index).is_some()
     }
 
-    /// Whether this node leads, and its followers may hold the end of its log.
+    /// Whether this node leads, and its followers may not have synced the end of its log.
     #[inline]
     pub(crate) fn owes_barrier(&self) -> bool {
-        self.holding.is_open && self.is_leader() && self.awaits_barrier(self.log.last().index)
+        self.stretches.is_open && self.is_leader() && self.awaits_barrier(self.log.last().index)
     }
 
     /// At the leader: makes all voters sync at the same time, so that clients meet one pause.
@@ -171,14 +172,14 @@ impl Raft {
     }
 
     fn append_marker(&mut self) {
-        if let Some(rules) = &self.holding.rules {
+        if let Some(rules) = &self.stretches.rules {
             self.append_own(rules.marker.clone());
         }
     }
 
     pub(super) fn close_stretch(&mut self) {
-        self.holding.steady_ticks = 0;
-        if self.holding.is_open {
+        self.stretches.steady_ticks = 0;
+        if self.stretches.is_open {
             self.append_own(Payload::Noop);
         }
     }
@@ -198,7 +199,7 @@ impl Raft {
     /// At the leader: what may commit if a majority has the log up to `replicated`.
     #[inline]
     pub(super) fn safe_part(&self, replicated: Index) -> Index {
-        let Some(run) = self.holding.run_with(replicated) else { return replicated };
+        let Some(run) = self.stretches.run_with(replicated) else { return replicated };
         // The voters of the earlier membership may still elect a leader, and one of them may be sure.
         let of_all = if self.membership_is_committed() { self.index_of_all() } else { 0 };
         of_all.clamp(run.start - 1, replicated)
@@ -212,13 +213,13 @@ impl Raft {
 
     /// A follower speaks up while the log is not as it wants. The leader opens and closes stretches.
     #[inline]
-    pub(super) fn tick_holding(&mut self) {
-        let Holding { is_wanted, is_open, .. } = self.holding;
+    pub(super) fn tick_stretches(&mut self) {
+        let Stretches { is_wanted, is_open, .. } = self.stretches;
         if !is_wanted && !is_open {
             return;
         }
-        self.holding.ticks = self.holding.ticks.wrapping_add(1);
-        let is_due = |ticks| self.holding.ticks.is_multiple_of(ticks);
+        self.stretches.ticks = self.stretches.ticks.wrapping_add(1);
+        let is_due = |ticks| self.stretches.ticks.is_multiple_of(ticks);
         match self.role {
             RoleState::Leader(_) if is_due(REVIEW_TICKS) => self.review_stretch(),
             RoleState::Follower { leader: Some(leader) }
@@ -232,7 +233,7 @@ impl Raft {
 
     fn review_stretch(&mut self) {
         let replicated = self.replicated_index();
-        let due = std::mem::replace(&mut self.holding.reviewed_index, replicated);
+        let due = std::mem::replace(&mut self.stretches.reviewed_index, replicated);
         let RoleState::Leader(leadership) = &self.role else { return };
         let followers = &leadership.progress;
         // A sole member needs no stretch, because nobody can contradict its log.
@@ -243,8 +244,9 @@ impl Raft {
         if !is_steady {
             return self.close_stretch();
         }
-        self.holding.steady_ticks = self.holding.steady_ticks.saturating_add(REVIEW_TICKS);
-        if !self.holding.is_open && self.holding.steady_ticks >= self.config.election_ticks_min {
+        self.stretches.steady_ticks = self.stretches.steady_ticks.saturating_add(REVIEW_TICKS);
+        if !self.stretches.is_open && self.stretches.steady_ticks >= self.config.election_ticks_min
+        {
             self.open_stretch();
         }
     }
@@ -258,41 +260,41 @@ impl Raft {
 
 /// Rule 3.
 impl Raft {
-    /// The last process may have held entries. Call this before the first input.
+    /// The last process may have had unsynced entries. Call this before the first input.
     pub(crate) fn become_unsure(&mut self) {
-        self.holding.sure_at = Some(Index::MAX);
+        self.stretches.sure_at = Some(Index::MAX);
     }
 
     /// Whether this node has every committed entry that it has acknowledged, unless it is damaged.
     #[inline]
     pub fn is_sure(&self) -> bool {
-        self.holding.sure_at.is_none()
+        self.stretches.sure_at.is_none()
     }
 
     /// Whether this process has begun a term that may lack committed entries.
     pub(crate) fn has_won_unsure(&self) -> bool {
-        self.holding.has_won_unsure
+        self.stretches.has_won_unsure
     }
 
     pub(super) fn note_vote_for(&mut self, candidate: NodeId) {
-        if self.is_sure() && self.holding.rules.is_some() {
-            self.holding.owes_sure_vote = Some(candidate);
+        if self.is_sure() && self.stretches.rules.is_some() {
+            self.stretches.owes_sure_vote = Some(candidate);
         }
     }
 
     /// `has_vote`: the disk has the present term and vote. Before that, a restart could return this node
     /// to the old term, where its acknowledgement would commit an entry that the candidate has lost.
     #[inline]
-    pub(super) fn note_holding_persisted(&mut self, has_vote: bool) {
-        self.holding.sure_at.take_if(|at| *at <= self.log.durable_index());
-        if let Some(candidate) = self.holding.owes_sure_vote.take_if(|_| has_vote) {
+    pub(super) fn note_stretches_persisted(&mut self, has_vote: bool) {
+        self.stretches.sure_at.take_if(|at| *at <= self.log.durable_index());
+        if let Some(candidate) = self.stretches.owes_sure_vote.take_if(|_| has_vote) {
             self.notify(candidate, Notice::SureVote);
         }
     }
 
     pub(super) fn handle_sure_vote(&mut self, from: NodeId) {
         if matches!(self.role, RoleState::Candidate { .. }) && self.membership().is_voter(from) {
-            self.holding.has_sure_vote = true;
+            self.stretches.has_sure_vote = true;
             // The vote itself may have come first.
             if let Some(granted) = self.vote_of(from) {
                 self.count_vote(from, granted);
@@ -306,16 +308,16 @@ impl Raft {
     }
 
     fn is_vouched_for(&self) -> bool {
-        self.is_sure() || self.holding.has_sure_vote
+        self.is_sure() || self.stretches.has_sure_vote
     }
 
     /// The first entry of a term makes other nodes sure, so no later one could tell of the loss.
     pub(super) fn first_payload(&mut self) -> Payload {
-        let Some(rules) = self.holding.rules.as_ref().filter(|_| !self.is_vouched_for()) else {
+        let Some(rules) = self.stretches.rules.as_ref().filter(|_| !self.is_vouched_for()) else {
             return Payload::Noop;
         };
         let payload = rules.after_loss.clone();
-        self.holding.has_won_unsure = true;
+        self.stretches.has_won_unsure = true;
         payload
     }
 }

@@ -9,14 +9,14 @@ fn command(text: &str) -> Payload {
     Payload::Command(text.as_bytes().to_vec().into())
 }
 
-fn rules() -> HoldRules {
+fn rules() -> StretchRules {
     let needs_disk = |payload: &Payload| *payload != command("data");
-    HoldRules { marker: command("marker"), needs_disk, after_loss: command("loss") }
+    StretchRules { marker: command("marker"), needs_disk, after_loss: command("loss") }
 }
 
 fn in_stretch() -> Cluster {
     let mut it = Cluster::new(3);
-    it.nodes.iter_mut().for_each(|node| node.set_hold_rules(rules()));
+    it.nodes.iter_mut().for_each(|node| node.set_stretch_rules(rules()));
     it.nodes[0].open_stretch();
     it.settle(&ALL);
     assert!(it.nodes.iter().all(Raft::is_in_stretch));
@@ -33,12 +33,12 @@ fn cut_power(it: &mut Cluster, node: usize, kept: Index) {
     let entries = before.log().iter_from(1).take(kept as usize).cloned().collect();
     let restored = Restored { hard_state: before.hard_state(), entries, ..Restored::default() };
     it.nodes[node] = Raft::restore(before.config().clone(), restored);
-    it.nodes[node].set_hold_rules(rules());
+    it.nodes[node].set_stretch_rules(rules());
     it.nodes[node].become_unsure();
 }
 
 #[test]
-fn held_entries_commit_with_all_voters_or_with_a_barrier() {
+fn unsynced_entries_commit_with_all_voters_or_with_a_barrier() {
     let mut it = in_stretch();
     let first = write(&mut it);
     it.settle(&[0, 1]);

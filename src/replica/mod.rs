@@ -68,7 +68,7 @@ pub struct Replica<D: Disk> {
     waits: Waits,
     /// A turn that found no room on the disk. It is tried again, and the node promises nothing until it
     /// succeeds.
-    held: Option<Ready>,
+    refused_turn: Option<Ready>,
     /// Bytes written since the last check of the room on the disk, and the tick of that check.
     unlooked_bytes: u64,
     looked_at_ticks: Option<u64>,
@@ -214,7 +214,7 @@ impl<D: Disk> Replica<D> {
             turn_bytes: 0,
             written_entries: 0,
             waits: Waits::default(),
-            held: None,
+            refused_turn: None,
             unlooked_bytes: 0,
             looked_at_ticks: None,
             low_turns: 0,
@@ -256,13 +256,13 @@ impl<D: Disk> Replica<D> {
         let may_tidy = self.tidying.is_some() && !self.wal.is_freeing();
         let may_take = self.taking.is_some() && (self.is_idle() || self.node.hurries_snapshot());
         let goes_on = (may_take || may_tidy) && !self.waits.own_disk;
-        self.held.is_none() && (self.node.has_work(self.waits) || goes_on)
+        self.refused_turn.is_none() && (self.node.has_work(self.waits) || goes_on)
     }
 
     /// Whether a flush would only defer `wanted`. Then this defers it, and no flush is needed.
     pub fn leaves_all(&mut self, wanted: Waits) -> bool {
         let waits = self.node.may_wait(wanted);
-        let leaves_all = waits.sending && self.held.is_none() && !self.node.has_work(waits);
+        let leaves_all = waits.sending && self.refused_turn.is_none() && !self.node.has_work(waits);
         if leaves_all {
             self.waits = waits;
         }
@@ -292,7 +292,7 @@ impl<D: Disk> Replica<D> {
             snapshots: snapshots.len(),
             newest_snapshot: snapshots.last().copied(),
             is_taking_snapshot: self.taking.is_some() || self.tidying.is_some(),
-            space: match (&self.held, self.is_low) {
+            space: match (&self.refused_turn, self.is_low) {
                 (Some(_), _) => DiskSpace::Full,
                 (None, true) => DiskSpace::Low,
                 (None, false) => DiskSpace::Ok,
@@ -304,7 +304,7 @@ impl<D: Disk> Replica<D> {
     /// Ends the turn:
     /// 1. A leader defers what it may of `wanted`. Messages that need not wait for the disk go to
     ///    `speak`.
-    /// 2. Everything that the turn brought is written and synced once, or else held.
+    /// 2. Everything that the turn brought is written and synced once, or else written to the tail.
     /// 3. This node's own disk counts now, and messages that had to wait for that go to `speak`.
     /// 4. The node applies committed entries. The caller may send what this returns.
     pub(crate) fn flush_turn(
@@ -313,14 +313,14 @@ impl<D: Disk> Replica<D> {
         mut speak: impl FnMut(SendPoint, Vec<(NodeId, NodeMessage)>),
     ) -> Result<TurnOutput, ReplicaError> {
         self.written_entries = 0;
-        let ready = match self.held.take() {
+        let ready = match self.refused_turn.take() {
             Some(ready) => ready,
             None => self.begin_turn(wanted, &mut speak)?,
         };
         match self.persist(&ready) {
             Ok(()) => {}
             Err(error) if error.is_full() => {
-                self.held = Some(ready);
+                self.refused_turn = Some(ready);
                 self.wal.free_some()?;
                 self.look_for_space()?;
                 let ticks = self.ticks_passed();

@@ -1,5 +1,5 @@
-//! Ends a turn with a sync, or only holds its entries in the tail of the log. `node/syncing.rs` decides
-//! which, and says why that is safe.
+//! Ends a turn with a sync, or only writes its entries to the tail of the log. `node/syncing.rs`
+//! decides which, and says why that is safe.
 
 use super::Replica;
 use crate::raft::Ready;
@@ -9,8 +9,8 @@ impl<D: Disk> Replica<D> {
     /// Afterwards the turn's entries outlast this process at least.
     #[inline]
     pub(super) fn persist(&mut self, ready: &Ready) -> Result<(), WalError> {
-        if self.node.may_hold(ready, self.turn_bytes) && self.wal.hold()? {
-            self.node.note_held(ready, self.turn_bytes);
+        if self.node.may_skip_sync(ready, self.turn_bytes) && self.wal.write_tail()? {
+            self.node.note_unsynced(ready, self.turn_bytes);
             return Ok(());
         }
         self.wal.sync()?;

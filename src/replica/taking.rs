@@ -92,7 +92,7 @@ impl<D: Disk> Replica<D> {
             if is_possible && (self.node.wants_snapshot() || self.needs_snapshot_for_space()) {
                 // A start ignores the tail of a log that ends before the snapshot. That does no harm
                 // while a turn waits for disk space, because nothing more is acknowledged.
-                if self.node.has_unsynced() && self.held.is_none() {
+                if self.node.has_unsynced() && self.refused_turn.is_none() {
                     self.node.want_sync();
                     return Ok(());
                 }
@@ -212,7 +212,7 @@ impl<D: Disk> Replica<D> {
                 self.wal.fill_reserve()?;
             }
         }
-        self.is_low = self.wal.is_low() || self.held.is_some() || self.lacks_room;
+        self.is_low = self.wal.is_low() || self.refused_turn.is_some() || self.lacks_room;
         self.node.refuse_growth(self.is_low);
         Ok(())
     }

@@ -151,7 +151,7 @@ pub(crate) struct StoredHistory {
     disk: ReadOnlyDisk,
     places: Places,
     /// The last entries, which only the tail has.
-    held: Vec<Entry>,
+    unsynced: Vec<Entry>,
     /// Oldest first, and never empty. Index 0 is the empty state before the first entry.
     pub states: Vec<Position>,
     pub last_index: Index,
@@ -193,9 +193,10 @@ impl StoredHistory {
         }
         let damage = run.hole.filter(|_| matches!(run.newest.stop, Stop::Damaged { .. }));
         let has_tail = damage.is_none() && names.iter().any(|name| name == tail::FILE);
-        let held = if has_tail { tail::read_held(&disk, &run.standing)? } else { Vec::new() };
-        let last_index = run.shape.last().index + held.len() as Index;
-        Ok(StoredHistory { disk, places: run.places, held, states, last_index, damage })
+        let unsynced =
+            if has_tail { tail::read_unsynced(&disk, &run.standing)? } else { Vec::new() };
+        let last_index = run.shape.last().index + unsynced.len() as Index;
+        Ok(StoredHistory { disk, places: run.places, unsynced, states, last_index, damage })
     }
 
     /// A node removes a snapshot before the log after it. Returns whether any state has gone.
@@ -218,9 +219,14 @@ impl StoredHistory {
 
     /// Some entries from `first` on. None if the log ends before it.
     pub fn entries(&self, first: Index) -> Result<Vec<Entry>, WalError> {
-        let synced = self.last_index - self.held.len() as Index;
+        let synced = self.last_index - self.unsynced.len() as Index;
         if first > synced {
-            return Ok(self.held.iter().filter(|entry| entry.index >= first).cloned().collect());
+            return Ok(self
+                .unsynced
+                .iter()
+                .filter(|entry| entry.index >= first)
+                .cloned()
+                .collect());
         }
         LogFiles { disk: &self.disk, places: &self.places, name_of: &segment::file_name }
             .read(first..=synced, READ_BYTES)

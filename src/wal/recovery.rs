@@ -317,15 +317,15 @@ fn write_first_batch<D: Disk>(
     if hard_state != wal.standing.hard_state {
         wal.append_hard_state(hard_state);
     }
-    let mut held = Vec::new();
+    let mut unsynced = Vec::new();
     if let Some(base) = new_base {
         wal.reset(base);
     } else if wal.damaged.is_none() {
-        held = wal.read_tail()?;
-        wal.append_entries(&held);
+        unsynced = wal.read_tail()?;
+        wal.append_entries(&unsynced);
     }
     wal.sync()?;
-    Ok(held)
+    Ok(unsynced)
 }
 
 /// The part of a log after `base`, which the log contains or directly follows: what stays only on disk,

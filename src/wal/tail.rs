@@ -1,7 +1,7 @@
 //! The file `wal-tail` has a copy of the batch that waits for its sync, so that a killed process loses
 //! none of it. The copy goes through the page cache, and a power cut may lose any part of it.
 //!
-//! Each call of [`Wal::hold`] appends one frame with the batch's new records. After a sync, the file is
+//! Each call of [`Wal::write_tail`] appends one frame with the batch's new records. After a sync, the file is
 //! written from its start again. A start moves the valid frames at the front into the log.
 //!
 //! ```text
@@ -85,13 +85,13 @@ impl<D: Disk> Wal<D> {
     /// first call makes the file, and ends what [`Wal::has_tail`] said of an earlier process.
     ///
     /// Returns false if the caller has to [`Wal::sync`] instead: the batch does more than to append
-    /// entries, it needs a new segment, or the disk is full. So what is held always fits into the log,
+    /// entries, it needs a new segment, or the disk is full. So the tail always fits into the log,
     /// also at a start on a full disk.
     ///
     /// # Errors
     ///
     /// An error of the disk, except that it is full. It is final.
-    pub fn hold(&mut self) -> Result<bool, WalError> {
+    pub fn write_tail(&mut self) -> Result<bool, WalError> {
         self.check_running()?;
         let (batch, log) = (&self.batch, &self.standing);
         let only_appends = !batch.has_base
@@ -109,8 +109,17 @@ impl<D: Disk> Wal<D> {
         }
     }
 
+    /// The name of [`Wal::write_tail`] in release 0.7.0.
+    ///
+    /// # Errors
+    ///
+    /// See there.
+    pub fn hold(&mut self) -> Result<bool, WalError> {
+        self.write_tail()
+    }
+
     /// Whether the directory has the file. Directly after a start, this means that a power cut may have
-    /// lost held entries.
+    /// lost unsynced entries.
     pub fn has_tail(&self) -> bool {
         self.tail.exists
     }
@@ -123,10 +132,10 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Panics
     ///
-    /// If held entries are not synced.
+    /// If the tail has entries that are not synced.
     pub fn remove_tail(&mut self) -> Result<(), WalError> {
         self.check_running()?;
-        assert!(self.tail.end.is_none(), "the tail has the only copy of what is held");
+        assert!(self.tail.end.is_none(), "the tail has the only copy of unsynced entries");
         if !std::mem::take(&mut self.tail.exists) {
             return Ok(());
         }
@@ -191,19 +200,19 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// The entries that an earlier process has held after the end of the log.
+    /// The entries that an earlier process has left unsynced after the end of the log.
     #[cold]
     pub(super) fn read_tail(&self) -> Result<Vec<Entry>, WalError> {
         if !self.tail.exists {
             return Ok(Vec::new());
         }
-        read_held(&self.disk, &self.standing)
+        read_unsynced(&self.disk, &self.standing)
     }
 }
 
 /// The entries of the file that continue this log.
 #[cold]
-pub(super) fn read_held<D: Disk>(disk: &D, log: &LogEnd) -> Result<Vec<Entry>, WalError> {
+pub(super) fn read_unsynced<D: Disk>(disk: &D, log: &LogEnd) -> Result<Vec<Entry>, WalError> {
     let path = disk.path(FILE);
     let bytes = disk.read(FILE).map_err(|e| WalError::io("read", path.clone(), e))?;
     let (mut unread, mut crc_before) = (Reader::new(&bytes), first_crc(log));

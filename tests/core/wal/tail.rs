@@ -25,7 +25,7 @@ fn with_held_entries() -> (MemDisk, Wal<MemDisk>) {
     wal.sync().unwrap();
     for held in [&entries[1..2], &entries[2..]] {
         wal.append_entries(held);
-        assert!(wal.hold().unwrap());
+        assert!(wal.write_tail().unwrap());
     }
     (disk, wal)
 }
@@ -73,7 +73,7 @@ fn holding_costs_one_write_and_no_sync() {
     let (disk, mut wal) = with_held_entries();
     let before = disk.counts();
     wal.append_entries(&entries(5)[4..]);
-    assert!(wal.hold().unwrap() && wal.hold().unwrap());
+    assert!(wal.write_tail().unwrap() && wal.write_tail().unwrap());
     assert_eq!(
         (disk.counts().total(), disk.counts().writes),
         (before.total() + 1, before.writes + 1)
@@ -110,7 +110,7 @@ fn the_frames_of_an_earlier_batch_never_pass() {
     assert_eq!(open(&disk.copy()).1, entries(4));
     // The new frame ends where the second one of the earlier batch begins.
     wal.append_entries(&entries(5)[4..]);
-    assert!(wal.hold().unwrap());
+    assert!(wal.write_tail().unwrap());
     assert_eq!(disk.files()[TAIL][FRAME_ENDS[0]..], earlier[FRAME_ENDS[0]..]);
     assert_eq!(open(&disk).1, entries(5));
 }
@@ -127,7 +127,7 @@ fn only_new_entries_that_fit_into_the_segment_are_held() {
     for change in changes {
         let (_, mut wal) = with_held_entries();
         change(&mut wal);
-        assert!(!wal.hold().unwrap());
+        assert!(!wal.write_tail().unwrap());
     }
 }
 
@@ -171,7 +171,7 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
             promised.appended.push(command(1, index as u64, &bytes));
         }
         wal.append_entries(&promised.appended[known..]);
-        if rng.u8(..5) > 0 && wal.hold()? {
+        if rng.u8(..5) > 0 && wal.write_tail()? {
             promised.held = promised.appended.len();
             continue;
         }

@@ -52,13 +52,13 @@ pub fn take_in(
         }
         Input::Write(number) => {
             let mut said = Said::default();
-            if notices == Notices::Holds {
+            if notices == Notices::Stretches {
                 replica.inputs().simulate_steady_members();
                 said = turn(replica);
             }
             let command = write_of(number).into();
             ask(replica, number.into(), Request::Write { command });
-            if notices == Notices::Holds {
+            if notices == Notices::Stretches {
                 said.add(turn(replica));
                 return said;
             }

@@ -127,7 +127,7 @@ fn three_voters_and_a_power_cut() {
 /// Promise: With `everysec`, nothing is lost unless all voters lose power.
 #[test]
 fn voters_commit_from_memory() {
-    let notices = Notices::Holds;
+    let notices = Notices::Stretches;
     let small = Bounds { voters: 2, terms: 2, writes: 1, notices, ..Bounds::default() };
     explore("voters hold", &wished(small));
 }

@@ -71,7 +71,7 @@ pub enum Notices {
     /// The last voter also asks for a read lease. Its clock stands still, so there is only one leader.
     CommitsAndLease,
     /// All have `appendfsync everysec`. A write opens a stretch, and a tick of the leader may close it.
-    Holds,
+    Stretches,
 }
 
 /// Places for nodes. The first has number 1.
@@ -221,7 +221,7 @@ impl Replicas {
             awake: None,
             initial,
             notices,
-            mail: Mail::new(notices == Notices::Holds),
+            mail: Mail::new(notices == Notices::Stretches),
         }
     }
 
@@ -235,7 +235,7 @@ impl Replicas {
                 node.peer_connected(peer(node_id(other, 1), node.standing()));
             }
         }
-        if self.notices == Notices::Holds {
+        if self.notices == Notices::Stretches {
             node.simulate_appendfsync(true);
         }
         if self.notices == Notices::CommitsAndLease
@@ -265,7 +265,7 @@ impl Replicas {
         term: Term,
         log: &[Term],
     ) -> StateId {
-        let level = if self.notices == Notices::Holds { NEWEST_LEVEL } else { 0 };
+        let level = if self.notices == Notices::Stretches { NEWEST_LEVEL } else { 0 };
         self.start(id, disk_with(voters, term, log, level))
     }
 

@@ -189,7 +189,7 @@ impl Past {
                 .map(|view| view.map_or(0, |view| view.membership.cluster_id));
             assert_eq!(first, second, "two clusters of one name");
         }
-        // Held entries may be lost only if all nodes that still have them lose power.
+        // Unsynced entries may be lost only if all nodes that still have them lose power.
         if nodes.iter().any(|view| view.has_tail) {
             let whole = nodes.iter().filter(|view| view.log.starts_with(&self.committed));
             assert!(whole.clone().count() > 0, "no node has all committed entries");
