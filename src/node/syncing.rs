@@ -254,7 +254,8 @@ impl Node {
     /// The turn has ended without a sync.
     #[inline]
     pub(crate) fn note_unsynced(&mut self, ready: &Ready, bytes: usize) {
-        if let Some(entry) = ready.entries.first() {
+        if let Some((entry, last)) = ready.entries.first().zip(ready.entries.last()) {
+            self.raft.assert_may_stay_unsynced(entry.index, last.index);
             let none = Unsynced { first: entry.index, bytes: 0, is_awaited: false };
             self.syncing.unsynced.get_or_insert(none).bytes += bytes;
         }

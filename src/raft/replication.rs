@@ -400,6 +400,7 @@ impl Raft {
         let of_holders = self.lease_holders().map(|id| self.match_index(id));
         let index = self.safe_part(of_holders.fold(self.replicated_index(), Index::min));
         if index > self.commit_index && self.log.term_at(index) == Some(self.hard_state.term) {
+            self.assert_may_commit(index);
             self.commit_to(index);
             self.tell_commit_to_holders();
         }

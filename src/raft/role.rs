@@ -124,6 +124,7 @@ impl Raft {
     }
 
     pub(super) fn become_leader(&mut self) {
+        self.assert_may_take_office();
         self.elections.won += 1;
         let next_index = self.log.last().index + 1;
         self.role = RoleState::Leader(Leadership {

@@ -40,6 +40,17 @@ pub(crate) struct StretchRules {
     pub after_loss: Payload,
 }
 
+/// Whether a node can have forgotten an entry that it has acknowledged.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Certainty {
+    #[default]
+    Sure,
+    /// The log has no barrier that this process has appended.
+    Unsure,
+    /// The node is unsure until its disk has the barrier at this index.
+    SureAt(Index),
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Stretches {
     /// `None`: this node syncs every entry.
@@ -49,8 +60,7 @@ pub(super) struct Stretches {
     is_open: bool,
     /// The entries that may be unsynced, and that no committed barrier follows yet. Oldest first.
     runs: VecDeque<Range<Index>>,
-    /// `None`: this node is sure. Otherwise it will be once its disk has this entry.
-    sure_at: Option<Index>,
+    certainty: Certainty,
     /// The candidate that learns of this node's sure vote after the next sync.
     owes_sure_vote: Option<NodeId>,
     /// A sure voter has voted for this node in the present term.
@@ -66,10 +76,12 @@ impl Stretches {
     #[inline]
     pub fn appended(&mut self, entry: &Entry, is_of_present_term: bool) {
         let Some(rules) = &self.rules else { return };
-        if !self.is_open && self.sure_at.is_none() {
+        if !self.is_open && self.certainty == Certainty::Sure {
             self.is_open = entry.payload == rules.marker && is_of_present_term;
         } else if (rules.needs_disk)(&entry.payload) {
-            self.sure_at = self.sure_at.map(|at| at.min(entry.index));
+            if self.certainty == Certainty::Unsure {
+                self.certainty = Certainty::SureAt(entry.index);
+            }
             self.is_open &= matches!(entry.payload, Payload::Command(_));
             self.is_open |= entry.payload == rules.marker && is_of_present_term;
         } else if self.is_open {
@@ -85,7 +97,9 @@ impl Stretches {
             run.end = run.end.min(index);
             run.start < index
         });
-        self.sure_at = self.sure_at.map(|at| if at < index { at } else { Index::MAX });
+        if matches!(self.certainty, Certainty::SureAt(at) if at >= index) {
+            self.certainty = Certainty::Unsure;
+        }
     }
 
     #[inline]
@@ -205,6 +219,27 @@ impl Raft {
         of_all.clamp(run.start - 1, replicated)
     }
 
+    /// Rule 1. These entries are about to be acknowledged without a sync.
+    #[inline]
+    pub(crate) fn assert_may_stay_unsynced(&self, first: Index, last: Index) {
+        assert!(self.is_sure(), "an unsure node syncs, so that its next barrier makes it sure");
+        assert!(
+            self.stretches.run_with(first).is_some_and(|run| last < run.end)
+                || self.other_members().next().is_none(),
+            "only data within a stretch stay unsynced, or those of a sole member"
+        );
+    }
+
+    /// Rule 2. The leader is about to commit this entry.
+    #[inline]
+    pub(super) fn assert_may_commit(&self, index: Index) {
+        assert!(
+            !self.awaits_barrier(index)
+                || (self.membership_is_committed() && index <= self.index_of_all()),
+            "an entry that may be unsynced commits with all voters, or with a later barrier"
+        );
+    }
+
     fn index_of_all(&self) -> Index {
         self.other_voters()
             .map(|id| self.match_index(id))
@@ -262,13 +297,13 @@ impl Raft {
 impl Raft {
     /// The last process may have had unsynced entries. Call this before the first input.
     pub(crate) fn become_unsure(&mut self) {
-        self.stretches.sure_at = Some(Index::MAX);
+        self.stretches.certainty = Certainty::Unsure;
     }
 
     /// Whether this node has every committed entry that it has acknowledged, unless it is damaged.
     #[inline]
     pub fn is_sure(&self) -> bool {
-        self.stretches.sure_at.is_none()
+        self.stretches.certainty == Certainty::Sure
     }
 
     /// Whether this process has begun a term that may lack committed entries.
@@ -286,7 +321,10 @@ impl Raft {
     /// to the old term, where its acknowledgement would commit an entry that the candidate has lost.
     #[inline]
     pub(super) fn note_stretches_persisted(&mut self, has_vote: bool) {
-        self.stretches.sure_at.take_if(|at| *at <= self.log.durable_index());
+        let durable_index = self.log.durable_index();
+        if matches!(self.stretches.certainty, Certainty::SureAt(at) if at <= durable_index) {
+            self.stretches.certainty = Certainty::Sure;
+        }
         if let Some(candidate) = self.stretches.owes_sure_vote.take_if(|_| has_vote) {
             self.notify(candidate, Notice::SureVote);
         }
@@ -305,6 +343,11 @@ impl Raft {
     /// Whether the majority that has voted for this candidate is enough.
     pub(super) fn may_take_office(&self) -> bool {
         self.is_vouched_for() || self.membership().voters().all(|id| self.vote_of(id) == Some(true))
+    }
+
+    /// Rule 3. This candidate is about to lead.
+    pub(super) fn assert_may_take_office(&self) {
+        assert!(self.may_take_office(), "a leader has a sure vote, or the answers of all voters");
     }
 
     fn is_vouched_for(&self) -> bool {
