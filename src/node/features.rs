@@ -74,6 +74,8 @@ pub(crate) enum Feature {
     UnreachedVoters,
     /// Nodes obey `appendfsync everysec`.
     MemoryCommits,
+    /// Voters without a leader tell each other how far their logs go.
+    LogEnds,
 }
 
 impl Feature {
@@ -91,6 +93,7 @@ impl Feature {
             Clocks | Deliveries | Grants | InPlaceEdits | LoggedReplies | LoggedSettings
             | NamedClients | Notices | ReliableAnswers | TimeShifts => LEVEL_10,
             GuessedTime | MemoryCommits | UnreachedVoters => LEVEL_11,
+            LogEnds => 12,
         }
     }
 

@@ -277,6 +277,16 @@ impl Node {
         }
     }
 
+    /// An empty directory has another id, so it gets no request for a vote that it could answer.
+    #[inline]
+    pub(super) fn excuse_empty_voters(&mut self) {
+        if self.raft.awaits_all_voters() {
+            for id in self.empty_voters().collect::<Vec<_>>() {
+                self.raft.note_voter_without_data(id);
+            }
+        }
+    }
+
     /// Whether acknowledged writes may have been lost before this process started.
     #[inline]
     pub(crate) fn may_have_lost_writes(&self) -> bool {

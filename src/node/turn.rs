@@ -67,6 +67,7 @@ impl Node {
     /// and forwarded requests.
     pub(crate) fn begin_flush(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, NodeMessage)>) {
         self.evict_log();
+        self.excuse_empty_voters();
         self.advance_pipelines();
         self.ask_for_read_index();
         // Renewals of leases wait for an entry that is partly applied, and so does their end.
@@ -107,6 +108,9 @@ impl Node {
         for (to, term, notice) in self.raft.take_notices() {
             let is_known = match notice {
                 Notice::WantsStretch(_) | Notice::SureVote => self.may_send_stretch_notices(to),
+                Notice::LogEnd(_) => {
+                    self.may_send_stretch_notices(to) && self.peer_has(to, Feature::LogEnds)
+                }
                 _ => self.peer_has(to, Feature::Notices),
             };
             if is_known {

@@ -51,6 +51,7 @@ impl Raft {
     }
 
     fn ask_voters(&mut self, request: Message) {
+        self.log_ends.asked_by = Some(self.config.id);
         for voter in self.other_voters().collect::<Vec<_>>() {
             self.send(voter, request.clone());
         }
@@ -119,6 +120,7 @@ impl Raft {
         term: Term,
         candidate_last: Position,
     ) {
+        self.log_ends.asked_by = Some(from);
         let granted = term > self.hard_state.term
             && !self.hears_a_leader()
             && !self.is_bound_by_promise()
@@ -142,6 +144,7 @@ impl Raft {
 
     /// The term of the request is this node's own by now: `step` has handled newer and older ones.
     pub(super) fn handle_request_vote(&mut self, from: NodeId, candidate_last: Position) {
+        self.log_ends.asked_by = Some(from);
         let voted_for = self.hard_state.voted_for;
         let is_led = matches!(self.role, RoleState::Follower { leader: Some(_) });
         let is_free = voted_for.map_or(!is_led, |id| id == from);

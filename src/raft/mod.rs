@@ -39,6 +39,7 @@ mod follower_commit;
 mod granted_leases;
 mod handover;
 mod log;
+mod log_ends;
 mod membership;
 mod message;
 mod notice;
@@ -63,6 +64,7 @@ pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};
 pub(crate) use handover::DEFAULT_PRIORITY;
 pub use handover::HandoverError;
 pub use log::{Evicted, Log, Position};
+pub(crate) use log_ends::LogEnd;
 pub use membership::{
     ChangeError, FOUNDING_TERM, MEMBERS_MAX, Member, Membership, MembershipChange, REMOVED_MAX,
 };
@@ -83,6 +85,7 @@ pub(crate) use stretch::StretchRules;
 
 use follower_commit::Announced;
 use granted_leases::HeldLease;
+use log_ends::LogEnds;
 use membership::Memberships;
 use read_lease::Promises;
 use replication::Append;
@@ -140,6 +143,7 @@ pub struct Raft {
     held_lease: HeldLease,
     announced: Announced,
     stretches: Stretches,
+    log_ends: LogEnds,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
     /// More than 0: something is lost, see [`Restored::lost_in_term`].
@@ -205,6 +209,7 @@ impl Raft {
             held_lease: HeldLease::default(),
             announced: Announced::default(),
             stretches: Stretches::default(),
+            log_ends: LogEnds::default(),
             snapshot,
             lost_in_term,
             snapshot_chunks: Vec::new(),

@@ -1,7 +1,8 @@
-//! The messages that save round trips or syncs (`follower_commit.rs`, `granted_leases.rs`, `stretch.rs`).
-//! Their loss costs only time. A notice counts only in its own term, and never changes a term.
+//! The messages that save round trips or syncs (`follower_commit.rs`, `granted_leases.rs`, `stretch.rs`,
+//! `log_ends.rs`). Their loss costs only time. A notice counts only in its own term, and never changes
+//! a term.
 
-use super::{Index, NodeId, Raft, Term};
+use super::{Index, LogEnd, NodeId, Raft, Term};
 use std::time::Duration;
 
 /// `asked_at` and `at` are times of the follower's clock.
@@ -36,6 +37,8 @@ pub(crate) enum Notice {
     WantsStretch(bool),
     /// To a candidate: the sender has voted for it, and has forgotten no entry.
     SureVote,
+    /// From a voter without a leader, to all members.
+    LogEnd(LogEnd),
 }
 
 impl Raft {
@@ -49,6 +52,7 @@ impl Raft {
             Notice::ReturnLease { at } => self.handle_returned_lease(from, at),
             Notice::WantsStretch(is_wanted) => self.handle_wants_stretch(from, is_wanted),
             Notice::SureVote => self.handle_sure_vote(from),
+            Notice::LogEnd(end) => self.handle_log_end(from, end),
             _ if self.leader() != Some(from) => {}
             Notice::Synced { index, holders } => self.handle_synced(index, holders),
             Notice::GrantLease { asked_at, length, floor } => {

@@ -101,8 +101,11 @@ impl Raft {
         let (hard_state, last) = self.persisting.take().expect("a Ready is outstanding");
         self.log.mark_durable(last);
         self.note_stretches_persisted(hard_state == self.hard_state);
-        if hard_state == self.hard_state && hard_state.voted_for == Some(self.config.id) {
-            self.count_vote(self.config.id, true);
+        if hard_state == self.hard_state {
+            self.report_log_end();
+            if hard_state.voted_for == Some(self.config.id) {
+                self.count_vote(self.config.id, true);
+            }
         }
         self.advance_commit();
         self.commit_announced();

@@ -91,6 +91,9 @@ impl Raft {
             self.set_term(term, None);
         }
         let is_news = leader.is_some() && self.leader() != leader;
+        if is_news {
+            self.log_ends.reported.clear();
+        }
         let was_leader = self.is_leader();
         if let RoleState::Leader(leadership) = &mut self.role {
             self.aborted_reads.extend(leadership.reads.take_all());
@@ -126,6 +129,7 @@ impl Raft {
     pub(super) fn become_leader(&mut self) {
         self.assert_may_take_office();
         self.elections.won += 1;
+        self.log_ends.reported.clear();
         let next_index = self.log.last().index + 1;
         self.role = RoleState::Leader(Leadership {
             progress: self.other_members().map(|id| (id, Progress::new(next_index))).collect(),

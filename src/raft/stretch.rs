@@ -8,15 +8,17 @@
 //!    acknowledges.
 //! 2. **An entry that may be unsynced commits when all voters have it,** or with a later barrier, which
 //!    needs only a majority. While members change, it waits for the barrier.
-//! 3. **A candidate needs a majority with one sure voter in it, or else all voters.** A node that may
-//!    have had unsynced entries when its process ended is *unsure*, until it has synced a new barrier.
+//! 3. **A candidate needs a majority with one sure voter in it, or else a majority that includes all
+//!    voters with data.** A node that may have had unsynced entries when its process ended is *unsure*,
+//!    until it has synced a new barrier. A voter is without data if it is back, but empty or damaged.
 //!
 //! Every voter had an entry that committed from memory, so a sure voter has it, and votes only for a
 //! candidate that has it too. An unsure node can have forgotten only entries after its last barrier. A
 //! new barrier follows these in the log of their leader, and every later leader has the committed ones.
 //!
-//! If nobody is sure, the best log of all voters wins. So a committed entry is lost only if every voter
-//! has lost it, and one that any voter has synced is safe.
+//! If nobody is sure, the best log of all voters with data wins. So a committed entry is lost only if
+//! every voter has lost it, and one that any voter has synced is as safe as that voter's disk. A barrier
+//! is on a majority of the disks, and so on one of those that vote.
 //!
 //! A stretch is open only while all members are voters, want it and keep up. A learner would outlast the
 //! voters' power cut with entries that they have lost. The other two conditions decide only speed.
@@ -65,6 +67,8 @@ pub(super) struct Stretches {
     owes_sure_vote: Option<NodeId>,
     /// A sure voter has voted for this node in the present term.
     has_sure_vote: bool,
+    /// The voters for which this candidate does not wait in the present term.
+    without_data: Vec<NodeId>,
     has_won_unsure: bool,
     ticks: u32,
     /// At the leader: what a majority had at the last review, and for how long no voter has lagged.
@@ -121,6 +125,7 @@ impl Stretches {
     pub fn begin_term(&mut self) {
         self.is_open = false;
         self.has_sure_vote = false;
+        self.without_data.clear();
         self.owes_sure_vote = None;
         self.reviewed_index = 0;
         self.steady_ticks = 0;
@@ -141,6 +146,10 @@ impl Stretches {
 impl Raft {
     pub(crate) fn set_stretch_rules(&mut self, rules: StretchRules) {
         self.stretches.rules = Some(rules);
+    }
+
+    pub(super) fn has_stretch_rules(&self) -> bool {
+        self.stretches.rules.is_some()
     }
 
     /// Whether this node would skip syncs now. Whatever it says, it may sync more than it must.
@@ -312,7 +321,7 @@ impl Raft {
     }
 
     pub(super) fn note_vote_for(&mut self, candidate: NodeId) {
-        if self.is_sure() && self.stretches.rules.is_some() {
+        if self.is_sure() && self.has_stretch_rules() {
             self.stretches.owes_sure_vote = Some(candidate);
         }
     }
@@ -340,14 +349,33 @@ impl Raft {
         }
     }
 
+    /// Whether this candidate needs more than a majority.
+    #[inline]
+    pub(crate) fn awaits_all_voters(&self) -> bool {
+        matches!(self.role, RoleState::Candidate { .. }) && !self.is_vouched_for()
+    }
+
+    /// This voter is back, but empty or damaged. So it knows of no entry that this log lacks.
+    pub(crate) fn note_voter_without_data(&mut self, voter: NodeId) {
+        if self.awaits_all_voters() && !self.stretches.without_data.contains(&voter) {
+            self.stretches.without_data.push(voter);
+            self.count_vote(voter, false);
+        }
+    }
+
     /// Whether the majority that has voted for this candidate is enough.
     pub(super) fn may_take_office(&self) -> bool {
-        self.is_vouched_for() || self.membership().voters().all(|id| self.vote_of(id) == Some(true))
+        let has_nothing_to_add =
+            |id| self.vote_of(id) == Some(true) || self.stretches.without_data.contains(&id);
+        self.is_vouched_for() || self.membership().voters().all(has_nothing_to_add)
     }
 
     /// Rule 3. This candidate is about to lead.
     pub(super) fn assert_may_take_office(&self) {
-        assert!(self.may_take_office(), "a leader has a sure vote, or the answers of all voters");
+        assert!(
+            self.may_take_office(),
+            "a leader has a sure vote, or the votes of all voters with data"
+        );
     }
 
     fn is_vouched_for(&self) -> bool {

@@ -106,6 +106,75 @@ fn only_a_leader_without_a_sure_voter_tells_of_a_loss() {
     }
 }
 
+/// All voters lose power. Node 0 keeps the last write, and node 1 loses it. Returns its index.
+fn crashed() -> (Cluster, Index) {
+    let mut it = in_stretch();
+    let index = write(&mut it);
+    it.settle(&ALL);
+    for (node, kept) in [(0, index), (1, index - 1), (2, index)] {
+        cut_power(&mut it, node, kept);
+    }
+    (it, index)
+}
+
+/// The node is left with a snapshot at most.
+fn damage(it: &mut Cluster, node: usize, snapshot: Option<Position>) {
+    let before = &it.nodes[node];
+    let restored = Restored {
+        hard_state: before.hard_state(),
+        lost_in_term: before.term(),
+        base: snapshot.unwrap_or_default(),
+        snapshot,
+        ..Restored::default()
+    };
+    it.nodes[node] = Raft::restore(before.config().clone(), restored);
+    it.nodes[node].set_stretch_rules(rules());
+}
+
+/// A damaged node has begun a term of its own, so the first campaign may only find that out.
+fn wins(it: &mut Cluster, node: usize, among: &[usize]) -> bool {
+    (0..2).any(|_| {
+        it.nodes[node].campaign(true);
+        it.settle(among);
+        it.nodes[node].is_leader()
+    })
+}
+
+#[test]
+fn a_voter_without_data_is_not_awaited_and_is_no_part_of_a_majority() {
+    let (mut it, index) = crashed();
+    damage(&mut it, 2, None);
+    assert!(!wins(&mut it, 0, &[0, 1]), "node 2 may have more");
+    assert!(!wins(&mut it, 0, &[0, 2]) && !wins(&mut it, 1, &ALL));
+    assert!(wins(&mut it, 0, &ALL));
+    assert_eq!(it.nodes[0].log().get(index + 1).unwrap().payload, command("loss"));
+    assert_eq!(it.nodes[2].log().get(index).unwrap().payload, command("data"));
+}
+
+#[test]
+fn a_damaged_voter_is_awaited_if_only_its_snapshot_has_a_committed_entry() {
+    let (mut it, index) = crashed();
+    let last = it.nodes[2].log().last();
+    cut_power(&mut it, 0, index - 1);
+    damage(&mut it, 2, Some(last));
+    assert!(!wins(&mut it, 0, &ALL));
+}
+
+#[test]
+fn all_survivors_name_the_same_one() {
+    for (leaves, best) in [(0, 2), (1, 0), (2, 0)] {
+        let (mut it, _) = crashed();
+        let survivors: Vec<usize> = ALL.into_iter().filter(|node| *node != leaves).collect();
+        let named_by = |it: &Cluster, node: usize| {
+            let others = survivors.iter().filter(|other| **other != node);
+            it.nodes[node].best_survivor(others.map(|other| *other as NodeId))
+        };
+        assert_eq!(named_by(&it, survivors[0]), None, "the other one has not reported");
+        assert!(!wins(&mut it, survivors[1], &survivors));
+        assert!(survivors.iter().all(|node| named_by(&it, *node) == Some(best)));
+    }
+}
+
 #[test]
 fn a_sure_vote_leaves_only_after_its_sync() {
     let mut it = in_stretch();
@@ -118,5 +187,5 @@ fn a_sure_vote_leaves_only_after_its_sync() {
     voter.take_ready(Waits::default());
     assert!(voter.take_notices().is_empty());
     voter.persisted();
-    assert_eq!(voter.take_notices(), [(1, voter.term(), Notice::SureVote)]);
+    assert!(voter.take_notices().contains(&(1, voter.term(), Notice::SureVote)));
 }

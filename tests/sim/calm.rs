@@ -42,8 +42,6 @@ impl World {
     fn choose_core(&mut self) {
         let mut core: Vec<Number> = self.ids().collect();
         self.nemesis.shuffle(&mut core);
-        // Unsure voters wait for all others, even for one that has lost its data.
-        self.is_doomed |= !self.can_elect(|_| true);
         // Only all initial members together can found a cluster.
         let may_shrink = self.judge.committed() > 0 && !self.is_doomed;
         if self.nemesis.bool() && may_shrink {

@@ -71,7 +71,11 @@ impl World {
 
     fn may_be_struck(&mut self, id: Number) -> bool {
         match self.host(id).health {
-            Health::Whole => self.is_member_with_data(id) && self.is_enough(|at| at != id),
+            Health::Whole => {
+                self.is_member_with_data(id)
+                    && self.is_enough(|at| at != id)
+                    && self.may_lose_data(id)
+            }
             Health::Damaged => true,
             Health::Struck => false,
         }

@@ -43,34 +43,45 @@ impl World {
     /// Whether a power cut may take this machine's page cache. If so, the judge expects the loss.
     pub fn may_lose_cache(&mut self, id: Number) -> bool {
         let Some(node) = self.node_of(id) else { return true };
-        let index = self.judge.committed();
-        let term = self.judge.reference.terms().last().copied();
-        let keeps = |other: NodeId| {
-            self.judge.views.get(&other).is_some_and(|view| {
-                view.durable.term_at(index) == term && (view.has_synced(index) || !view.is_cut)
-            })
-        };
-        let members = self.judge.committed_membership();
-        let is_kept =
-            members.is_none_or(|it| it.voters().any(|other| other != node && keeps(other)));
+        let (index, is_kept) = (self.judge.committed(), self.is_kept_without(node));
         let Some(view) = self.judge.views.get_mut(&node) else { return true };
         let may_lose = is_kept || view.has_synced(index);
         view.is_cut |= may_lose;
         may_lose
     }
 
-    /// Whether one of these machines is a sure voter, or else they are all voters.
-    pub fn can_elect(&self, stays: impl Fn(Number) -> bool) -> bool {
-        let votes = |id: NodeId| {
-            let at = number(id);
-            stays(at) && self.node_of(at) == Some(id) && self.host_ref(at).health == Health::Whole
+    /// Whether this machine's data may be lost or damaged.
+    pub fn may_lose_data(&self, id: Number) -> bool {
+        !self.swarm.everysec || self.node_of(id).is_none_or(|node| self.is_kept_without(node))
+    }
+
+    /// Whether another voter has all committed entries.
+    fn is_kept_without(&self, node: NodeId) -> bool {
+        let index = self.judge.committed();
+        let term = self.judge.reference.terms().last().copied();
+        let keeps = |other: NodeId| {
+            let view = self.judge.views.get(&other).filter(|_| self.has_its_data(other));
+            view.is_some_and(|view| {
+                view.durable.term_at(index) == term && (view.has_synced(index) || !view.is_cut)
+            })
         };
+        let members = self.judge.committed_membership();
+        members.is_none_or(|it| it.voters().any(|other| other != node && keeps(other)))
+    }
+
+    fn has_its_data(&self, id: NodeId) -> bool {
+        self.node_of(number(id)) == Some(id) && self.host_ref(number(id)).health == Health::Whole
+    }
+
+    /// Whether one of these machines is a sure voter, or else they are those of all voters.
+    pub fn can_elect(&self, stays: impl Fn(Number) -> bool) -> bool {
+        let votes = |id: NodeId| stays(number(id)) && self.has_its_data(id);
         let is_sure = |id: NodeId| match self.process_ref(number(id)) {
             Some(process) => process.replica.node().raft().is_sure() && process.stops.is_none(),
             None => !self.host_ref(number(id)).disk.files().contains_key("wal-tail"),
         };
         let can_elect = |it: &Membership| {
-            it.voters().all(&votes) || it.voters().any(|id| votes(id) && is_sure(id))
+            it.voters().map(number).all(&stays) || it.voters().any(|id| votes(id) && is_sure(id))
         };
         !self.swarm.everysec || self.judge.possible_memberships().iter().all(|it| can_elect(it))
     }

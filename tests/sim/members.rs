@@ -29,6 +29,7 @@ impl World {
         let is_founded = self.judge.electorates.is_founded();
         // Before the founder has founded anything, no node depends on it.
         let may_be = (!is_founded && id == 1) || self.is_enough(|at| at != id);
+        let may_be = may_be && self.may_lose_data(id);
         if self.node_of(id).is_none() || !may_be || !self.would_be_known_without(id) {
             return;
         }

@@ -367,13 +367,16 @@ impl Node {
     /// Voters that came back with an empty disk: a node with the same number and another id is
     /// connected.
     pub fn voters_with_empty_disks(&self) -> Vec<&str> {
-        let came_back_empty = |id: NodeId| {
+        let members = &self.raft.membership().members;
+        self.empty_voters().map(|id| members[&id].name.as_str()).collect()
+    }
+
+    pub(crate) fn empty_voters(&self) -> impl Iterator<Item = NodeId> {
+        let came_back_empty = move |id: NodeId| {
             let namesake = self.peers.numbered(number(id));
             namesake.is_some_and(|peer| peer.id != id && peer.standing.has_no_data())
         };
-        let members = self.raft.membership().members.iter();
-        let lost = members.filter(|(id, member)| member.is_voter && came_back_empty(**id));
-        lost.map(|(_, member)| member.name.as_str()).collect()
+        self.raft.membership().voters().filter(move |id| came_back_empty(*id))
     }
 
     /// A connected node at this address that is no member.

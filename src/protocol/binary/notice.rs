@@ -3,7 +3,7 @@
 use super::message::NewerKind;
 use super::peer::{micros, number, term_of_message};
 use crate::node::NodeMessage;
-use crate::raft::{Notice, Term};
+use crate::raft::{LogEnd, Notice, Position, Term};
 use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ const RETURN_LEASE: u8 = 5;
 const WANTS_STRETCH: u8 = 6;
 const WANTS_NO_STRETCH: u8 = 7;
 const SURE_VOTE: u8 = 8;
+const WHOLE_LOG_END: u8 = 9;
+const DAMAGED_LOG_END: u8 = 10;
 
 pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
     let (kind, numbers): (u8, &[u64]) = match notice {
@@ -30,6 +32,8 @@ pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
         Notice::WantsStretch(true) => (WANTS_STRETCH, &[]),
         Notice::WantsStretch(false) => (WANTS_NO_STRETCH, &[]),
         Notice::SureVote => (SURE_VOTE, &[]),
+        Notice::LogEnd(LogEnd::Whole(end)) => (WHOLE_LOG_END, &[end.index, end.term]),
+        Notice::LogEnd(LogEnd::Damaged(end)) => (DAMAGED_LOG_END, &[end.index, end.term]),
     };
     put_u8(out, NewerKind::Notice as u8);
     put_u64(out, term);
@@ -39,6 +43,10 @@ pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
         put_u8(out, u8::try_from(holders.len()).expect("a cluster has fewer members"));
         holders.iter().for_each(|id| put_u64(out, *id));
     }
+}
+
+fn position(reader: &mut Reader<'_>) -> Result<Position, Malformed> {
+    Ok(Position { index: number(reader, "log index")?, term: number(reader, "log term")? })
 }
 
 /// Reads what follows the type of the message.
@@ -63,6 +71,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<NodeMessage, Malformed> {
         WANTS_STRETCH => Notice::WantsStretch(true),
         WANTS_NO_STRETCH => Notice::WantsStretch(false),
         SURE_VOTE => Notice::SureVote,
+        WHOLE_LOG_END => Notice::LogEnd(LogEnd::Whole(position(reader)?)),
+        DAMAGED_LOG_END => Notice::LogEnd(LogEnd::Damaged(position(reader)?)),
         _ => return Err(Malformed("kind of notice")),
     };
     Ok(NodeMessage::Notice { term, notice })

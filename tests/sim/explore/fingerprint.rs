@@ -11,12 +11,13 @@ use xxhash_rust::xxh3::xxh3_128;
 pub type Field = (&'static str, &'static str);
 
 /// They never change, or people are their only readers.
-const NEVER_MATTER: [Field; 12] = [
+const NEVER_MATTER: [Field; 13] = [
     ("Raft", "config"),
     ("Raft", "elections"),
     ("Raft", "heard_commit"),
     ("Stretches", "rules"),
     ("Stretches", "has_won_unsure"),
+    ("LogEnds", "reported"),
     ("Node", "config"),
     ("Node", "tally"),
     ("Node", "search_steps"),

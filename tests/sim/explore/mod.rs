@@ -132,6 +132,26 @@ fn voters_commit_from_memory() {
     explore("voters hold", &wished(small));
 }
 
+/// Promise: After a crash of all voters, one that is back without its data holds up no election, and
+/// only what every voter has lost is lost.
+#[test]
+fn three_voters_crash_and_one_loses_its_data() {
+    let (short, long) = (vec![2], vec![2, 2]);
+    let crashed = Bounds {
+        voters: 3,
+        terms: 3,
+        have_crashed: true,
+        notices: Notices::Stretches,
+        logs: vec![long.clone(), short, long],
+        ..Bounds::default()
+    };
+    assert!(explore("a crash and an empty disk", &wished(Bounds { lost: 1, ..crashed.clone() })));
+    let damaged = Bounds { damaged: 1, ..crashed.clone() };
+    assert!(explore("a crash and a damaged disk", &wished(damaged)));
+    assert!(!explore("a crash and two empty disks", &Bounds { lost: 2, ..crashed.clone() }));
+    assert!(!explore("a crash and two damaged disks", &Bounds { damaged: 2, ..crashed }));
+}
+
 /// Figure 8 of the Raft paper begins like this: two leaders have written to their own logs only.
 #[test]
 fn three_voters_after_two_leaders() {

@@ -131,6 +131,8 @@ pub struct Replicas {
     /// The numbers of the initial members.
     initial: RangeInclusive<u64>,
     notices: Notices,
+    /// The numbers up to this one are back with empty disks.
+    lost: u64,
     pub mail: Mail,
 }
 
@@ -212,7 +214,7 @@ pub fn write_of(number: u8) -> Vec<u8> {
 }
 
 impl Replicas {
-    pub fn new(initial: RangeInclusive<u64>, notices: Notices) -> Replicas {
+    pub fn new(initial: RangeInclusive<u64>, notices: Notices, lost: u64) -> Replicas {
         Replicas {
             states: Vec::new(),
             by_fingerprint: HashMap::new(),
@@ -221,6 +223,7 @@ impl Replicas {
             awake: None,
             initial,
             notices,
+            lost,
             mail: Mail::new(notices == Notices::Stretches),
         }
     }
@@ -232,7 +235,12 @@ impl Replicas {
         // Only connected peers get notices.
         if self.notices != Notices::None {
             for other in self.initial.clone().filter(|other| *other != number(id)) {
-                node.peer_connected(peer(node_id(other, 1), node.standing()));
+                let id = node_id(other, 1);
+                node.peer_connected(if other <= self.lost {
+                    peer(next_life(id), Standing::Contacted)
+                } else {
+                    peer(id, node.standing())
+                });
             }
         }
         if self.notices == Notices::Stretches {
@@ -267,6 +275,18 @@ impl Replicas {
     ) -> StateId {
         let level = if self.notices == Notices::Stretches { NEWEST_LEVEL } else { 0 };
         self.start(id, disk_with(voters, term, log, level))
+    }
+
+    /// The same voter after a crash under `appendfsync everysec`.
+    pub fn crash(&mut self, state: StateId, is_damaged: bool) -> StateId {
+        let disk = MemDisk::holding(&self.states[state as usize].on_disk.files);
+        if is_damaged {
+            let (mut wal, _) = Wal::open(disk.clone(), WAL).expect("a disk that works");
+            wal.mark_damaged("a bit has flipped").expect("a disk that works");
+        }
+        let mut files = disk.files();
+        files.insert("wal-tail".into(), Default::default());
+        self.start(self.view(state).id, files)
     }
 
     pub fn start_empty(&mut self, id: NodeId) -> StateId {

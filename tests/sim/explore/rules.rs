@@ -131,6 +131,13 @@ pub fn check_promises(view: &View, to: NodeId, message: &PeerMessage) {
 }
 
 impl Past {
+    /// All that any whole log has is committed.
+    pub fn with_longest_log<'a>(views: impl Iterator<Item = &'a View>) -> Past {
+        let logs = views.filter(|view| !view.is_damaged).map(|view| &view.log);
+        let committed = logs.max_by_key(|log| log.len()).cloned().unwrap_or_default();
+        Past { committed, ..Past::default() }
+    }
+
     /// A node has changed. Compares its news with the past, and adds them.
     pub fn note(&mut self, view: &View) {
         let View { id, term, .. } = *view;
@@ -278,6 +285,7 @@ fn could_win(candidate: &Voter, nodes: &[Voter]) -> bool {
     });
     let (count, voters) = (votes.clone().count(), members.voter_count());
     let is_vouched_for = candidate.is_sure || votes.clone().any(|voter| voter.is_sure);
-    let needed = if is_vouched_for { quorum::majority(voters) } else { voters };
-    !candidate.view.is_damaged && voters > 0 && count >= needed
+    let with_data = nodes.iter().filter(|it| members.is_voter(it.view.id) && !it.view.is_damaged);
+    let is_enough = is_vouched_for || count == with_data.count();
+    !candidate.view.is_damaged && voters > 0 && count >= quorum::majority(voters) && is_enough
 }

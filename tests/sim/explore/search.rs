@@ -33,6 +33,10 @@ pub struct Bounds {
     pub lost: usize,
     /// What is in their logs after the founding, as terms: the traces of earlier leaders.
     pub logs: Vec<Vec<Term>>,
+    /// All voters have crashed, and the longest of their whole `logs` was committed from memory.
+    pub have_crashed: bool,
+    /// The first `damaged` of these voters come back damaged.
+    pub damaged: usize,
     /// These have empty disks.
     pub others: usize,
     /// All nodes are connected, and the others found a cluster.
@@ -134,12 +138,12 @@ fn memory_mib() -> u64 {
     kib.unwrap_or(0) / 1024
 }
 
-/// Visits every state within the bounds.
+/// Visits every state within the bounds. Returns whether any has a leader.
 ///
 /// # Panics
 ///
 /// If a rule is broken, after it has printed the shortest way there.
-pub fn explore(name: &str, bounds: &Bounds) {
+pub fn explore(name: &str, bounds: &Bounds) -> bool {
     let begun = Instant::now();
     let mut search = Search::new(bounds.clone());
     let (mut next, mut depth, mut level_ends) = (0, 0, 1);
@@ -162,12 +166,13 @@ pub fn explore(name: &str, bounds: &Bounds) {
         begun.elapsed().as_secs_f64(),
         memory_mib()
     ));
+    search.reached.iter().any(|it| search.views(&it.world.nodes).any(|view| view.leads))
 }
 
 impl Search {
     fn new(bounds: Bounds) -> Search {
         let count = (bounds.voters + bounds.others) as u64;
-        let mut replicas = Replicas::new(1..=count, bounds.notices);
+        let mut replicas = Replicas::new(1..=count, bounds.notices, bounds.lost as u64);
         let voters: Vec<NodeId> =
             (1..=bounds.voters as u64).map(|number| node_id(number, 1)).collect();
         let mut states = [0; NODES_MAX];
@@ -177,10 +182,16 @@ impl Search {
             let log = bounds.logs.get(at).map_or(&[][..], |log| log);
             *state = match at < bounds.voters {
                 true if at < bounds.lost => replicas.start_empty(next_life(id)),
+                true if bounds.have_crashed => {
+                    let before = replicas.start_voter(id, &voters, term, log);
+                    replicas.crash(before, at < bounds.damaged)
+                }
                 true => replicas.start_voter(id, &voters, term, log),
                 false => replicas.start_empty(id),
             };
         }
+        let crashed = if bounds.have_crashed { &states[..bounds.voters] } else { &[] };
+        let past = Past::with_longest_log(crashed.iter().map(|state| &**replicas.view(*state)));
         let nodes = Nodes {
             states,
             past: 0,
@@ -193,8 +204,8 @@ impl Search {
         let mut search = Search {
             bounds,
             replicas,
-            pasts: vec![Past::default()],
-            by_past: HashMap::from([(Past::default(), 0)]),
+            pasts: vec![past.clone()],
+            by_past: HashMap::from([(past, 0)]),
             later_pasts: HashMap::new(),
             links: vec![Links::new()],
             by_links: HashMap::from([(Links::new(), 0)]),

@@ -9,6 +9,7 @@ use super::{Counts, logging};
 use crate::seeds::{self, say};
 use crate::trace::Trace;
 use crate::world::{MS, Micros, SECOND};
+use raftkv::raft::Role;
 
 const RUNS: u64 = 24;
 /// A second, and the time of a sync.
@@ -140,6 +141,22 @@ impl Run<'_> {
         missing.to_vec()
     }
 
+    /// All voters fail. One keeps its page cache, and another one returns with an empty disk.
+    async fn fail_all_and_lose_a_disk(&mut self) {
+        let (cluster, nodes) = (self.cluster, self.shuffled());
+        self.confirmed = self.value;
+        nodes[1..].iter().for_each(|node| cluster.cut_power(*node));
+        cluster.kill(nodes[0]);
+        cluster.nodes[nodes[1]].machine.replace_disk();
+        self.start(&nodes);
+        let votes = |node: &raftkv::node::Node| {
+            node.raft().role() == Role::Follower && node.raft().membership_is_committed()
+        };
+        let has_joined = async || cluster.inspect(nodes[1], votes) == Some(true);
+        cluster.await_condition("the empty node to become a voter", has_joined).await;
+        self.count("a disk is lost in a crash of all");
+    }
+
     /// One voter fails, and a while later all others.
     async fn fail_in_turn(&mut self) -> Vec<usize> {
         let (cluster, nodes) = (self.cluster, self.shuffled());
@@ -158,8 +175,12 @@ impl Run<'_> {
         for _ in 0..2 {
             self.check_counter().await;
             self.work().await;
-            let missing = match fastrand::u8(..5) {
+            let missing = match fastrand::u8(..6) {
                 0 if size > 2 => self.fail_in_turn().await,
+                5 if size > 2 => {
+                    self.fail_all_and_lose_a_disk().await;
+                    Vec::new()
+                }
                 1 => self.fail_all_but_one().await,
                 kind => {
                     self.fail_all(kind == 2).await;
@@ -199,7 +220,11 @@ fn a_cluster_loses_only_the_last_second_and_only_if_all_voters_lose_power() {
         counts.into_iter().for_each(|(what, times)| *sum.entry(what).or_default() += times);
     });
     say(&format!("\npower cuts in a cluster, {search}: {sum:?}"));
-    for what in ["a power cut of all loses writes", "unsure voters wait for the last one"] {
+    for what in [
+        "a power cut of all loses writes",
+        "unsure voters wait for the last one",
+        "a disk is lost in a crash of all",
+    ] {
         assert!(search.runs < RUNS || sum.contains_key(what), "never happened: {what}");
     }
 }

@@ -90,6 +90,7 @@ fn notices_have_their_documented_bytes() {
     use crate::raft::Notice::*;
     let (long, time) = (u64::to_be_bytes, Duration::from_micros);
     let grant = GrantLease { asked_at: time(1), length: time(2), floor: 3 };
+    let end = crate::raft::Position { index: 1, term: 2 };
     for (notice, kind, body) in [
         (Synced { index: 1, holders: vec![2] }, 0, [&long(1)[..], &[1], &long(2)].concat()),
         (HolderSynced { index: 1 }, 1, long(1).into()),
@@ -100,6 +101,8 @@ fn notices_have_their_documented_bytes() {
         (WantsStretch(true), 6, Vec::new()),
         (WantsStretch(false), 7, Vec::new()),
         (SureVote, 8, Vec::new()),
+        (LogEnd(crate::raft::LogEnd::Whole(end)), 9, [1, 2].map(long).concat()),
+        (LogEnd(crate::raft::LogEnd::Damaged(end)), 10, [1, 2].map(long).concat()),
     ] {
         let message = Message::Node(NodeMessage::Notice { term: 7, notice });
         assert_only_encoding(message, &[&[0x60][..], &long(7), &[kind], &body].concat());
