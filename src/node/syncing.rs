@@ -18,10 +18,15 @@ use super::snapshot::log_in_memory_bytes;
 use super::{Feature, Node};
 use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
 use crate::raft::{Entry, Index, NodeId, Payload, Ready, StretchRules};
+use std::time::Duration;
 
 /// The most bytes of unsynced entries. It bounds the time of one sync, and what a start has to skip.
 const UNSYNCED_BYTES_MAX: usize = 1 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX / Entry::OVERHEAD_BYTES < SKIPPED_REVISIONS as usize);
+
+/// A node that has skipped no sync for so long removes its tail, and so is sure after a crash. The next
+/// write then waits for one sync of the directory.
+const TAIL_IDLE: Duration = Duration::from_secs(3);
 
 /// The marker is a fence of no node, so it changes no state. Its bytes are part of the protocol.
 pub(super) fn stretch_rules() -> StretchRules {
@@ -120,6 +125,8 @@ pub(super) struct Syncing {
     setting: Option<AppendFsync>,
     has_etcd_readers: bool,
     unsynced: Option<Unsynced>,
+    /// When entries were last left unsynced.
+    skipped_at_ticks: u64,
 }
 
 /// The entries that are only in the tail of the log.
@@ -258,12 +265,23 @@ impl Node {
             self.raft.assert_may_stay_unsynced(entry.index, last.index);
             let none = Unsynced { first: entry.index, bytes: 0, is_awaited: false };
             self.syncing.unsynced.get_or_insert(none).bytes += bytes;
+            self.syncing.skipped_at_ticks = self.now_ticks;
         }
     }
 
     #[inline]
     pub(crate) fn note_synced(&mut self) {
         self.syncing.unsynced = None;
+    }
+
+    /// Whether the log needs its tail: now, soon, or to tell the next start that this node is unsure.
+    #[inline]
+    pub(crate) fn needs_tail(&self) -> bool {
+        let idle_ticks = self.now_ticks - self.syncing.skipped_at_ticks;
+        self.has_unsynced()
+            || !self.raft.is_sure()
+            || (self.commits_from_memory()
+                && self.config.tick.as_nanos() * u128::from(idle_ticks) < TAIL_IDLE.as_nanos())
     }
 
     /// `has_tail`: the last process has ended while it was allowed to skip syncs.
@@ -323,6 +341,7 @@ mod tests {
     use super::*;
     use crate::kv::{BackupRequest, Command, Machine, Request, WriteOp};
     use crate::raft::{MembershipChange, RaftConfig, Restored, Waits};
+    use std::time::Duration;
 
     /// A single node that has not synced its last entry.
     fn unsynced() -> Node {

@@ -19,15 +19,10 @@ impl<D: Disk> Replica<D> {
         Ok(())
     }
 
-    /// A node that syncs every write has no tail, so it is sure at its next start.
+    /// A node without a tail is sure at its next start.
     #[inline]
     pub(super) fn drop_unused_tail(&mut self) -> Result<(), WalError> {
-        let node = &self.node;
-        if self.wal.has_tail()
-            && !node.commits_from_memory()
-            && !node.has_unsynced()
-            && node.raft().is_sure()
-        {
+        if self.wal.has_tail() && !self.node.needs_tail() {
             self.wal.remove_tail()?;
         }
         Ok(())

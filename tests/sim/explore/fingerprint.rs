@@ -31,7 +31,7 @@ const NEVER_MATTER: [Field; 13] = [
 /// half-elapsed timeout allows what a new one allows. Both ends of the interval for timeouts are
 /// equal, so the numbers that Raft draws mean nothing. What a leader has heard lately decides only
 /// whether it gives up or refuses a change. No promise may depend on that.
-const TIME: [Field; 15] = [
+const TIME: [Field; 16] = [
     ("Raft", "rng"),
     ("Raft", "election_elapsed_ticks"),
     ("Raft", "election_timeout_ticks"),
@@ -45,6 +45,7 @@ const TIME: [Field; 15] = [
     ("Progress", "is_active"),
     ("Node", "now_ticks"),
     ("Node", "held_until_ticks"),
+    ("Syncing", "skipped_at_ticks"),
     ("Backups", "used_until_ticks"),
     ("DiskHandover", "not_before_ticks"),
 ];

@@ -159,6 +159,28 @@ fn unsure_voters_say_whom_they_wait_for() {
 }
 
 #[test]
+fn any_majority_of_an_idle_cluster_serves_after_a_power_cut() {
+    for size in [1, 3, 5] {
+        let (mut cluster, mut client) = started(size);
+        await_in_force(&cluster, "everysec");
+        for value in ["1", "2"] {
+            client.expect(&[(&format!("SET a {value}"), "+OK")]);
+            assert!(!is_synced(&cluster));
+            // Barriers leave nothing unsynced, so they do not count.
+            for _ in 0..7 {
+                sleep(Duration::from_millis(500));
+                etcd_call(&cluster, 0, "kv/put", r#"{"key":"Yg==","value":"Yg=="}"#);
+            }
+        }
+        (0..size).for_each(|node| cluster.cut_power(node));
+        (0..=size / 2).for_each(|node| cluster.start_node(node));
+        let leader = cluster.await_leader();
+        Resp::connect(&cluster, leader).expect(&[("GET a", "2")]);
+        assert_eq!(metrics(&cluster, leader)["raftkv_unclean_start"], 0.0);
+    }
+}
+
+#[test]
 fn a_learner_makes_its_cluster_sync_every_write() {
     let (mut cluster, mut client) = started(3);
     await_in_force(&cluster, "everysec");
