@@ -75,7 +75,6 @@ pub(crate) enum SyncPolicy {
     AlwaysForMembers,
     AlwaysAtOlderLevel,
     AlwaysOnFullDisk,
-    AlwaysForEtcd,
 }
 
 impl SyncPolicy {
@@ -112,9 +111,6 @@ impl SyncPolicy {
             SyncPolicy::AlwaysOnFullDisk => {
                 "every write is synced before it is acknowledged, because the disk is nearly full"
             }
-            SyncPolicy::AlwaysForEtcd => {
-                "every write is synced before it is acknowledged, because etcd's clients read here"
-            }
         }
     }
 }
@@ -123,7 +119,6 @@ impl SyncPolicy {
 pub(super) struct Syncing {
     /// `None` in a program that drives a node through the released functions, which know no notices.
     setting: Option<AppendFsync>,
-    has_etcd_readers: bool,
     unsynced: Option<Unsynced>,
     /// When entries were last left unsynced.
     skipped_at_ticks: u64,
@@ -164,8 +159,6 @@ impl Node {
             SyncPolicy::AlwaysAtOlderLevel
         } else if self.capacity.is_disk_low() {
             SyncPolicy::AlwaysOnFullDisk
-        } else if self.syncing.has_etcd_readers {
-            SyncPolicy::AlwaysForEtcd
         } else {
             SyncPolicy::EverySecond
         }
@@ -201,10 +194,11 @@ impl Node {
         self.syncing.unsynced.is_some()
     }
 
-    /// etcd's clients act on what they see, so this process holds nothing from this turn on.
-    pub(crate) fn note_etcd_reader(&mut self) {
-        self.syncing.has_etcd_readers = true;
-        self.want_sync();
+    /// Whether an answer may show an entry that this node has not synced. If a full disk refuses the
+    /// turn, the log syncs its tail instead.
+    #[inline]
+    pub(crate) fn may_show_unsynced(&self) -> bool {
+        self.has_unsynced() && !self.service.awaits_disk
     }
 
     /// The next flush syncs the unsynced entries.

@@ -57,6 +57,9 @@ impl<D: Disk> Server<D> {
         if self.sync_timer.due.take_if(|due| *due <= now).is_some() {
             node.want_sync_of_all();
         }
+        if self.handlers.etcd.sync_gate.has_waiting() {
+            node.want_sync();
+        }
         node.owes_sync()
     }
 

@@ -24,6 +24,7 @@ mod pings;
 mod requests;
 pub mod snapshots;
 mod state;
+mod sync_gate;
 mod timers;
 mod uploads;
 mod watch_calls;
@@ -59,6 +60,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Instant;
+use sync_gate::GatedOutput;
 use uploads::Uploads;
 use watches::Watches;
 use wire::{AnswerPlace, CallWire};
@@ -85,6 +87,7 @@ const OUTBOX_BYTES: usize = 256 * 1024;
 
 pub struct EtcdClient {
     wire: CallWire,
+    output: GatedOutput,
     /// Boxed, as most clients have one at a time, and the map makes room for several.
     calls: BTreeMap<CallId, Box<EtcdCall>>,
     health: HealthCalls,
@@ -270,6 +273,7 @@ impl EtcdClient {
             call.has_begun = true;
             call.meter.sent(message.len());
         }
+        self.output.note_message();
         self.wire.say(place, message, out);
         if !place.method.answers_many() {
             self.end(id, &RpcStatus::OK, out);
@@ -324,12 +328,23 @@ impl EtcdClient {
     fn push(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
         let room = filled_to(outbox_max).saturating_sub(net.outbox_len(conn));
         if let Some(outbox) = net.outbox(conn) {
-            self.wire.push(outbox, room);
+            self.push_into(outbox, room);
         }
-        if self.wire.unsent() > 0 || net.outbox_len(conn) >= outbox_max {
+        if self.awaits_reader() || net.outbox_len(conn) >= outbox_max {
             net.tell_when_drained(conn);
         }
         self.recount();
+    }
+
+    fn push_into(&mut self, out: &mut Vec<u8>, room: usize) {
+        if !self.output.is_waiting() {
+            self.wire.push(out, room);
+        }
+    }
+
+    /// Whether more is sent once the client has read.
+    fn awaits_reader(&self) -> bool {
+        self.wire.unsent() > 0 && !self.output.is_waiting()
     }
 }
 
@@ -355,6 +370,7 @@ impl Context<'_> {
         let number = self.shared.new_client_info(self.remote, self.now).id;
         EtcdClient {
             wire,
+            output: GatedOutput::new(&self.shared.etcd.sync_gate, self.conn),
             calls: BTreeMap::new(),
             health: HealthCalls::default(),
             deferred: VecDeque::new(),
@@ -411,10 +427,10 @@ impl EtcdClient {
         context.shared.etcd.watches.has_room(context.conn);
         let outbox_max = filled_to(context.admission.unread_bytes_max());
         let room = outbox_max.saturating_sub(context.unsent + context.out.len());
-        self.wire.push(context.out, room);
+        self.push_into(context.out, room);
         context.shared.etcd.long_answers.wake(context.conn);
         self.recount();
-        context.has_more = self.wire.unsent() > 0 || context.out.len() >= room;
+        context.has_more = self.awaits_reader() || context.out.len() >= room;
         match step {
             Ok(()) if self.is_leaving() && !self.owes_answers() => Err(Pause::CloseAfterFlush),
             step => step,

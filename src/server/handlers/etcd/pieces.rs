@@ -53,6 +53,7 @@ impl EtcdClient {
 
     /// The next bytes of the message. They may be cut anywhere.
     pub(super) fn send_piece(&mut self, id: CallId, piece: Vec<u8>) {
+        self.output.note_message();
         let pieces = self.calls.get_mut(&id).and_then(|call| call.json_pieces.as_mut());
         match (&mut self.wire, pieces) {
             (CallWire::Grpc(http2), _) => http2.send(id, piece),

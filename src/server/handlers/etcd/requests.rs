@@ -72,10 +72,6 @@ impl EtcdClient {
     ) -> DispatchResult {
         let Some(call) = self.calls.get(&id) else { return Ok(Dispatched::Waits) };
         let method = call.method;
-        let waits = matches!(method, Method::Lock | Method::Campaign | Method::Observe);
-        if waits || matches!(method, Method::Range | Method::Txn | Method::Watch | Method::Leader) {
-            context.node.note_etcd_reader();
-        }
         match method {
             Method::Range => self.dispatch_range(context, id, message),
             Method::Put => self.dispatch_txn(context, id, &etcd::txn_of_put(message)),

@@ -2,6 +2,7 @@
 
 use super::hashes::Hashes;
 use super::health::HealthWatchers;
+use super::sync_gate::SyncGate;
 use super::watches::Watches;
 use super::{CallId, CallTimers, Leaderless, LongAnswers, Pings, Withdrawals};
 use crate::net::{ConnId, Net};
@@ -14,6 +15,7 @@ use crate::server::handlers::requests::Requests;
 use crate::server::handlers::table::EtcdClients;
 use crate::server::handlers::users::Access;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Except for watches, what a connection leaves here finds nobody in its next turn, and goes then.
@@ -34,6 +36,7 @@ pub struct EtcdState {
     pub(super) leaderless: Leaderless,
     pub(super) pings: Pings,
     pub(super) call_timers: CallTimers,
+    pub sync_gate: Rc<SyncGate>,
     /// The newest revision in an answer.
     pub(super) told_revision: Index,
     /// The node has sent GOAWAY. Clients connect again at once, and must not get in.
@@ -55,6 +58,7 @@ impl EtcdState {
             leaderless: Leaderless::default(),
             pings: Pings::default(),
             call_timers: CallTimers::default(),
+            sync_gate: Rc::default(),
             told_revision: 0,
             is_closed: false,
         }
@@ -66,6 +70,7 @@ impl EtcdState {
 
     pub fn has_work(&self, node: &Node) -> bool {
         self.watches.has_work()
+            || self.sync_gate.has_waiting()
             || self.long_answers.has_work()
             || self.withdrawals.has_work()
             || self.hashes.has_work(node)
@@ -127,13 +132,19 @@ impl EtcdCalls<'_> {
         now: Instant,
     ) -> Vec<ConnId> {
         let outbox_max = admission.unread_bytes_max();
+        let released = self.release_synced(net, outbox_max);
         let mut ended = self.feed_watches(node, net, admission, now);
         self.wake_waiters(node, now);
         self.submit_deferred(node, net, outbox_max, now);
         self.go_on_with_snapshots(node, net, outbox_max, now);
         self.grant_uploads(net, admission, now);
         let hashed = self.etcd.hashes.advance(&mut self.clients, node, net, outbox_max);
-        for conn in self.resume_long_answers(node, net, outbox_max, now).into_iter().chain(hashed) {
+        for conn in self
+            .resume_long_answers(node, net, outbox_max, now)
+            .into_iter()
+            .chain(hashed)
+            .chain(released)
+        {
             admission.note(conn);
             ended.push(conn);
         }

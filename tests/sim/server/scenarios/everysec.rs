@@ -3,6 +3,7 @@
 use crate::support::processes::http::{etcd_call, etcd_request, metrics};
 use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
+use std::io::{Read, Write};
 use std::time::Duration;
 
 const EVERYSEC: [&str; 2] = ["--appendfsync", "everysec"];
@@ -227,7 +228,70 @@ fn only_the_data_of_redis_is_acknowledged_before_its_sync() {
     etcd_call(&cluster, 0, "kv/range", r#"{"key":"YQ=="}"#);
     assert!(is_synced(&cluster));
     client.expect(&[("SET a 3", "+OK")]);
-    assert!(is_synced(&cluster), "a watch or a lock may depend on this write");
+    assert!(!is_synced(&cluster), "no client of etcd has seen this write");
+}
+
+/// Promise: A client of etcd never sees a write that a power cut takes back.
+#[test]
+fn what_etcd_shows_outlasts_a_power_cut_of_all_voters() {
+    let key = r#"{"key":"YQ=="}"#;
+    let local = r#"{"key":"YQ==","serializable":true}"#;
+    let prefix = r#"{"key":"YQ==","range_end":"Yg=="}"#;
+    let txn = r#"{"success":[{"request_range":{"key":"YQ=="}}]}"#;
+    let watch = r#"{"create_request":{"key":"YQ=="}}"#;
+    let calls = [
+        ("kv/range", key),
+        ("kv/range", local),
+        ("kv/range", prefix),
+        ("kv/txn", txn),
+        ("watch", watch),
+    ];
+    for (size, (path, body)) in [1, 3].into_iter().flat_map(|size| calls.map(|it| (size, it))) {
+        let (mut cluster, mut client) = started(size);
+        let reader = (cluster.await_leader() + 1) % size;
+        await_in_force(&cluster, "everysec");
+        let mut stream = cluster.connect(reader);
+        let request = etcd_request(path, body);
+        if path == "watch" {
+            stream.write_all(request.as_bytes()).unwrap();
+            read_until(&mut stream, r#""created":true"#);
+        }
+        client.expect(&[("SET a seen", "+OK")]);
+        if path != "watch" {
+            Resp::connect(&cluster, reader).expect(&[("GET a", "seen")]);
+            sleep(Duration::from_millis(50));
+            assert!(!is_synced(&cluster));
+            stream.write_all(request.as_bytes()).unwrap();
+        }
+        read_until(&mut stream, r#""value":"c2Vlbg==""#);
+        (0..size).for_each(|node| cluster.cut_power(node));
+        (0..size).for_each(|node| cluster.start_node(node));
+        Resp::connect(&cluster, cluster.await_leader()).expect(&[("GET a", "seen")]);
+    }
+}
+
+fn read_until(stream: &mut impl Read, part: &str) {
+    let (mut text, mut more) = (String::new(), [0; 1024]);
+    while !text.contains(part) {
+        let count = stream.read(&mut more).expect(&text);
+        assert!(count > 0, "{text}");
+        text += &String::from_utf8_lossy(&more[..count]);
+    }
+}
+
+#[test]
+fn an_idle_watch_and_a_read_leave_everysec_in_force() {
+    let (cluster, mut client) = started(3);
+    await_in_force(&cluster, "everysec");
+    let mut watcher = cluster.connect(1);
+    let request = etcd_request("watch", r#"{"create_request":{"key":"Yg=="}}"#);
+    watcher.write_all(request.as_bytes()).unwrap();
+    read_until(&mut watcher, r#""created":true"#);
+    etcd_call(&cluster, 1, "kv/range", r#"{"key":"YQ=="}"#);
+    let before = syncs(&cluster, 1);
+    (0..100).for_each(|_| client.expect(&[("SET a 1", "+OK")]));
+    assert!(syncs(&cluster, 1) - before <= 1.0);
+    assert_eq!(field(&cluster, "appendfsync_in_force"), "everysec");
 }
 
 /// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
@@ -310,9 +374,7 @@ fn a_clean_stop_loses_nothing_and_a_kill_ends_the_history() {
     assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 0.0);
     assert!(range(&cluster, revision).contains(r#""value":"MQ==""#));
 
-    // After that read, this process would sync every write.
-    cluster.terminate(0);
-    restarted(&mut cluster).expect(&[("SET a 2", "+OK")]);
+    Resp::connect(&cluster, 0).expect(&[("SET a 2", "+OK")]);
     cluster.kill(0);
     restarted(&mut cluster).expect(&[("GET a", "2")]);
     cluster.await_log(0, "did not stop cleanly");
