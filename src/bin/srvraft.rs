@@ -9,7 +9,7 @@ use raftkv::logging::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
 use raftkv::node;
 use raftkv::raft::node_id;
-use raftkv::recover::{self, RecoverError, while_running};
+use raftkv::recover::{self, RecoverError, superseded, while_running};
 use raftkv::replica::{Opened, Replica};
 use raftkv::server::{
     Server, ServerError, Syncs, TimedDisk, available_memory_bytes, history_limits, limit_store,
@@ -51,18 +51,7 @@ fn main() -> ExitCode {
     match invocation {
         Invocation::Help => print(&Config::help()),
         Invocation::Version => print(&version::of("srvraft")),
-        Invocation::Recover(request) => match recover_folder(&request) {
-            Err(RecoverError::Wal(WalError::InUse { .. })) => recover_running(&request),
-            Ok(report) => {
-                // The work is done, whether or not anybody reads this.
-                print(&report.to_string());
-                ExitCode::SUCCESS
-            }
-            Err(error) => {
-                complain(&error.to_string());
-                ExitCode::FAILURE
-            }
-        },
+        Invocation::Recover(request) => recover_on_request(&request),
         // Kubernetes would call anything but success a failed hook, and stop the node all the same.
         Invocation::Leave(LeaveRequest { set, ordinal, data_dir }) => {
             let api = Api::of_pod(&|name| std::env::var(name).ok());
@@ -119,6 +108,21 @@ fn print(text: &str) -> ExitCode {
 fn complain(what: &str) {
     // If nobody can read the error, there is nothing else to do.
     let _ = writeln!(std::io::stderr().lock(), "srvraft: {what}");
+}
+
+fn recover_on_request(request: &RecoverRequest) -> ExitCode {
+    let refusal = match superseded::check(&request.data_dir).map(|()| recover_folder(request)) {
+        Ok(Ok(report)) => {
+            // The work is done, whether or not anybody reads this.
+            print(&report.to_string());
+            return ExitCode::SUCCESS;
+        }
+        Ok(Err(RecoverError::Wal(WalError::InUse { .. }))) => return recover_running(request),
+        Ok(Err(error)) => error.to_string(),
+        Err(why) => why,
+    };
+    complain(&refusal);
+    ExitCode::FAILURE
 }
 
 /// Uses the same disk type as the server. Another type would add a second copy of the log's code to the

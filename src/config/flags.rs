@@ -244,7 +244,7 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "cluster",
         value: "TEXT",
-        default: "raftkv",
+        default: super::DEFAULT_CLUSTER,
         help: "name of the cluster; nodes of another one are refused",
         set: set!(cluster, parse_text),
     },

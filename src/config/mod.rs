@@ -64,6 +64,8 @@ const VARIABLE_PREFIX: &str = "RAFTKV_";
 
 /// The default port of a node.
 pub const PORT: u16 = 6000;
+/// The name of a cluster without `--cluster`.
+pub(crate) const DEFAULT_CLUSTER: &str = "raftkv";
 
 /// A checked configuration of one server.
 #[derive(Debug, Clone, PartialEq, Eq)]

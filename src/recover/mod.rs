@@ -16,6 +16,7 @@
 //! indexes that this folder never saw. So the new log begins far after them ([`INDEX_JUMP`]), and no
 //! index ever means two things.
 
+pub mod superseded;
 pub mod while_running;
 
 use crate::config::RecoverRequest;

@@ -10,7 +10,7 @@
 //!
 //! A request that nobody accepted has no effect on a start, however old it is.
 
-use super::alone;
+use super::{alone, superseded};
 use crate::config::{Config, RecoverRequest, cluster_id};
 use crate::raft::Raft;
 use crate::util::sorting;
@@ -76,7 +76,8 @@ pub fn decide(config: &Config, raft: &Raft, is_stuck: bool) -> io::Result<Option
             "{} knows a leader: there is a majority, and nothing to recover; nothing was changed",
             config.name
         )),
-        result => result.err().map(|error| error.to_string()),
+        Ok(_) => superseded::check(data_dir).err(),
+        Err(error) => Some(error.to_string()),
     };
     if let Some(why) = refused {
         put(data_dir, REFUSED, &why)?;

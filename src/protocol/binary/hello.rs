@@ -131,6 +131,9 @@ pub enum RefusedCode {
     Other(u8),
 }
 
+/// `srvraft recover` has made the node a new cluster, without the peer.
+pub(crate) const RECOVERED: RefusedCode = RefusedCode::Other(12);
+
 impl RefusedCode {
     pub const KNOWN: [RefusedCode; 10] = [
         RefusedCode::Version,
@@ -469,6 +472,8 @@ fn judge_peer(
         let reason = format!("number {node} is {known} to {}, not {name}", us.name);
         return refuse(RefusedCode::WrongNode, reason);
     }
+    let id = node_id(node, incarnation);
+    let was_removed = us.committed.was_removed(id);
     if let (Standing::Member { cluster_id: ours }, Standing::Member { cluster_id: theirs }) =
         (us.standing, standing)
         && ours != theirs
@@ -478,10 +483,10 @@ fn judge_peer(
              them with an empty directory to take it in",
             us.name
         );
-        return refuse(RefusedCode::Cluster, reason);
+        // Only a recovery leaves a new cluster that knows the members of another one.
+        return refuse(if was_removed { RECOVERED } else { RefusedCode::Cluster }, reason);
     }
-    let id = node_id(node, incarnation);
-    if us.committed.was_removed(id) {
+    if was_removed {
         let reason = format!(
             "{name} was removed from the cluster; with an empty directory it can join again"
         );

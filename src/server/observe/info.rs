@@ -276,7 +276,10 @@ impl View<'_> {
             ("feature_level", &node.level()),
             ("feature_level_max", &level_max),
             ("feature_level_held_back_by", &held_back_by.join(" ")),
-            ("raft_waits_for", &log_lines::waits_for(self.config, node).unwrap_or_default()),
+            (
+                "raft_waits_for",
+                &log_lines::waits_for(self.config, node, self.peers).unwrap_or_default(),
+            ),
             ("key_bytes_max", &node.cluster_limits().limits.key_bytes_max),
             ("value_bytes_max", &node.cluster_limits().limits.value_bytes_max),
             (

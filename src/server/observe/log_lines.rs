@@ -4,6 +4,7 @@
 use super::alarms::{Alarms, Line};
 use super::events::{EventKind, Events};
 use super::problems::Problem;
+use super::recovery_advice::{waits_beside_recovered, waits_for_lost_disks, waits_for_sure_voter};
 use super::why;
 use crate::config::Config;
 use crate::net::{Net, seconds};
@@ -68,7 +69,7 @@ impl LogLines {
             self.tell_place(config, raft.membership(), state);
         }
         self.flushes.look(node);
-        self.look_at_members(config, node, now);
+        self.look_at_members(config, node, peers, now);
         self.look_at_disk_handover(config, node);
         if raft.leader().is_some() || !raft.is_founded() || peers.is_removed() {
             self.leaderless_since = None;
@@ -104,9 +105,9 @@ impl LogLines {
         }
     }
 
-    fn look_at_members(&mut self, config: &Config, node: &Node, now: Instant) {
+    fn look_at_members(&mut self, config: &Config, node: &Node, peers: &Peers, now: Instant) {
         let raft = node.raft();
-        match waits_for(config, node) {
+        match waits_for(config, node, peers) {
             None => self.waits = None,
             Some(what) => {
                 let is_new = self.waits.as_ref().is_none_or(|(before, ..)| *before != what);
@@ -284,11 +285,14 @@ impl LogLines {
 
 /// Why a node that belongs to no cluster does not come in, or why one that does has no leader and
 /// will have none, in words.
-pub fn waits_for(config: &Config, node: &Node) -> Option<String> {
+pub fn waits_for(config: &Config, node: &Node, peers: &Peers) -> Option<String> {
+    if let Some(recovered) = peers.superseded.by().filter(|_| node.raft().leader().is_none()) {
+        return Some(waits_beside_recovered(config, recovered));
+    }
     if node.raft().is_founded() {
         return waits_for_a_term(node)
             .or_else(|| waits_for_lost_disks(config, node))
-            .or_else(|| waits_for_sure_voter(node));
+            .or_else(|| waits_for_sure_voter(config, node));
     }
     let waiting = node.founding_waits_for();
     if node.standing() == Standing::Lost {
@@ -313,53 +317,6 @@ fn waits_for_a_term(node: &Node) -> Option<String> {
          keep copies of their data directories, and run 'srvraft recover' on the one whose log goes \
          furthest"
             .to_string()
-    })
-}
-
-/// A majority of the voters has empty disks. Perhaps nobody else has what they knew. Only a person
-/// can say that it is lost.
-fn waits_for_lost_disks(config: &Config, node: &Node) -> Option<String> {
-    let raft = node.raft();
-    let membership = raft.membership();
-    let lost = node.voters_with_empty_disks();
-    let needed = quorum::majority(membership.voter_count());
-    let own = membership.members.get(&raft.id())?;
-    if raft.leader().is_some() || membership.voter_count() - lost.len() >= needed {
-        return None;
-    }
-    let others: Vec<&str> = membership
-        .members
-        .iter()
-        .filter(|(id, _)| **id != raft.id())
-        .map(|(_, member)| member.name.as_str())
-        .collect();
-    Some(format!(
-        "for the data of {}, whose disks are empty: without it there is no majority of the {} \
-         voters. Start them with their data; if it is lost for good, run this where {name} runs: \
-         srvraft recover {name} --data-dir {} --accept-loss-of {}",
-        lost.join(" and "),
-        membership.voter_count(),
-        config.data_dir.display(),
-        others.join(","),
-        name = own.name,
-    ))
-}
-
-/// Voters that have crashed under `appendfsync everysec` elect nobody while another one may know more.
-fn waits_for_sure_voter(node: &Node) -> Option<String> {
-    let raft = node.raft();
-    if raft.is_sure() || raft.leader().is_some() {
-        return None;
-    }
-    let missing =
-        raft.membership().voters().filter(|id| *id != raft.id() && !node.is_connected(*id));
-    let names: Vec<String> = missing.map(|id| why::called(node, id)).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "for {}, or for any voter that has not crashed: with appendfsync everysec, those that have \
-             may lack the last writes. If a missing voter's data is lost for good, run srvraft recover",
-            names.join(" and ")
-        )
     })
 }
 

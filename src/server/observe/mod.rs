@@ -24,6 +24,7 @@ mod process;
 mod queue_metrics;
 pub mod ready;
 pub mod ready_lines;
+mod recovery_advice;
 mod sentinel;
 mod settings;
 mod slow_disk;

@@ -60,7 +60,7 @@ impl View<'_> {
             return reasons;
         }
         if !raft.is_founded() || !raft.membership().contains(raft.id()) {
-            let waits = log_lines::waits_for(self.config, node)
+            let waits = log_lines::waits_for(self.config, node, self.peers)
                 .map_or(String::new(), |what| format!(": it waits {what}"));
             reasons.push((ProblemKind::NotAMember, format!("it belongs to no cluster{waits}")));
             return reasons;
@@ -92,7 +92,7 @@ impl View<'_> {
         let node = self.node;
         let raft = node.raft();
         let Some(leader) = raft.leader() else {
-            let waits = log_lines::waits_for(self.config, node)
+            let waits = log_lines::waits_for(self.config, node, self.peers)
                 .map_or(String::new(), |what| format!("; it waits {what}"));
             let what = format!("it knows no leader in term {}{waits}", raft.term());
             return Some((ProblemKind::NoLeader, what));

@@ -307,7 +307,7 @@ impl View<'_> {
             );
             return put_simple(out, &text);
         }
-        let waits = log_lines::waits_for(self.config, node)
+        let waits = log_lines::waits_for(self.config, node, self.peers)
             .map_or(String::new(), |what| format!("; it waits {what}"));
         let text = format!(
             "NOQUORUM {usable} usable Sentinels. Not enough available Sentinels to reach the majority \

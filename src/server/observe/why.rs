@@ -9,6 +9,7 @@ use crate::node::Node;
 use crate::raft::{NodeId, Raft, number, quorum};
 use crate::server::observe::log_lines;
 use crate::server::observe::problems::{Problem, ProblemKind};
+use crate::server::observe::recovery_advice::how_to_recover;
 use crate::server::peers::{Peers, Reach};
 use std::time::Instant;
 
@@ -100,7 +101,7 @@ impl View<'_> {
         let answering = voters_that_answer(raft, self.peers, self.now);
         let role = raft.role().name();
         let needed = quorum::majority(voters);
-        if let Some(what) = log_lines::waits_for(config, node) {
+        if let Some(what) = log_lines::waits_for(config, node, self.peers) {
             format!("There is no leader in term {term}: {name} waits {what}.")
         } else if !is_electable(raft, self.peers, self.now) {
             format!(
@@ -116,7 +117,9 @@ impl View<'_> {
         } else {
             format!(
                 "There is no leader in term {term}, though {name}, a {role}, reaches {answering} \
-                 of {others} other voters: some may have lost data, and do not vote."
+                 of {others} other voters: some may have lost data, and do not vote. If a majority \
+                 has, {}",
+                how_to_recover(config, node)
             )
         }
     }

@@ -170,6 +170,11 @@ impl Peers {
                 if refused.code == RefusedCode::Removed {
                     self.was_told_of_removal(net);
                 }
+                if let Some(name) =
+                    self.names.get(&peer).filter(|_| refused.code == hello::RECOVERED)
+                {
+                    self.superseded.note_recovered(name);
+                }
                 self.note_refusal(peer, &format!("it refuses this node: {refused}"));
                 return Err(Pause::Close(refused.to_string()));
             }

@@ -20,6 +20,7 @@ mod refusals;
 mod secret;
 mod sending;
 mod subscribers;
+mod superseded;
 mod surveys;
 mod traffic;
 mod twins;
@@ -45,6 +46,7 @@ use secret::SecretFile;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+use superseded::Superseded;
 
 pub use link::Evidence;
 pub use reach::Reach;
@@ -78,6 +80,7 @@ pub struct Peers {
     leader: (Option<NodeId>, Instant),
     /// Others say that this node was removed.
     is_removed: bool,
+    pub(crate) superseded: Superseded,
     /// When the others are told again how it is with this node.
     next_status: Instant,
     /// Where this node serves HTTP only; 0: nowhere.
@@ -168,6 +171,7 @@ impl Peers {
             leads: false,
             leader: (None, now),
             is_removed: false,
+            superseded: Superseded::default(),
             next_status: now,
             http_port,
             stays_learner: config.learner,

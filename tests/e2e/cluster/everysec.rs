@@ -2,25 +2,98 @@
 
 use crate::support::processes::{Cluster, await_condition, cltraft, run};
 use crate::support::resp::Resp;
+use std::process::Command;
 
-#[test]
-fn voters_that_were_killed_together_name_the_missing_one_and_lose_nothing() {
-    let mut cluster = Cluster::start(3, &["--appendfsync", "everysec"]);
+/// Three voters that were killed at once, and the last acknowledged value of their counter `n`.
+fn crashed(flags: &[&str]) -> (Cluster, u64) {
+    let mut cluster = Cluster::start(3, &[&["--appendfsync", "everysec"], flags].concat());
     let mut client = Resp::connect(&cluster, cluster.await_leader());
+    // `damage_log` needs so much log, and later syncs after it.
+    for _ in 0..10 {
+        client.expect(&[(&format!("SET old {}", "v".repeat(5000)), "+OK")]);
+        assert!(client.ask("WAITAOF 1 1 0").starts_with("[:1"));
+    }
     let mut count = 0;
     // A voter that outlives another one syncs and removes its tail, so all stop before the first kill.
-    await_condition("all voters hold entries", || {
+    await_condition("all voters skip syncs", || {
         count += 1;
         assert_eq!(client.ask("INCR n"), format!(":{count}"));
         (0..3).for_each(|node| cluster.pause(node));
-        let all_hold = (0..3).all(|node| cluster.data_dir(node).join("wal-tail").exists());
-        if !all_hold {
+        let all_have_tails = (0..3).all(|node| cluster.data_dir(node).join("wal-tail").exists());
+        if !all_have_tails {
             (0..3).for_each(|node| cluster.resume(node));
         }
-        all_hold
+        all_have_tails
     });
     (0..3).for_each(|node| cluster.kill(node));
+    (cluster, count)
+}
 
+fn await_why(cluster: &Cluster, node: usize, part: &str) -> String {
+    let mut why = String::new();
+    await_condition(part, || {
+        let info = cluster.info(node).unwrap_or_default();
+        why = info.get("raft_waits_for").cloned().unwrap_or_default();
+        why.contains(part)
+    });
+    why
+}
+
+#[test]
+fn a_voter_that_returns_empty_or_damaged_from_a_crash_of_all_is_repaired() {
+    for is_empty in [true, false] {
+        let (mut cluster, count) = crashed(&[]);
+        if is_empty {
+            cluster.wipe(1);
+        } else {
+            cluster.damage_log(1);
+        }
+        (0..3).for_each(|node| cluster.start_node(node));
+        cluster.await_voters(&[0, 1, 2]);
+        assert_eq!(Resp::connect(&cluster, 1).ask("INCR n"), format!(":{}", count + 1));
+    }
+}
+
+/// Promise: Our advice never makes two clusters out of one.
+#[test]
+fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses() {
+    let (mut cluster, count) = crashed(&["--cluster", "shop"]);
+    (0..2).for_each(|node| cluster.start_node(node));
+    let commands = [0, 1].map(|node| {
+        let why = await_why(&cluster, node, "and at no other node: ");
+        why.rsplit_once("no other node: ").expect("it was awaited").1.to_owned()
+    });
+    let chosen = usize::from(commands[0].starts_with("srvraft recover raft-1 "));
+    let other = 1 - chosen;
+    assert!(commands[other].starts_with(&format!("srvraft recover raft-{chosen} ")));
+    let srvraft = || Command::new(env!("CARGO_BIN_EXE_srvraft"));
+
+    cluster.kill(chosen);
+    let (status, _, errors) = run(srvraft().args(commands[chosen].split(' ').skip(1)));
+    assert_eq!(status, Some(0), "{errors}");
+    cluster.start_node(chosen);
+    let why = await_why(&cluster, other, "empty this directory");
+    assert!(!why.contains("srvraft recover"), "{why}");
+
+    let mut second = srvraft();
+    second.args(["recover", &format!("raft-{other}"), "--cluster", "shop", "--accept-loss-of"]);
+    second.arg(format!("raft-{chosen},raft-2")).arg("--data-dir").arg(cluster.data_dir(other));
+    for is_running in [true, false] {
+        if !is_running {
+            cluster.kill(other);
+        }
+        let (status, _, errors) = run(&mut second);
+        assert!(status == Some(1) && errors.contains("empty this directory"), "{errors}");
+    }
+    cluster.wipe(other);
+    cluster.start_node(other);
+    cluster.await_voters(&[0, 1]);
+    assert_eq!(Resp::connect(&cluster, other).ask("INCR n"), format!(":{}", count + 1));
+}
+
+#[test]
+fn voters_that_were_killed_together_name_the_missing_one_and_lose_nothing() {
+    let (mut cluster, count) = crashed(&[]);
     cluster.start_node(0);
     cluster.start_node(1);
     await_condition("the status says what the voters wait for", || {
