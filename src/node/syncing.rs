@@ -1,7 +1,7 @@
 //! `appendfsync everysec`: when entries may commit before they are synced, and what follows a loss.
 //!
-//! `raft/stretch.rs` has the rules of a cluster. A sole member needs no stretch: nobody can contradict its
-//! log, so to lose the end of that log is the same as to have crashed earlier.
+//! `raft/stretch.rs` has the rules of a cluster. A sole member needs no stretch: nobody can contradict
+//! its log, so to lose the end of that log is the same as to have crashed earlier.
 //!
 //! Raft takes an unsynced entry for a durable one, and [`Node::synced_index`] says what outlasts a
 //! power cut. A committed entry is safe once this node has synced it. So it syncs before anything

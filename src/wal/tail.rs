@@ -1,8 +1,8 @@
 //! The file `wal-tail` has a copy of the batch that waits for its sync, so that a killed process loses
 //! none of it. The copy goes through the page cache, and a power cut may lose any part of it.
 //!
-//! Each call of [`Wal::write_tail`] appends one frame with the batch's new records. After a sync, the file is
-//! written from its start again. A start moves the valid frames at the front into the log.
+//! Each call of [`Wal::write_tail`] appends one frame with the batch's new records. After a sync, the
+//! file is written from its start again. A start moves the valid frames at the front into the log.
 //!
 //! ```text
 //! frame, any number of times

@@ -142,12 +142,14 @@ fn three_voters_crash_and_one_loses_its_data() {
         terms: 3,
         have_crashed: true,
         notices: Notices::Stretches,
-        logs: vec![long.clone(), short, long],
+        logs: vec![long.clone(), short.clone(), long.clone()],
         ..Bounds::default()
     };
     assert!(explore("a crash and an empty disk", &wished(Bounds { lost: 1, ..crashed.clone() })));
     let damaged = Bounds { damaged: 1, ..crashed.clone() };
     assert!(explore("a crash and a damaged disk", &wished(damaged)));
+    let only_one_has_all = Bounds { logs: vec![short.clone(), short, long], ..crashed.clone() };
+    assert!(explore("a crash", &only_one_has_all));
     assert!(!explore("a crash and two empty disks", &Bounds { lost: 2, ..crashed.clone() }));
     assert!(!explore("a crash and two damaged disks", &Bounds { damaged: 2, ..crashed }));
 }

@@ -143,6 +143,17 @@ fn waitaof_counts_replicas_only_after_their_sync() {
 }
 
 #[test]
+fn a_write_of_etcd_is_on_a_majority_of_the_disks() {
+    let (cluster, _) = started(3);
+    await_in_force(&cluster, "everysec");
+    let leader = cluster.await_leader();
+    etcd_call(&cluster, leader, "kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
+    let last = cluster.info(leader).unwrap()["raft_last_log_index"].clone();
+    let has_synced = |node: &usize| cluster.info(*node).unwrap()["raft_log_synced_index"] == last;
+    assert!((0..3).filter(has_synced).count() >= 2);
+}
+
+#[test]
 fn unsure_voters_say_whom_they_wait_for() {
     let (mut cluster, mut client) = started(3);
     await_in_force(&cluster, "everysec");
