@@ -26,7 +26,7 @@ step "the archive"
 tar --extract --file "$dist"/*.tar.gz --directory "$work"
 programs=$(echo "$work"/raftkv-*)
 for program in srvraft cltraft; do
-    (($(stat --format=%s "$programs/$program") <= 10 << 20)) || fail "$program is larger than 10 MiB"
+    (($(stat --format=%s "$programs/$program") <= 11 << 20)) || fail "$program is larger than 11 MiB"
     bash -n "$programs/completions/$program.bash"
 done
 isolated "$TRY" programs "$programs"

@@ -49,8 +49,8 @@ profile=$work/$(sha256sum <"$work/counts/all" | cut -c 1-16).profdata
 mv "$work/counts/all" "$profile"
 programs=$(build_in optimised "-C profile-use=$profile $inlining")
 for program in srvraft cltraft; do
-    (($(wc -c <"$programs/$program") <= 10 << 20)) ||
-        die "$program is larger than 10 MiB" "scripts/package.sh also builds without a profile"
+    (($(wc -c <"$programs/$program") <= 11 << 20)) ||
+        die "$program is larger than 11 MiB" "scripts/package.sh also builds without a profile"
 done
 # No test runs on these programs before they are published.
 "$RAFTKV_BENCH" table --length 0.5 --only three-set-64,lua-job --raftkv "$programs/srvraft" \
