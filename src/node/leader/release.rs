@@ -45,7 +45,7 @@ impl Node {
     }
 
     fn serves_queue(&self) -> bool {
-        self.raft.is_leader() && !self.is_holding() && !self.queue.defers_writes
+        self.raft.is_leader() && !self.is_leadership_unsettled() && !self.queue.defers_writes
     }
 
     /// Whether the lanes are those of a term that this node no longer leads.

@@ -109,7 +109,7 @@ impl Node {
 
     pub(crate) fn script_site(&self) -> ScriptSite {
         match self.raft.leader() {
-            _ if self.is_holding() => ScriptSite::Elsewhere,
+            _ if self.is_leadership_unsettled() => ScriptSite::Elsewhere,
             Some(leader) if leader == self.raft.id() => ScriptSite::Leader(self.raft.term()),
             Some(leader) if self.runs_scripts_under(leader) => ScriptSite::UnderOlderLeader,
             _ => ScriptSite::Elsewhere,
@@ -225,7 +225,7 @@ impl Node {
         // Scripts that never stop coming must not keep keys and leases alive.
         if std::mem::take(&mut self.queue.defers_writes)
             && self.raft.is_leader()
-            && !self.is_holding()
+            && !self.is_leadership_unsettled()
             && !self.machine.is_applying()
         {
             self.remove_expired();

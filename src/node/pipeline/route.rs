@@ -96,7 +96,7 @@ impl Node {
 
     /// Whether requests wait for leadership to be settled: it is being transferred, or has just changed.
     #[inline]
-    pub(crate) fn is_holding(&self) -> bool {
+    pub(crate) fn is_leadership_unsettled(&self) -> bool {
         let is_unsettled = self.leader_wait.lasts(self.now_ticks)
             || (self.now_ticks < self.leader_wait.forwarded_until_ticks && self.traces_requests());
         self.raft.is_handing_over()
@@ -109,7 +109,7 @@ impl Node {
 
     #[inline]
     pub(super) fn choose_route(&self) -> Route {
-        if self.is_holding() {
+        if self.is_leadership_unsettled() {
             return Route::Hold;
         }
         if self.raft.is_leader() {
@@ -167,12 +167,12 @@ impl Node {
 
     /// Whether a new request goes to a leader at once.
     pub(crate) fn reaches_leader(&self) -> bool {
-        self.present_leader().is_some() && !self.is_holding()
+        self.present_leader().is_some() && !self.is_leadership_unsettled()
     }
 
     /// Whether requests fail for lack of a leader.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.present_leader().is_none() && !self.is_holding()
+        self.present_leader().is_none() && !self.is_leadership_unsettled()
     }
 
     /// Whether requests wait for a leader, or may be repeated at the present one.

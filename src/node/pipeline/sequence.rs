@@ -127,7 +127,7 @@ impl Sequence {
 impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
-        let is_at_once = !self.is_holding() && !self.queue.delays_requests();
+        let is_at_once = !self.is_leadership_unsettled() && !self.queue.delays_requests();
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 

@@ -258,7 +258,7 @@ impl Node {
 
     fn may_serve_listed(&self) -> bool {
         self.waiters.served.queues.has_listed()
-            && !self.is_holding()
+            && !self.is_leadership_unsettled()
             && !self.queue.defers_writes()
             && !self.machine.is_loading_exclusively()
     }

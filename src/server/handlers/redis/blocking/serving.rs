@@ -44,7 +44,7 @@ impl Blocking {
     pub fn tick(&mut self, node: &Node, net: &Net, now: Instant) {
         self.leaderless_since =
             (!node.reaches_leader()).then(|| self.leaderless_since.unwrap_or(now));
-        let is_long = !node.is_holding()
+        let is_long = !node.is_leadership_unsettled()
             && self.leaderless_since.is_some_and(|since| now >= since + self.outage_timeout);
         if is_long && !self.has_no_leader {
             self.due.extend(self.waiters.keys());
