@@ -3,6 +3,7 @@
 
 use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::audit::Point;
+use super::process_state::ProcessState;
 use super::{Node, NodeMessage, Peer, PresumedUntil, TurnOutput};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};
@@ -121,18 +122,11 @@ impl Node {
         };
         let (users, mut machine) = (self.users().clone(), Machine::default());
         machine.free_slowly(std::mem::take(&mut self.machine));
-        let mut fresh = Node::new(self.config.clone(), restored, machine);
+        let rng = fastrand::Rng::with_seed(self.config.raft.seed);
+        let process = ProcessState::take_from(self);
+        let mut fresh = Node::in_process(process, self.config.clone(), restored, machine, rng);
         fresh.raft.keep_promises_of(&self.raft);
-        fresh.peers = std::mem::take(&mut self.peers);
-        std::mem::swap(&mut fresh.limits, &mut self.limits);
-        fresh.capacity = self.capacity.with_empty_disk();
-        fresh.cache = std::mem::take(&mut self.cache);
         fresh.presume_users(users, PresumedUntil::CaughtUp);
-        fresh.acl_check = self.acl_check;
-        fresh.ids = self.ids;
-        fresh.aging = self.aging.restarted();
-        fresh.wall_ms = self.wall_ms;
-        fresh.clocks = std::mem::take(&mut self.clocks);
         std::mem::replace(self, fresh).give_up()
     }
 

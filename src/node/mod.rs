@@ -47,6 +47,7 @@ mod memory;
 mod message;
 mod peers;
 mod pipeline;
+mod process_state;
 mod read_lease;
 mod reads;
 mod service;
@@ -108,6 +109,7 @@ use memory::eviction::Evictions;
 use memory::growth::Capacity;
 use peers::{PeerStatus, Peers};
 use pipeline::{ForwardedAnswers, LeaderWait, Pipelines, ReadIndexes, Recovery};
+use process_state::ProcessState;
 use reads::Reads;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -252,28 +254,39 @@ pub struct Unreadable {
 impl Node {
     /// A node as restored from its disk. `machine` is the state of its newest snapshot.
     pub fn new(config: NodeConfig, restored: Restored, machine: Machine) -> Self {
+        let mut rng = fastrand::Rng::with_seed(config.raft.seed);
+        let process = ProcessState::new(&config, &mut rng);
+        Node::in_process(process, config, restored, machine, rng)
+    }
+
+    fn in_process(
+        process: ProcessState,
+        config: NodeConfig,
+        restored: Restored,
+        machine: Machine,
+        rng: fastrand::Rng,
+    ) -> Self {
         let mut raft = Raft::restore(config.raft.clone(), restored);
         raft.set_stretch_rules(syncing::stretch_rules());
         let is_fresh = raft.log().last().index == 0;
         let log_growth = LogGrowth::new(config.raft.id, is_fresh);
-        let mut rng = fastrand::Rng::with_seed(config.raft.seed);
         assert_eq!(machine.applied(), raft.commit_index(), "the state is that of the snapshot");
         let mut node = Node {
             service: service::ServiceState::new(raft.log().last().index),
             raft,
             machine,
-            ids: RequestIds::new(&mut rng),
+            ids: process.ids,
             members: Members::new(rng),
-            limits: AnnouncedLimits::new(config.limits),
+            limits: process.limits,
             config,
             now_ticks: 0,
             missed_ticks: clock::MissedTicks::default(),
-            wall_ms: 0,
-            clocks: cluster_time::Clocks::default(),
-            aging: Aging::default(),
+            wall_ms: process.wall_ms,
+            clocks: process.clocks,
+            aging: process.aging,
             expirations: Expirations::default(),
             evictions: Evictions::default(),
-            cache: Cache::default(),
+            cache: process.cache,
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
             announcing: Default::default(),
@@ -291,23 +304,23 @@ impl Node {
             forwarded: BTreeMap::new(),
             leader_wait: LeaderWait::default(),
             abandoned: BTreeSet::new(),
-            peers: Peers::default(),
+            peers: process.peers,
             audit: Audit::default(),
             snapshot_is_due: false,
             backups: Backups::default(),
             archiving: archiving::Archiving::default(),
-            syncing: syncing::Syncing::default(),
-            capacity: Capacity::default(),
+            syncing: process.syncing,
+            capacity: process.capacity,
             divergence: None,
             log_growth,
             large_entries: long_turns::LargeEntries::default(),
             reread: Vec::new(),
             newer: NewerEntries::default(),
             users_known_at: 0,
-            acl_check: |user, _| user.may_do_everything(),
+            acl_check: process.acl_check,
             keeps_log_after: Position::default(),
             led_term: None,
-            tally: Tally::default(),
+            tally: process.tally,
             messages: Vec::new(),
             answers: Vec::new(),
         };

@@ -124,6 +124,12 @@ pub(super) struct Syncing {
     skipped_at_ticks: u64,
 }
 
+impl Syncing {
+    pub fn with_empty_log(&self) -> Self {
+        Syncing { setting: self.setting, ..Syncing::default() }
+    }
+}
+
 /// The entries that are only in the tail of the log.
 #[derive(Debug)]
 struct Unsynced {
