@@ -27,8 +27,6 @@ pub(super) struct Checked {
     pub id: Option<RequestId>,
     pub needs: Needs,
     pub growth_bytes: usize,
-    /// The check has failed for lack of space, which may yet come (`leader/gate.rs`).
-    pub lacks_space: bool,
     /// A step makes a value out of whole keys.
     pub builds: bool,
     /// The most that the words of a long step take while it runs.
@@ -38,6 +36,29 @@ pub(super) struct Checked {
     pub earliest_expiry_ms: Option<u64>,
     /// The write has the effects of a script.
     pub is_of_script: bool,
+}
+
+/// A request that is not refused.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Accepted {
+    Checked(Checked),
+    /// The check has failed for lack of space, which may yet come (`leader/gate.rs`).
+    AwaitsSpace,
+}
+
+impl Accepted {
+    #[inline]
+    pub fn checked(&self) -> Option<&Checked> {
+        match self {
+            Accepted::Checked(checked) => Some(checked),
+            Accepted::AwaitsSpace => None,
+        }
+    }
+
+    #[inline]
+    pub fn answer_bytes(&self) -> usize {
+        self.checked().map_or(0, |checked| checked.answer_bytes)
+    }
 }
 
 /// Where a write comes from, as far as its check depends on that.
@@ -62,12 +83,10 @@ impl Node {
 
     /// The check of a request that is about to take its route.
     #[inline]
-    pub(super) fn check_or_lower(&self, request: &mut Submitted) -> Result<Checked, Failure> {
+    pub(super) fn check_or_lower(&self, request: &mut Submitted) -> Result<Accepted, Failure> {
         match self.check_limits(request) {
-            Err(failure) if self.may_get_space(&failure) => {
-                Ok(Checked { lacks_space: true, ..Checked::default() })
-            }
-            checked => checked,
+            Err(failure) if self.may_get_space(&failure) => Ok(Accepted::AwaitsSpace),
+            checked => checked.map(Accepted::Checked),
         }
     }
 

@@ -17,7 +17,7 @@ mod undo;
 
 use crate::kv::{Answer, FailureCode, QueuesChange, ReadOp, Request};
 use crate::node::answers::failure;
-use crate::node::checks::Checked;
+use crate::node::checks::{Accepted, Checked};
 use crate::node::long_outcomes;
 use crate::node::{
     Feature, Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
@@ -30,18 +30,18 @@ impl Node {
     pub(in crate::node) fn take_as_leader(
         &mut self,
         request: Submitted,
-        checked: &Checked,
+        accepted: &Accepted,
     ) -> usize {
-        if checked.builds
-            || checked.lacks_space
-            || self.queue.is_behind(&request)
-            || self.defers(&request.submission)
+        if let Accepted::Checked(checked) = accepted
+            && !checked.builds
+            && !self.queue.is_behind(&request)
+            && !self.defers(&request.submission)
         {
-            let value_bytes = self.value_bytes_of(&request.submission);
-            self.queue.push(request, self.raft.term());
-            return value_bytes;
+            return self.execute_at_leader(request, checked);
         }
-        self.execute_at_leader(request, checked)
+        let value_bytes = self.value_bytes_of(&request.submission);
+        self.queue.push(request, self.raft.term());
+        value_bytes
     }
 
     /// At the leader: whether the request would add an entry while it has to wait for the log.
@@ -119,17 +119,17 @@ impl Node {
         }
         self.advance_pipelines();
         let mut request = Submitted { origin, submission, routing: Routing::Redirect };
-        let checked = match self.check_or_lower(&mut request) {
-            Ok(checked) => checked,
+        let accepted = match self.check_or_lower(&mut request) {
+            Ok(accepted) => accepted,
             Err(failure) => return self.answer(origin, Answer::Failed(failure)),
         };
         let answer_bytes = request.submission.request().map_or(SCRIPT_STATE_BYTES.into(), |it| {
-            long_outcomes::sent_bytes(it, checked.answer_bytes) + self.value_bytes(it)
+            long_outcomes::sent_bytes(it, accepted.answer_bytes()) + self.value_bytes(it)
         });
         let bytes = (request.submission.bytes() + answer_bytes).min(QUEUED_BYTES_MAX) as u32;
         request.origin = Origin::Peer { node: from, id, client, bytes, users, term };
         *self.forwarded.entry(from).or_default() += bytes as usize;
-        self.enqueue(request, &checked);
+        self.enqueue(request, &accepted);
     }
 
     /// Whether only one client of the peer would notice if this had to wait. The peer's own messages

@@ -33,7 +33,7 @@ pub use sequence::{RequestKind, Sequence};
 pub(super) use table::Pipelines;
 
 use super::answers::failure;
-use super::checks::Checked;
+use super::checks::Accepted;
 use super::{Feature, Node, Origin, Routing, Submission, Submitted};
 use crate::kv::{Answer, BackupRequest, Failure, FailureCode, Request};
 use crate::raft::number;
@@ -51,9 +51,10 @@ impl Node {
     pub(super) fn submit(&mut self, mut request: Submitted) -> usize {
         self.advance_pipelines();
         match self.check_or_lower(&mut request) {
-            Ok(checked) => {
-                self.checked_work = self.checked_work.wrapping_add(checked.heavy_work);
-                checked.answer_bytes + self.enqueue(request, &checked)
+            Ok(accepted) => {
+                let work = accepted.checked().map_or(0, |checked| checked.heavy_work);
+                self.checked_work = self.checked_work.wrapping_add(work);
+                accepted.answer_bytes() + self.enqueue(request, &accepted)
             }
             Err(failure) => {
                 self.answer(request.origin, Answer::Failed(failure));
@@ -64,7 +65,7 @@ impl Node {
 
     /// The caller has advanced the queues. Returns the length in bytes of the requested value.
     #[inline]
-    pub(super) fn enqueue(&mut self, request: Submitted, checked: &Checked) -> usize {
+    pub(super) fn enqueue(&mut self, request: Submitted, accepted: &Accepted) -> usize {
         let client = client_of(request.routing);
         if !self.pipelines.admits(client, &request) {
             return self.hold(client, request);
@@ -76,7 +77,7 @@ impl Node {
             self.answer(request.origin, Answer::Failed(leaving));
             return 0;
         }
-        self.send(request, checked)
+        self.send(request, accepted)
     }
 
     #[cold]
@@ -149,7 +150,7 @@ impl Node {
                     }
                     // The state and the limits may have changed while the request waited.
                     match self.check_or_lower(&mut request) {
-                        Ok(checked) => drop(self.send(request, &checked)),
+                        Ok(accepted) => drop(self.send(request, &accepted)),
                         Err(failure) => self.answer(request.origin, Answer::Failed(failure)),
                     }
                     self.pipelines.remove_unsent(client, arrival);
@@ -161,7 +162,7 @@ impl Node {
 
     /// The request takes the present route. Returns the length in bytes of the requested value.
     #[inline]
-    fn send(&mut self, request: Submitted, checked: &Checked) -> usize {
+    fn send(&mut self, request: Submitted, accepted: &Accepted) -> usize {
         if let Submission::Store(Request::Backup(step)) = request.submission
             && step != BackupRequest::Begin
         {
@@ -169,7 +170,7 @@ impl Node {
             return 0;
         }
         match (self.pipelines.route(), request.routing) {
-            (Route::Here, _) => return self.take_as_leader(request, checked),
+            (Route::Here, _) => return self.take_as_leader(request, accepted),
             _ if self.has_client_left(request.origin) => self.fail_abandoned(request.origin),
             (Route::Leader { to, version, reads }, Routing::Forward { client, .. }) => {
                 let value_bytes = self.value_bytes_of(&request.submission);
