@@ -341,7 +341,6 @@ mod tests {
     use super::*;
     use crate::kv::{BackupRequest, Command, Machine, Request, WriteOp};
     use crate::raft::{MembershipChange, RaftConfig, Restored, Waits};
-    use std::time::Duration;
 
     /// A single node that has not synced its last entry.
     fn unsynced() -> Node {
