@@ -142,10 +142,15 @@ fn wins(it: &mut Cluster, node: usize, among: &[usize]) -> bool {
 
 #[test]
 fn a_voter_without_data_is_not_awaited_and_is_no_part_of_a_majority() {
-    let (mut it, index) = crashed();
-    damage(&mut it, 2, None);
-    assert!(!wins(&mut it, 0, &[0, 1]), "node 2 may have more");
-    assert!(!wins(&mut it, 0, &[0, 2]) && !wins(&mut it, 1, &ALL));
+    let damaged = || {
+        let (mut it, index) = crashed();
+        damage(&mut it, 2, None);
+        (it, index)
+    };
+    assert!(!wins(&mut damaged().0, 0, &[0, 1]), "node 2 may have more");
+    assert!(!wins(&mut damaged().0, 0, &[0, 2]), "only one whole voter");
+    assert!(!wins(&mut damaged().0, 1, &ALL), "node 0 has more");
+    let (mut it, index) = damaged();
     assert!(wins(&mut it, 0, &ALL));
     assert_eq!(it.nodes[0].log().get(index + 1).unwrap().payload, command("loss"));
     assert_eq!(it.nodes[2].log().get(index).unwrap().payload, command("data"));
@@ -158,6 +163,7 @@ fn a_damaged_voter_is_awaited_if_only_its_snapshot_has_a_committed_entry() {
     cut_power(&mut it, 0, index - 1);
     damage(&mut it, 2, Some(last));
     assert!(!wins(&mut it, 0, &ALL));
+    assert!(it.nodes[0].is_damaged_and_ahead(2) && it.nodes[0].is_known_as_damaged(2));
 }
 
 #[test]

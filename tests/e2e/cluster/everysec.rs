@@ -60,6 +60,7 @@ fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses(
     let (mut cluster, count) = crashed(&["--cluster", "shop"]);
     (0..2).for_each(|node| cluster.start_node(node));
     let commands = [0, 1].map(|node| {
+        await_why(&cluster, node, "for raft-2, or");
         let why = await_why(&cluster, node, "and at no other node: ");
         why.rsplit_once("no other node: ").expect("it was awaited").1.to_owned()
     });
