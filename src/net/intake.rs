@@ -5,7 +5,7 @@
 //! would need too much memory. So from half of the limit on, a client is read only up to [`FEW_BYTES`],
 //! which is enough for small requests. Clients with longer ones wait for a grant (`grants.rs`).
 
-use super::connection::Phase;
+use super::connection::{Connection, Phase};
 use super::{ConnId, Net};
 use std::time::Duration;
 
@@ -109,18 +109,17 @@ impl Net {
         self.known(conn).is_some_and(|it| it.has_unread())
     }
 
-    /// While this holds, replies leave only when the client has sent more. So one that waits for them
-    /// falls silent, and one that does not wait is hardly delayed.
-    pub(crate) fn delay_last_replies(&mut self, conn: ConnId, delays_replies: bool) {
-        let Some(connection) = self.open(conn) else { return };
-        if std::mem::replace(&mut connection.delays_replies, delays_replies) && !delays_replies {
-            self.mark_dirty(conn);
-        }
+    /// Whether a connection that the caller has let go of is still open at the other side, and was in use
+    /// in the last `time`. An idle client notices the end only with its next command.
+    pub(crate) fn has_lingering(&self, time: Duration) -> bool {
+        let is_let_go = |it: &Connection| matches!(it.phase, Phase::Flushing | Phase::Lingering);
+        let mut open = self.connections.iter().map(|(_, it)| it).filter(|it| !it.is_closed());
+        open.any(|it| it.peer.is_none() && is_let_go(it) && self.now < it.active_at + time)
     }
 
-    /// Whether bytes have come in bulk in the last `time`, as those of a long pipeline do.
-    pub(crate) fn has_sent_bulk_within(&self, conn: ConnId, time: Duration) -> bool {
-        self.known(conn).and_then(|it| it.bulk_read_at).is_some_and(|at| self.now < at + time)
+    /// For how long nothing has come.
+    pub(crate) fn time_since_input(&self, conn: ConnId) -> Duration {
+        self.known(conn).map_or(Duration::ZERO, |it| self.now.saturating_duration_since(it.read_at))
     }
 
     /// For how long nothing has come or gone.

@@ -96,6 +96,21 @@ impl Net {
     pub(crate) fn stop_listening(&mut self) {
         self.acceptor.close();
         self.client_acceptors.iter_mut().for_each(Acceptor::close);
+        self.remove_socket_file();
+    }
+
+    /// Like `stop_listening`, but the main port stays open at all of its addresses.
+    pub(crate) fn listen_only_for_peers(&mut self) {
+        let main = self.local_addr;
+        for acceptor in &mut self.client_acceptors {
+            if acceptor.entrance == Entrance::Unix || acceptor.port.address(main) != main {
+                acceptor.close();
+            }
+        }
+        self.remove_socket_file();
+    }
+
+    fn remove_socket_file(&mut self) {
         if let Some(path) = self.socket_file.take() {
             // The next start removes a file that stays.
             let _ = std::fs::remove_file(path);

@@ -457,9 +457,6 @@ impl Node {
 
     pub(crate) fn receive(&mut self, from: NodeId, message: NodeMessage) -> Result<(), Distrust> {
         match message {
-            NodeMessage::Raft(raft::Message::TimeoutNow { .. }) if self.members.declines_lead() => {
-                self.check_sender(from)?;
-            }
             NodeMessage::Raft(message) => {
                 self.check_sender(from)?;
                 self.check_entries(&message)?;

@@ -19,9 +19,17 @@ impl Raft {
             return;
         }
         self.election_elapsed_ticks += 1;
-        if self.has_timed_out() && self.may_campaign() {
+        // Every other voter times out first. If they need this log, `blocks_election` ends the wait.
+        let delay_ticks = if self.avoids_leadership { self.config.election_ticks_max } else { 0 };
+        let is_due = self.election_elapsed_ticks >= self.election_timeout_ticks + delay_ticks;
+        if is_due && self.may_campaign() {
             self.ask_for_pre_votes();
         }
+    }
+
+    /// Whether this node declines leadership transfers, and campaigns after all others.
+    pub(crate) fn avoid_leadership(&mut self, avoids: bool) {
+        self.avoids_leadership = avoids;
     }
 
     fn has_timed_out(&self) -> bool {

@@ -224,7 +224,7 @@ impl Raft {
             RoleState::Follower { leader } => leader.is_none_or(|id| id == from),
             _ => false,
         };
-        if is_led && self.may_campaign() {
+        if is_led && self.may_campaign() && !self.avoids_leadership {
             self.campaign(true);
         }
     }

@@ -137,6 +137,8 @@ pub struct Raft {
     election_timeout_ticks: u32,
     /// More than 0: the leader's process is known to have ended, and timeouts are short.
     hurried_attempts: u32,
+    /// The process is about to exit, so this node leads only if no other can win.
+    avoids_leadership: bool,
     /// For how many more ticks the silence of these peers does not count.
     excused: BTreeMap<NodeId, u64>,
     promises: Promises,
@@ -204,6 +206,7 @@ impl Raft {
             election_elapsed_ticks: 0,
             election_timeout_ticks: 0,
             hurried_attempts: 0,
+            avoids_leadership: false,
             excused: BTreeMap::new(),
             promises: Promises::default(),
             held_lease: HeldLease::default(),

@@ -351,6 +351,7 @@ impl<D: Disk> Server<D> {
 
     /// Clients that wait in a blocking command.
     pub(super) fn serve_blocked(&mut self, now: Instant) {
+        self.handlers.redirect_waiters();
         let parts = (self.replica.inputs(), &mut self.net, &self.admission);
         let is_closing = self.stopping.as_ref().is_some_and(|it| it.is_closing());
         let ended = Waking::of(&mut self.handlers).serve(parts, is_closing, now);

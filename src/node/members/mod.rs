@@ -54,12 +54,6 @@ impl Members {
         self.is_leaving
     }
 
-    /// A node that stops refuses connections and has had its handover, so the leader has to try another
-    /// successor. One that leaves for good may lead, because it transfers leadership again.
-    pub fn declines_lead(&self) -> bool {
-        self.is_leaving && !self.departure.is_wanted
-    }
-
     /// Returns whether the leader has answered this node's own request for removal.
     pub fn take_answer(&mut self, id: u64, answer: &Answer) -> bool {
         self.departure.take_answer(id, answer)
@@ -323,15 +317,23 @@ impl Node {
         self.members_and_cluster().1.transfer_leadership(to)
     }
 
+    /// The process will exit soon, so this node leads only if no other can win.
+    pub(crate) fn avoid_leadership(&mut self) {
+        self.raft.avoid_leadership(true);
+    }
+
     /// The process is about to exit. A leader transfers leadership. Clients that follow redirects are
     /// sent to another node, and the others are served on. Returns whether a transfer has begun.
     pub fn leave(&mut self) -> bool {
         self.members.is_leaving = true;
+        self.raft.avoid_leadership(!self.members.departure.is_wanted);
         self.hand_over(None).is_ok()
     }
 
-    /// As [`Node::leave`], and the node also leaves the cluster for good.
+    /// As [`Node::leave`], and the node also leaves the cluster for good. It may lead meanwhile, because
+    /// several nodes may leave at once, and it transfers leadership again.
     pub fn leave_for_good(&mut self) {
+        self.raft.avoid_leadership(false);
         self.members.is_leaving = true;
         self.members.departure.begin();
     }

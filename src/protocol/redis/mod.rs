@@ -41,7 +41,7 @@ pub(crate) use commands::admin::{
 pub(crate) use commands::client::TrackingOptions;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
-pub(crate) use commands::cluster_mode::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS};
+pub(crate) use commands::cluster_mode::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS, hash_slot};
 pub use commands::connection::Greeting;
 pub use commands::expiry::Time;
 pub(crate) use commands::functions::{FUNCTION_PREFIX, FunctionCommand};

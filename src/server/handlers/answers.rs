@@ -7,7 +7,7 @@ use super::redis::streamed_replies::Pieces;
 use super::requests::{Asked, Recipient, ReplyTo};
 use super::{Handler, Handlers};
 use crate::kv::Answer;
-use crate::net::Net;
+use crate::net::{ConnId, Net};
 use crate::node::{Node, Ticket};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
@@ -64,6 +64,23 @@ impl Handlers {
             }
         }
         asked.recipient
+    }
+
+    /// Answers a Redis command in the node's place. The request stays, so the caller must close the
+    /// returned connection before the node answers.
+    pub fn answer_early(
+        &mut self,
+        ticket: Ticket,
+        answer: Answer,
+        node: &mut Node,
+        net: &mut Net,
+        admission: &mut Admission,
+    ) -> Option<ConnId> {
+        let asked = self.requests.get(ticket);
+        let Recipient { conn, reply: ReplyTo::Slot(slot), .. } = asked.recipient else { return None };
+        self.all.get(&conn)?;
+        self.answer_slot(&asked, slot, answer, node, net, admission);
+        Some(conn)
     }
 
     /// The slot that now waits for a streamed reply, if the recipient can take one.

@@ -41,6 +41,7 @@ use crate::node;
 use crate::protocol::binary::credentials::Exchange;
 use crate::protocol::binary::frame::MAGIC;
 use crate::protocol::http1::{Status, put_error};
+use crate::protocol::redis::resp;
 use crate::protocol::sniff::{Sniffed, sniff};
 use crate::raft::NodeId;
 use crate::server::admission::{Admission, Load, Owed, Pause, Step};
@@ -59,6 +60,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 use table::HandlerTable;
 use users::Access;
+
+/// For a new client at the port that a stopping node keeps open for its peers. Libraries connect again
+/// after `LOADING`.
+const NODE_STOPS: &str = "LOADING this node stops; nothing was done, ask another node";
 
 /// What both sides have agreed on so far.
 #[derive(Debug)]
@@ -159,7 +164,10 @@ impl Handler {
             {
                 return Err(context.deny(sniffed));
             }
-            Sniffed::Text if context.shared.redis.is_closed => return Err(Pause::CloseAfterFlush),
+            Sniffed::Text if context.shared.redis.is_closed => {
+                resp::put_error(context.out, NODE_STOPS);
+                return Err(Pause::CloseAfterFlush);
+            }
             Sniffed::Text => {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Refused(refused));
@@ -248,9 +256,10 @@ impl Handler {
         }
     }
 
+    /// Whether the connection ends after the answers that it owes.
     pub fn is_leaving(&self) -> bool {
         match self {
-            Handler::Redis(client) => client.is_leaving(),
+            Handler::Redis(client) => client.is_leaving() && client.subscriptions.is_empty(),
             Handler::Etcd(client) => client.is_leaving(),
             _ => false,
         }

@@ -124,6 +124,10 @@ impl Requests {
         writes.map(|(ticket, asked)| (ticket as Ticket, asked.recipient))
     }
 
+    pub fn get(&self, ticket: Ticket) -> Asked {
+        self.asked[ticket as usize]
+    }
+
     /// Tickets of all requests, and whether each is a write.
     pub fn tickets(&self) -> Vec<(Ticket, bool)> {
         self.asked.iter().map(|(ticket, asked)| (ticket as Ticket, asked.is_write)).collect()

@@ -3,8 +3,9 @@
 use crate::support::processes::{Cluster, await_condition};
 use crate::support::resp::Resp;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const COUNT: &str = "EVAL return(redis.call('incr',KEYS[1])) 1";
 const LOOK: &str = "EVAL return(redis.call('incrby',KEYS[1],0)) 1";
@@ -100,54 +101,46 @@ fn a_stopping_node_serves_on_and_then_closes_blocked_clients_without_a_reply() {
     assert!(waiter.is_over() && client.is_over() && cluster.await_exit(leader).success());
 }
 
-/// The client has always begun its next command, as in a pipeline on a slow network.
-#[test]
-fn a_stopping_node_finishes_a_pipeline_that_takes_many_election_timeouts() {
-    let mut cluster = Cluster::start(3, &["--election", "500ms"]);
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let mut client = cluster.connect(leader);
-    let mut replies = BufReader::new(client.try_clone().unwrap()).lines();
-    let mut count = 0;
-    let mut increment = |bytes: &[u8]| {
-        client.write_all(bytes).unwrap();
-        count += 1;
-        assert_eq!(replies.next().unwrap().unwrap(), format!(":{count}"));
-    };
-    increment(b"INCR n\r\nIN");
-    cluster.ask_to_stop(leader);
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(4) {
-        increment(b"CR n\r\nIN");
+/// Like Lettuce, the client never pauses, reads only now and then, and drops its unread replies when a
+/// send fails. Returns the number of replies.
+fn count_until_closed(mut stream: TcpStream, at_first_reply: impl Fn()) -> usize {
+    stream.set_nodelay(true).unwrap();
+    stream.set_nonblocking(true).unwrap();
+    let (mut answered, mut replies) = (0, [0; 64 * 1024]);
+    loop {
+        for _ in 0..50 {
+            if stream.write_all(b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n").is_err() {
+                return answered;
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        while let Ok(length) = stream.read(&mut replies) {
+            if length == 0 {
+                return answered;
+            }
+            assert!(!replies[..length].contains(&b'-'), "{}", replies[..length].escape_ascii());
+            if answered == 0 {
+                at_first_reply();
+            }
+            answered += replies[..length].iter().filter(|byte| **byte == b':').count();
+        }
     }
-    increment(b"CR n\r\n");
-    assert!(cluster.await_exit(leader).success());
 }
 
-/// The node has executed each part before the next arrives. Its reply leaves with the next one.
+/// A write that is done but not answered would be sent again.
 #[test]
-fn a_stopping_node_finishes_a_pipeline_that_arrives_in_parts() {
-    let mut cluster = Cluster::start(3, &["--election", "2s"]);
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let [stopping, other] = others(leader);
-    let (mut client, mut observer) = (cluster.connect(stopping), Resp::connect(&cluster, other));
-    let mut count = 0;
-    let mut send_part = || {
-        client.write_all(&b"INCR n\r\n".repeat(200)).unwrap();
-        count += 200;
-        await_condition("the part", || observer.ask("GET n") == count.to_string());
-    };
-    send_part();
-    cluster.ask_to_stop(stopping);
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(5) {
-        send_part();
+fn planned_stops_answer_every_write_that_they_do_on_a_shared_connection() {
+    let mut cluster = Cluster::start(3, &["--election", "1s"]);
+    let mut answered = 0;
+    for stop in 0..6 {
+        let node = (cluster.await_voters(&[0, 1, 2]) + stop % 2) % 3;
+        answered += count_until_closed(cluster.connect(node), || cluster.ask_to_stop(node));
+        assert!(cluster.await_exit(node).success());
+        assert_eq!(Resp::connect(&cluster, others(node)[0]).ask("GET n"), answered.to_string());
+        cluster.start_node(node);
     }
-    let replies = BufReader::new(client).lines().map(Result::unwrap);
-    assert!(replies.eq((1..=count).map(|number| format!(":{number}"))));
-    assert!(cluster.await_exit(stopping).success());
 }
 
-/// Each of these commands is as long as a part of a pipeline.
 #[test]
 fn a_stopping_node_ends_with_clients_that_wait_for_the_replies_to_long_commands() {
     let mut cluster = Cluster::start(1, &["--election", "300ms"]);
@@ -164,25 +157,22 @@ fn a_stopping_node_ends_with_clients_that_wait_for_the_replies_to_long_commands(
         assert!(ask().is_some());
         std::thread::spawn(move || std::iter::from_fn(ask).count())
     });
-    let began = Instant::now();
-    cluster.ask_to_stop(0);
-    assert!(cluster.await_exit(0).success());
-    assert!(began.elapsed() < Duration::from_secs(15), "it has waited as if for a pipeline");
+    assert!(cluster.terminate(0).success());
     clients.into_iter().for_each(|client| assert!(client.join().is_ok()));
 }
 
 #[test]
 fn a_stopping_node_awaits_the_reply_to_a_long_command_and_lets_its_client_read() {
-    let mut cluster = Cluster::start(3, &["--election", "300ms", "--script-timeout", "3s"]);
+    let mut cluster = Cluster::start(3, &["--election", "300ms", "--script-timeout", "300ms"]);
     let follower = others(cluster.await_voters(&[0, 1, 2]))[0];
     let mut client = Resp::connect(&cluster, follower);
-    client.expect(&[("SETRANGE long 20000000 x", ":20000001")]);
+    client.expect(&[("SETRANGE long 5000000 x", ":5000001")]);
     // TCP would hold a second write back until the first is acknowledged, which looks like a pause.
     client.send_at_once(&["EVAL while(true)do\tend 0", "GET long"]);
     cluster.ask_to_stop(follower);
     let reply = client.hear();
     assert!(reply.contains("--script-timeout"), "{reply}");
-    assert_eq!(client.hear().len(), 20_000_001);
+    assert_eq!(client.hear().len(), 5_000_001);
     assert!(cluster.await_exit(follower).success());
 }
 

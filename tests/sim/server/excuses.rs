@@ -9,7 +9,6 @@
 //! | the removal of a node that was not stopped first | all three, at that node |
 //! | a full store | `OOM` |
 //! | a planned stop | that this node closes its connections, and subscribers while it starts again |
-//! | the first password | all three at a node that stops, which others cannot dial for its proof |
 //! | other planned work, eviction, a wrong clock | nothing |
 //!
 //! Nothing explains that a client with the right password is denied.
@@ -46,7 +45,6 @@ pub enum Event {
     Removed(usize),
     WrongClock(usize),
     FullStore,
-    FirstPassword,
     /// The network has reset this connection of a client.
     Reset(EndId),
     /// This connection asks for more memory than a node has.
@@ -58,7 +56,8 @@ pub enum Harm<'a> {
     Refusal(&'a str),
     Closed,
     Silence,
-    /// An element that the client has received returns to its key all the same.
+    /// An element that the client has received returns to its key all the same, or a write that the
+    /// client has resent is done twice.
     Duplicate,
 }
 
@@ -89,7 +88,7 @@ pub struct Ongoing<'a> {
 impl Drop for Ongoing<'_> {
     fn drop(&mut self) {
         let (event, time) = &mut self.cluster.excuses.borrow_mut().events[self.place];
-        let is_planned = matches!(event, Event::PlannedStop(_) | Event::FirstPassword);
+        let is_planned = matches!(event, Event::PlannedStop(_));
         time.end = self.cluster.now() + if is_planned { HEARTBEAT } else { RECOVERY };
     }
 }
@@ -117,7 +116,7 @@ impl Cluster {
         );
     }
 
-    fn is_excused(&self, complaint: &Complaint<'_>) -> bool {
+    pub fn is_excused(&self, complaint: &Complaint<'_>) -> bool {
         let Complaint { harm, node, connection, ref during } = *complaint;
         let Excuses { request_timeout, silence_max, .. } = *self.excuses.borrow();
         let length = during.end.saturating_sub(during.start);
@@ -125,10 +124,6 @@ impl Cluster {
             return true;
         }
         let mut events = self.events(during);
-        // A stopping node refuses connections, so it may not recover from a fault that meets its stop.
-        if let Some(&(_, stopped_at)) = events.iter().find(|it| it.0 == Event::PlannedStop(node)) {
-            events = self.events(&(stopped_at.min(during.start)..during.end));
-        }
         let has = |event| events.iter().any(|it| it.0 == event);
         let has_full_disk = (0..self.nodes.len()).any(|it| has(Event::FullDisk(it)));
         match harm {
@@ -142,7 +137,6 @@ impl Cluster {
                 return true;
             }
             _ if has(Event::Removed(node)) => return true,
-            _ if has(Event::FirstPassword) && has(Event::PlannedStop(node)) => return true,
             Harm::Silence if length > 3 * request_timeout => {
                 events.retain(|it| !matches!(it.0, Event::FullDisk(_)));
             }
@@ -173,9 +167,9 @@ impl Cluster {
 
 #[test]
 fn only_a_fault_that_concerns_the_client_is_an_excuse() {
-    use Event::{Fault, FirstPassword, FullDisk, FullStore, PlannedStop, WrongClock};
+    use Event::{Fault, FullDisk, FullStore, PlannedStop, WrongClock};
     let (own, leader, other, refusal) = (0, 1, 2, Harm::Refusal("-TRYAGAIN"));
-    let cases: [(&[Event], Harm<'_>, bool); 17] = [
+    let cases: [(&[Event], Harm<'_>, bool); 16] = [
         (&[], Harm::Silence, false),
         (&[Fault(own)], refusal, true),
         (&[Fault(leader)], Harm::Silence, true),
@@ -190,8 +184,7 @@ fn only_a_fault_that_concerns_the_client_is_an_excuse() {
         (&[PlannedStop(own)], Harm::Closed, true),
         (&[PlannedStop(own)], refusal, false),
         (&[PlannedStop(leader)], Harm::Closed, false),
-        (&[FirstPassword], Harm::Silence, false),
-        (&[FirstPassword, PlannedStop(own)], Harm::Silence, true),
+        (&[PlannedStop(own)], Harm::Duplicate, false),
         (&[WrongClock(own)], refusal, false),
     ];
     for (events, harm, is_excused) in cases {

@@ -2,7 +2,6 @@
 //! without one get nothing.
 
 use super::Run;
-use super::excuses::Event;
 use super::operator::{await_applied, insist};
 use super::oracle::Outcome;
 use super::plan::{Password, any};
@@ -35,7 +34,6 @@ pub async fn ask_without_password(run: &Run) {
         Password::Never => return,
         Password::Midway => {
             run.rest_until_midway().await;
-            let _first = run.cluster.begin_event(Event::FirstPassword);
             require_password(run).await;
         }
         Password::ByFlag | Password::ByCommand => {}

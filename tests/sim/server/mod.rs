@@ -56,6 +56,7 @@ mod power_cuts;
 pub mod processes;
 mod returns;
 mod scenarios;
+mod shared_connection;
 mod store;
 mod tcp;
 mod waiters;
@@ -93,6 +94,7 @@ const EXPECTED: &[&str] = &[
     "a password is rotated",
     "a pop times out on an empty key",
     "a received job stays with its worker",
+    "a shared connection ends in a planned stop",
     "a subscriber has all messages",
     "a subscriber has all notifications",
     "a subscription holds from its arrival",
@@ -345,6 +347,10 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     tasks.extend(
         (0..run.swarm.clients.min(4)).map(|_| Box::pin(pipelines::send_pipelines(run)) as Task<'_>),
     );
+    // Its many writes make a run slow.
+    if seed % 2 == 1 && run.swarm.strikes.iter().any(|(strike, _)| *strike == Strike::Stop) {
+        tasks.push(Box::pin(shared_connection::write_and_resend(run)));
+    }
     tasks.push(Box::pin(pipelines::read_everything(run)));
     tasks.push(Box::pin(run.disturb()));
     run.cluster.run(join(tasks));
@@ -382,6 +388,13 @@ fn servers_behave_as_one_under_every_fault() {
     for what in EXPECTED.iter().filter(|_| search.runs >= RUNS_THAT_MEET_ALL) {
         assert!(sum.contains_key(*what), "never happened: {what}");
     }
+}
+
+/// A node got its signal just after its start, before the leader had dialled it. It refused the leader,
+/// and so left its clients without an answer. `scenarios/stopping.rs` has that case without a seed.
+#[test]
+fn seed_9964840_passes() {
+    run(9_964_840, false);
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn keyslot(args: &mut Args<'_>) -> Parsed {
 }
 
 /// By the Redis Cluster specification: CRC-16/XMODEM of the key, or of its hash tag.
-fn hash_slot(key: &[u8]) -> u16 {
+pub(crate) fn hash_slot(key: &[u8]) -> u16 {
     let tag = || {
         let after = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
         Some(&after[..after.iter().position(|byte| *byte == b'}')?]).filter(|tag| !tag.is_empty())

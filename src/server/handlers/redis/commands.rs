@@ -203,6 +203,13 @@ impl RedisHandler {
         {
             return step;
         }
+        // The commands of a transaction that is executed apart have been accepted already.
+        if context.shared.redis.successor.is_some()
+            && self.unbundled.is_none()
+            && let Some(moved) = self.redirect(&context.shared.redis, call.keys().next())
+        {
+            return self.refuse_command(context, words, &moved);
+        }
         if context.node.machine().is_following() && self.is_refused_by_replica(context, &call)? {
             return self.refuse_command(context, words, READ_ONLY_REPLICA);
         }

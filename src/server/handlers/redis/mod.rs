@@ -17,6 +17,7 @@ pub mod held_pops;
 mod key_events;
 mod order;
 pub mod pending;
+mod redirects;
 mod replica_waits;
 mod replies;
 pub mod scripts;
@@ -177,6 +178,11 @@ impl RedisHandler {
     pub fn leave(&mut self) {
         self.is_leaving = true;
         self.stop_listening();
+    }
+
+    /// Like `leave`, but a subscriber keeps its connection and its messages until `stop_listening`.
+    pub fn stop_reading(&mut self) {
+        self.is_leaving = true;
     }
 
     /// Ends its change stream, its subscriptions and `MONITOR`.

@@ -26,6 +26,8 @@ pub struct RedisState {
     pub held_pops: HeldPops,
     /// The node is about to end, and takes no new clients, who would keep it from doing so.
     pub is_closed: bool,
+    /// In cluster mode, the leader's address while this node stops ([`super::redirects`]).
+    pub(super) successor: Option<String>,
     /// When the node began to listen.
     pub(super) opened_at: std::time::Instant,
     pub(in crate::server::handlers) pubsub: PubSub,
@@ -65,6 +67,7 @@ impl RedisState {
             blocking: Blocking::new(config),
             held_pops: HeldPops::new(),
             is_closed: false,
+            successor: None,
             opened_at: crate::host::now(),
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },

@@ -20,6 +20,7 @@ mod restarts;
 mod round_trips;
 mod service;
 mod settings;
+mod stopping;
 mod timing;
 mod tracking;
 mod users;

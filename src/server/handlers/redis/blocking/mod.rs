@@ -32,7 +32,7 @@ use crate::node::{Node, ParkedCommand, RequestKind};
 use crate::protocol::redis::{Action, BlockingCommand, Call, Try};
 use crate::raft::Index;
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
+use crate::server::handlers::{Handler, Handlers};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
@@ -58,6 +58,8 @@ struct Waiter {
     /// A linearizable answer has said that there is nothing. Only then may it reply null, and it counts
     /// as blocked.
     has_found_nothing: bool,
+    /// The error that names the new master.
+    moved: Option<Box<str>>,
     /// When it was parked for the first time.
     parked_at: Option<Instant>,
     /// It asks again before it is parked again ([`BlockingCommand::poll`]).
@@ -86,6 +88,8 @@ enum End {
     Error,
     /// The node stops.
     Close,
+    /// The node stops, and the client gets [`Waiter::moved`].
+    Moved,
 }
 
 #[derive(Debug)]
@@ -314,6 +318,7 @@ impl RedisHandler {
             stage: Stage::Due(what),
             has_waited,
             has_found_nothing: false,
+            moved: None,
             parked_at: None,
             is_polled: false,
             end: None,
@@ -334,6 +339,27 @@ impl RedisHandler {
 }
 
 impl Handlers {
+    /// Once a turn: blocked cluster clients follow the others to the successor of a stopping node.
+    pub fn redirect_waiters(&mut self) {
+        if self.redis.successor.is_none() {
+            return;
+        }
+        let waiters = self.redis.blocking.waiters.iter();
+        let blocked = waiters.filter(|(_, it)| it.has_found_nothing && it.end.is_none());
+        let redirected = blocked.filter_map(|(id, waiter)| {
+            let Some(Handler::Redis(client)) = self.all.get(&waiter.conn) else { return None };
+            let key = waiter.command.awaited.keys.first().map(|(key, _)| &**key);
+            Some((*id, client.redirect(&self.redis, key)?))
+        });
+        for (id, moved) in Vec::from_iter(redirected) {
+            let Blocking { waiters, due, .. } = &mut self.redis.blocking;
+            let waiter = waiters.get_mut(&id).expect("it was just seen");
+            waiter.end = Some(End::Moved);
+            waiter.moved = Some(moved.into());
+            due.insert(id);
+        }
+    }
+
     /// `CLIENT UNBLOCK`. A pop that is already in the log still delivers its element.
     pub(crate) fn unblock(&mut self, client: u64, is_error: bool, node: &mut Node) -> bool {
         let id = self.redis_client(client).and_then(|(_, other)| other.slots.waiter());
