@@ -1,7 +1,7 @@
 //! `CLUSTER`: the members as one shard of a Redis Cluster, whose master is the leader.
 //!
-//! Any node takes any command, so no client is ever redirected. That lets a node without a leader name
-//! itself as the master. Clients give up on a map whose slots have no node, but they wait for a command.
+//! Clients give up on a map whose slots have no node, and any node takes any command. So a node without a
+//! leader still names a master: itself during an election, and another member once it is cut off or stops.
 
 use super::View;
 use super::info::fields;
@@ -68,12 +68,18 @@ impl View<'_> {
     fn shard_nodes(&self) -> Vec<ShardNode> {
         let raft = self.node.raft();
         let (members, matches) = (&raft.membership().members, raft.match_indexes());
-        let is_up = |id: NodeId| id == raft.id() || self.node.is_connected(id);
+        let leader = raft.leader().filter(|id| *id == raft.id() || self.node.is_connected(*id));
+        let sends_away = self.is_stopping || self.node.is_cut_off();
+        let master = leader.or_else(|| self.guess_master().filter(|_| sends_away));
+        let master = master.unwrap_or(raft.id());
+        let is_up = |id: NodeId| {
+            id == master || if id == raft.id() { !sends_away } else { self.node.is_connected(id) }
+        };
         let nodes = members.iter().filter_map(|(id, member)| {
             Some(ShardNode {
                 id: self.run_id(*id),
                 address: self.member_address(*id, member)?,
-                is_master: Some(*id) == raft.leader() && is_up(*id),
+                is_master: *id == master,
                 is_myself: *id == raft.id(),
                 is_up: is_up(*id),
                 offset: self.offset_of(*id, &matches),
@@ -81,11 +87,25 @@ impl View<'_> {
         });
         let mut nodes: Vec<ShardNode> = nodes.collect();
         sorting::sort_by_key(&mut nodes, |node| (!node.is_master, !node.is_up));
-        if nodes.first().is_some_and(|first| !first.is_master) {
-            sorting::sort_by_key(&mut nodes, |node| !node.is_myself);
-            nodes[0].is_master = true;
+        // This node may be no member yet.
+        if let Some(first) = nodes.first_mut() {
+            first.is_master = true;
         }
         nodes
+    }
+
+    /// Another member. If this node is cut off, so are the members that it reaches, and the majority is
+    /// among the others. Some of those may be down, so the choice changes every second.
+    fn guess_master(&self) -> Option<NodeId> {
+        let (raft, is_cut_off) = (self.node.raft(), self.node.is_cut_off());
+        let mut others: Vec<NodeId> =
+            raft.membership().voters().filter(|id| *id != raft.id()).collect();
+        let may_serve = |id: &NodeId| self.node.is_connected(*id) != is_cut_off;
+        if others.iter().any(may_serve) {
+            others.retain(may_serve);
+        }
+        let place = (self.node.now_ms() / 1000).checked_rem(others.len() as u64)?;
+        Some(others[place as usize])
     }
 
     /// Nodes talk to each other on the port of clients, so that is also the port of the cluster bus.

@@ -239,6 +239,33 @@ fn a_sentinel_speaks_no_other_protocol_and_takes_no_long_command() {
 
 /// Promise: Sentinel clients get the current leader or none.
 #[test]
+fn a_sentinel_without_a_leader_gives_libraries_no_answer_that_they_take_for_final() {
+    let mut nodes = Nodes::start(3, &[&QUICK[..], &["--request-timeout", "2s"]].concat());
+    let leader = nodes.cluster.await_voters(&[0, 1, 2]);
+    let node = (leader + 1) % 3;
+    let mut client = nodes.sentinel(node);
+    nodes.cluster.kill((leader + 2) % 3);
+    nodes.cluster.kill(leader);
+    let question = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+    let ask_as_line = || {
+        let mut person = connect(nodes.sentinel_ports[node]);
+        person.write_all(format!("{question}\nQUIT\n").as_bytes()).expect("the node reads");
+        Resp::over(person).hear()
+    };
+    await_condition("the leader to be missed", || ask_as_line() == "(nil2)");
+    client.send_line(question);
+    assert!(client.is_over(), "it waits for an election, and then the node is cut off");
+    let mut client = nodes.sentinel(node);
+    client.send_line("PING");
+    assert!(client.is_over());
+    assert_eq!(ask_as_line(), "(nil2)");
+
+    nodes.start_command(leader, nodes.command(leader));
+    let master = nodes.place(nodes.cluster.await_leader_among(&[leader, node]));
+    nodes.sentinel(node).expect(&[(question, &format!("[{master}]"))]);
+}
+
+#[test]
 fn a_sentinel_tells_of_a_failover_and_of_nothing_that_concerns_the_data() {
     let mut nodes = Nodes::start(3, &[&STEADY[..], &["--notify-keyspace-events", "KEA"]].concat());
     let leader = nodes.cluster.await_leader();

@@ -142,6 +142,7 @@ impl RedisHandler {
         // Its queue may be protected by an entry that this node has not applied.
         self.consumer.is_worker |= is_pop(name);
         self.note_failure(FailureCode::NoLeader, &mut context.shared.redis.held_pops);
+        self.leave_after(FailureCode::NoLeader);
         if self.consumer.is_cut_off {
             return Some(Err(Pause::NeedMore));
         }
@@ -231,6 +232,15 @@ impl RedisHandler {
     /// Returns since when the command was held. The rest of its pipeline has waited just as long.
     fn end_hold(&mut self, context: &Context<'_>, words: &Words<'_>) -> Option<Instant> {
         if words.bytes < context.unread.len() { self.held_since } else { self.held_since.take() }
+    }
+
+    /// A command has failed. The connection ends after `CLUSTERDOWN`, because only that makes a client
+    /// with one shared connection look for another node. A client that has asked for stale reads stays,
+    /// and so does a person at `nc`.
+    pub(super) fn leave_after(&mut self, code: FailureCode) {
+        if code == FailureCode::NoLeader && !self.info.read_only && !self.info.sends_lines {
+            self.leave();
+        }
     }
 
     /// This node has stalled. Returns whether to close the connection at once. Otherwise it closes after

@@ -154,6 +154,12 @@ impl RedisHandler {
         let (version, mut published) = (self.version(), Vec::new());
         let form = Reply { shape: Shape::Plain, version };
         let pending = self.slots.take(context.slot);
+        // A barrier has no reply, and the command after it may need no leader.
+        if let Answer::Failed(failure) = &answer
+            && !matches!(pending, Pending::CatchUp)
+        {
+            self.leave_after(failure.code);
+        }
         // The index in the answer to a script that only reads is that of another client's entry.
         if (self.info.skips_own_writes || !self.subscriptions.is_empty())
             && !matches!(pending, Pending::Script(_))

@@ -6,6 +6,10 @@
 //!
 //! Every command is answered at once, so replies need no slots. A node that stops keeps these
 //! connections until it exits, because their clients wait for the news of its successor.
+//!
+//! A real sentinel always names a master. So Lettuce and Redisson ask only the first one that lets them
+//! in, and take its answer for final. A node without a leader therefore delays that answer during an
+//! election, and once it is cut off, it closes a connection instead of answering any command.
 
 mod clients;
 mod commands;
@@ -101,6 +105,10 @@ impl SentinelClient {
             }
             TextStep::CrossProtocol => Err(other_protocol()),
             TextStep::Command { args, consumed } => {
+                // A person at `nc` wants to know what is wrong.
+                if context.unread.first() == Some(&b'*') {
+                    await_master(context, &args)?;
+                }
                 context.consume(consumed);
                 self.dispatch(context, &args)
             }
@@ -114,6 +122,18 @@ impl SentinelClient {
     pub fn kept_bytes(&self) -> usize {
         self.kept.bytes()
     }
+}
+
+fn await_master(context: &mut Context<'_>, words: &[&[u8]]) -> Step {
+    if context.node.is_cut_off() {
+        return Err(Pause::CloseAfterFlush);
+    }
+    if context.node.raft().leader().is_none() && queries::asks_for_master(words) {
+        // The next tick looks again.
+        context.shared.access.penalties.hold_until(context.conn, context.now);
+        return Err(Pause::Stalled);
+    }
+    Ok(())
 }
 
 fn other_protocol() -> Pause {

@@ -54,6 +54,21 @@ pub fn master_names(cluster: &str) -> Vec<String> {
     names
 }
 
+/// Whether the reply to this command has the master's address.
+pub(super) fn asks_for_master(words: &[&[u8]]) -> bool {
+    const SUBCOMMANDS: [&str; 6] = [
+        "get-master-addr-by-name",
+        "get-primary-addr-by-name",
+        "master",
+        "masters",
+        "primary",
+        "primaries",
+    ];
+    let [command, subcommand, ..] = words else { return false };
+    command.eq_ignore_ascii_case(b"sentinel")
+        && SUBCOMMANDS.iter().any(|it| subcommand.eq_ignore_ascii_case(it.as_bytes()))
+}
+
 /// `words` begins with the subcommand.
 pub(super) fn answer(
     context: &Context<'_>,

@@ -130,7 +130,7 @@ fn direct_messages_need_no_majority() {
     cluster.kill(other);
     let mut client = Resp::connect(&cluster, follower);
     assert!(client.ask("GET k").starts_with("-CLUSTERDOWN"));
-    client.expect(&[("PUBLISH news near", ":1")]);
+    Resp::connect(&cluster, follower).expect(&[("PUBLISH news near", ":1")]);
     assert_eq!(listener.hear(), "[message news near]");
 }
 

@@ -47,8 +47,9 @@ fn without_a_majority_no_setting_changes() {
     cluster.kill((leader + 2) % 3);
     let change = "CONFIG SET timeout 77 maxmemory-policy allkeys-lru";
     assert!(client.ask(change).starts_with('-'));
+    let mut client = Resp::connect(&cluster, (leader + 1) % 3);
     assert!(client.pipeline(&["MULTI", change, "EXEC"])[2].starts_with("[-CLUSTERDOWN"));
-    client.expect(&[
+    Resp::connect(&cluster, (leader + 1) % 3).expect(&[
         ("CONFIG GET timeout", "[timeout 0]"),
         ("CONFIG GET maxmemory-policy", "[maxmemory-policy noeviction]"),
     ]);

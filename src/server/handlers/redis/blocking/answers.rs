@@ -97,6 +97,7 @@ impl Waking<'_> {
                 let is_leaderless = failure.code == FailureCode::NotLeader;
                 let code = if is_leaderless { FailureCode::NoLeader } else { failure.code };
                 client.note_failure(code, self.held_pops);
+                client.leave_after(code);
                 if failure.cause() == Some(Cause::Loading) {
                     client.leave();
                 }
