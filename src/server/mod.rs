@@ -622,6 +622,9 @@ impl<D: Disk> Server<D> {
             admission.note(conn);
             ended.push(conn);
         }
+        for conn in handlers.redis.replica_reads.release(clients, replica.node()) {
+            admission.note(conn);
+        }
         handlers.counts.looked_up(replica.inputs().take_lookups());
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.tell_health(now);

@@ -333,6 +333,7 @@ impl RedisHandler {
         row: Option<&'static Row>,
     ) {
         context.consume(words.bytes);
+        self.shared_wait.note_command(words.bytes);
         context.shared.counts.requests += 1;
         context.is_silent = self.info.note_command(CommandName::new(row, &words.args), context.now);
     }

@@ -18,6 +18,7 @@ mod key_events;
 mod order;
 pub mod pending;
 mod redirects;
+mod replica_reads;
 mod replica_waits;
 mod replies;
 pub mod scripts;
@@ -71,6 +72,7 @@ pub struct RedisHandler {
     /// Before its last denial, the node could not make sure that it has the newest users.
     pub(super) may_lack_users: bool,
     message_barrier: subscriptions::MessageBarrier,
+    shared_wait: replica_reads::SharedWait,
     /// Since when the unread commands have waited for the node to start.
     held_since: Option<std::time::Instant>,
     scripts: ScriptPipeline,
@@ -118,6 +120,7 @@ impl RedisHandler {
             caught_up: None,
             may_lack_users: false,
             message_barrier: subscriptions::MessageBarrier::default(),
+            shared_wait: replica_reads::SharedWait::default(),
             held_since: None,
             scripts: ScriptPipeline::default(),
             surveys: None,

@@ -104,6 +104,10 @@ impl RedisHandler {
             self.catch_up(context);
             return Err(self.stall());
         }
+        if self.info.read_only && matches!(action, Action::Store { .. } | Action::Scan { .. }) {
+            // The command needs no second barrier after this wait.
+            self.await_received_entries(context).inspect_err(|_| self.caught_up = caught_up)?;
+        }
         if kind == RequestKind::Alone
             && self.info.port.is_standalone()
             && let Err(pause) = self.await_surveys(context, call, action)

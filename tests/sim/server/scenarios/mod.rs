@@ -16,6 +16,7 @@ mod maintenance;
 mod memory;
 mod messages;
 mod nesting;
+mod replica_reads;
 mod restarts;
 mod round_trips;
 mod service;
