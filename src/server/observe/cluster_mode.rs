@@ -1,7 +1,8 @@
 //! `CLUSTER`: the members as one shard of a Redis Cluster, whose master is the leader.
 //!
-//! Clients give up on a map whose slots have no node, and any node takes any command. So a node without a
-//! leader still names a master: itself during an election, and another member once it is cut off or stops.
+//! Clients give up on a map whose slots have no node, and any node takes any command. So a node without
+//! a leader still names a master: itself during an election, and another member once it is cut off or
+//! stops.
 
 use super::View;
 use super::info::fields;

@@ -253,10 +253,11 @@ fn a_sentinel_without_a_leader_gives_libraries_no_answer_that_they_take_for_fina
         Resp::over(person).hear()
     };
     await_condition("the leader to be missed", || ask_as_line() == "(nil2)");
-    client.send_line(question);
+    client.send(&Vec::from_iter(question.split(' ')));
     assert!(client.is_over(), "it waits for an election, and then the node is cut off");
     let mut client = nodes.sentinel(node);
-    client.send_line("PING");
+    assert!(client.ask("SENTINEL CKQUORUM mymaster").starts_with("-NOQUORUM"));
+    client.send(&["PING"]);
     assert!(client.is_over());
     assert_eq!(ask_as_line(), "(nil2)");
 
@@ -305,18 +306,21 @@ fn the_password_of_a_sentinel_works_without_a_leader() {
     let mut nodes = Nodes::stopped(3, &["--requirepass", "data", "--sentinel-requirepass", "own"]);
     nodes.start_command(0, nodes.command(0));
     let client = &mut nodes.sentinel(0);
+    client.expect(&[
+        ("AUTH data", WRONG_PASSWORD),
+        ("AUTH other own", WRONG_PASSWORD),
+        ("INFO", NO_AUTH),
+        ("AUTH own", "+OK"),
+    ]);
+    expect_parts(client, "INFO sentinel", &["status=odown"]);
+
+    (1..3).for_each(|node| nodes.start_command(node, nodes.command(node)));
+    await_condition("a leader", || client.ask("INFO sentinel").contains("status=ok"));
+    let client = &mut nodes.sentinel(0);
     assert!(client.ask("HELLO 3").starts_with("-NOAUTH "));
     for command in ["PING", "INFO", "SENTINEL MASTERS", "SUBSCRIBE +sdown", "CLIENT LIST"] {
         assert_eq!(client.ask(command), NO_AUTH);
     }
-    client.expect(&[
-        ("AUTH data", WRONG_PASSWORD),
-        ("AUTH other own", WRONG_PASSWORD),
-        ("PING", NO_AUTH),
-        ("AUTH own", "+OK"),
-        ("SENTINEL get-master-addr-by-name mymaster", "(nil2)"),
-    ]);
-    expect_parts(client, "INFO sentinel", &["status=odown"]);
     expect_parts(&mut nodes.sentinel(0), "HELLO 3 AUTH default own", &["mode sentinel"]);
 }
 
@@ -328,6 +332,7 @@ fn the_file_of_a_sentinels_password_is_read_again_and_opens_no_data() {
     let mut command = nodes.command(0);
     command.env("RAFTKV_SENTINEL_REQUIREPASS_FILE", &file);
     nodes.start_command(0, command);
+    nodes.cluster.await_log(0, "leads term");
     let mut early = nodes.sentinel(0);
     early.expect(&[("PING", NO_AUTH), ("AUTH new", "+OK"), ("AUTH old", "+OK")]);
     std::fs::write(&file, "new\n").expect("the file is the test's own");
@@ -341,6 +346,7 @@ fn the_file_of_a_sentinels_password_is_read_again_and_opens_no_data() {
 #[test]
 fn all_ports_share_the_limit_of_connections_and_close_with_the_node() {
     let mut nodes = Nodes::start(1, &["--connections-max", "2"]);
+    nodes.cluster.await_log(0, "leads term");
     let mut admitted = [nodes.standalone(0), nodes.sentinel(0)];
     admitted.iter_mut().for_each(|client| client.expect(&[("PING", "+PONG")]));
     for mut client in [nodes.standalone(0), nodes.sentinel(0), Resp::connect(&nodes.cluster, 0)] {

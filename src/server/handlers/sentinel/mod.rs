@@ -9,7 +9,7 @@
 //!
 //! A real sentinel always names a master. So Lettuce and Redisson ask only the first one that lets them
 //! in, and take its answer for final. A node without a leader therefore delays that answer during an
-//! election, and once it is cut off, it closes a connection instead of answering any command.
+//! election, and once it is cut off, it closes the connection, except for commands of monitoring.
 
 mod clients;
 mod commands;
@@ -124,8 +124,19 @@ impl SentinelClient {
     }
 }
 
+/// Whether only tools that watch a node send the command. `PING` and `HELLO` admit a library.
+fn is_monitoring(words: &[&[u8]]) -> bool {
+    let is = |at: usize, name: &str| {
+        words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    is(0, "auth")
+        || is(0, "info")
+        || (is(0, "client") && (is(1, "id") || is(1, "list")))
+        || (is(0, "sentinel") && is(1, "ckquorum"))
+}
+
 fn await_master(context: &mut Context<'_>, words: &[&[u8]]) -> Step {
-    if context.node.is_cut_off() {
+    if context.node.is_cut_off() && !is_monitoring(words) {
         return Err(Pause::CloseAfterFlush);
     }
     if context.node.raft().leader().is_none() && queries::asks_for_master(words) {

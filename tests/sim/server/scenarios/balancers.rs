@@ -43,10 +43,15 @@ fn a_connection_ends_after_clusterdown_unless_it_reads_stale_values_or_sends_lin
             cluster.start_node(0);
         }
         sleep(Duration::from_secs(4));
-        for command in ["GET k", "INCR n", "EVAL return(1) 1 k", "BLPOP l 0", "PUBLISH a b", "WATCH k"] {
+        for command in
+            ["GET k", "INCR n", "EVAL return(1) 1 k", "BLPOP l 0", "PUBLISH a b", "WATCH k"]
+        {
             let mut client = Resp::connect(&cluster, 0);
             client.expect(&[("PING", "+PONG")]);
-            assert!(client.ask(command).starts_with("-CLUSTERDOWN") && client.is_over(), "{command}");
+            assert!(
+                client.ask(command).starts_with("-CLUSTERDOWN") && client.is_over(),
+                "{command}"
+            );
         }
         let mut reader = Resp::connect(&cluster, 0);
         reader.expect(&[("READONLY", "+OK")]);

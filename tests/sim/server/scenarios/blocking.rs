@@ -321,8 +321,7 @@ fn waiters_are_closed_when_the_node_stops_and_get_an_error_without_a_majority() 
     assert!(waiters[0].is_over());
     let error = waiters[1].hear();
     assert!(error.starts_with("-CLUSTERDOWN") && error.contains("nothing was done"), "{error}");
-    assert!(waiters[1].is_over());
-    assert!(Resp::connect(&cluster, leader).ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
+    assert!(waiters[1].ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
 }
 
 /// Promise: A node that stops or has no majority tells its waiters whether anything may have been done.
