@@ -5,7 +5,7 @@
 //! would need too much memory. So from half of the limit on, a client is read only up to [`FEW_BYTES`],
 //! which is enough for small requests. Clients with longer ones wait for a grant (`grants.rs`).
 
-use super::connection::{Connection, Phase};
+use super::connection::Phase;
 use super::{ConnId, Net};
 use std::time::Duration;
 
@@ -109,12 +109,10 @@ impl Net {
         self.known(conn).is_some_and(|it| it.has_unread())
     }
 
-    /// Whether a connection that the caller has let go of is still open at the other side, and was in use
-    /// in the last `time`. An idle client notices the end only with its next command.
-    pub(crate) fn has_lingering(&self, time: Duration) -> bool {
-        let is_let_go = |it: &Connection| matches!(it.phase, Phase::Flushing | Phase::Lingering);
-        let mut open = self.connections.iter().map(|(_, it)| it).filter(|it| !it.is_closed());
-        open.any(|it| it.peer.is_none() && is_let_go(it) && self.now < it.active_at + time)
+    /// Whether the caller has let go of the connection, but the other side has not closed it yet.
+    pub(crate) fn is_lingering(&self, conn: ConnId) -> bool {
+        let known = self.known(conn).filter(|it| !it.is_closed());
+        known.is_some_and(|it| matches!(it.phase, Phase::Flushing | Phase::Lingering))
     }
 
     /// For how long nothing has come.

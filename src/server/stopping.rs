@@ -12,6 +12,7 @@ use crate::net::notify::notify;
 use crate::net::{ConnId, signal_name};
 use crate::wal::Disk;
 use log::info;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The longest time of each [`Step`]. With four of them, a stop takes less than the promised 3 s.
@@ -26,6 +27,8 @@ pub struct Stopping {
     phase: Phase,
     /// The node has begun a transfer since another one last led. If that fails, it does not try again.
     has_tried_transfer: bool,
+    /// The Redis clients that the node had when it began to close them. It admits no others.
+    clients: Rc<[ConnId]>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +76,7 @@ impl Step {
 
 impl Stopping {
     fn new(why: String, phase: Phase) -> Self {
-        Stopping { why, phase, has_tried_transfer: false }
+        Stopping { why, phase, has_tried_transfer: false, clients: Rc::new([]) }
     }
 
     /// Whether the node closes its connections.
@@ -120,11 +123,14 @@ impl<D: Disk> Server<D> {
             true => info!("{name} hands over and stops: {why}"),
             false => info!("{name} stops: {why}"),
         }
-        self.begin_to_close(Stopping { why, phase: Phase::Closing { began }, has_tried_transfer });
+        let stopping = Stopping::new(why, Phase::Closing { began });
+        self.begin_to_close(Stopping { has_tried_transfer, ..stopping });
     }
 
     fn begin_to_close(&mut self, stopping: Stopping) {
-        self.stopping = Some(stopping);
+        let clients = self.handlers.redis_clients().map(|(conn, _)| conn).collect();
+        self.stopping = Some(Stopping { clients, ..stopping });
+        self.handlers.redis.is_closed = true;
         // A balancer takes a refused connection elsewhere, but passes on the end of an accepted one.
         if self.replica.node().raft().membership().members.len() > 1 {
             self.net.listen_only_for_peers();
@@ -146,7 +152,6 @@ impl<D: Disk> Server<D> {
             }
             Phase::Withdrawing { began } => self.stop_soon(why, began),
             Phase::Draining { began } if self.drain(began, now) => {
-                self.handlers.redis.is_closed = true;
                 self.replica.inputs().leave_for_good();
                 self.stopping = Some(Stopping::new(why, Phase::Leaving));
             }
@@ -178,11 +183,12 @@ impl<D: Disk> Server<D> {
     /// Closes the connections whose time has come. Returns whether nothing is left to wait for.
     fn drain(&mut self, began: Instant, now: Instant) -> bool {
         let Some(step) = Step::after(now.saturating_duration_since(began)) else { return true };
-        self.handlers.redis.is_closed |= step >= Step::Answers;
+        let clients = Rc::clone(&self.stopping.as_ref().expect("the node stops").clients);
+        self.handlers.redis.ends_waits |= step > Step::Pause;
         if step == Step::Receipt {
             self.give_up_redis_requests();
         }
-        let are_closed = self.close_redis_clients(step);
+        let are_closed = self.close_redis_clients(&clients, step);
         self.push();
         let (node, Handlers { all, redis, etcd, requests, .. }) =
             (self.replica.node(), &self.handlers);
@@ -195,17 +201,19 @@ impl<D: Disk> Server<D> {
         // What cannot be settled is left to the next leader, as after a crash.
         let is_cut_off = node.raft().leader().is_none() && step > Step::Pause;
         let is_idle = requests.len() == 0 && !node.raft().is_handing_over();
-        let is_read = self.net.clients_unsent() == 0 && !self.net.has_lingering(STEP_TIME);
+        // An idle client notices the end only with its next command.
+        let may_read =
+            |conn: &ConnId| self.net.is_lingering(*conn) && self.net.idle_time(*conn) < STEP_TIME;
+        let is_read = self.net.clients_unsent() == 0 && !clients.iter().any(may_read);
         are_closed && !awaits_etcd && is_idle && (is_settled || is_cut_off) && is_read
     }
 
-    /// Stops reading from each client that is between two commands, and closes its connection once it has
-    /// its replies. Subscribers stay until nobody can publish here any more. Returns whether all are
+    /// Stops reading from each client that is between two commands, and closes its connection once it
+    /// has its replies. Subscribers stay until nobody can publish here any more. Returns whether all are
     /// closed.
-    fn close_redis_clients(&mut self, step: Step) -> bool {
-        let clients: Vec<ConnId> = self.handlers.redis_clients().map(|(conn, _)| conn).collect();
+    fn close_redis_clients(&mut self, clients: &[ConnId], step: Step) -> bool {
         let mut may_publish = self.handlers.redis.pubsub().has_work();
-        for conn in &clients {
+        for conn in clients {
             let is_between_commands = self.is_between_commands(*conn, step);
             if let Some(Handler::Redis(client)) = self.handlers.all.get_mut(conn) {
                 if is_between_commands {
@@ -215,7 +223,7 @@ impl<D: Disk> Server<D> {
             }
         }
         let mut are_closed = true;
-        for conn in clients {
+        for &conn in clients {
             // The end of the process closes the connection of `SHUTDOWN`, when Redis's files are saved.
             let files = self.handlers.redis.saves.files.as_ref();
             let awaits_exit = files.is_some_and(|it| it.awaiting_stop.contains(&conn));
@@ -237,8 +245,11 @@ impl<D: Disk> Server<D> {
     fn is_between_commands(&self, conn: ConnId, step: Step) -> bool {
         let Some(Handler::Redis(client)) = self.handlers.all.get(&conn) else { return false };
         // Messages to a subscriber say nothing about what it sends next.
-        let silence =
-            if client.listens() { self.net.time_since_input(conn) } else { self.net.idle_time(conn) };
+        let silence = if client.listens() {
+            self.net.time_since_input(conn)
+        } else {
+            self.net.idle_time(conn)
+        };
         let pauses = silence >= QUIET_TIME
             && !client.collected.is_queueing()
             && !self.handlers.redis.held_pops.awaits_pop(&client.consumer);

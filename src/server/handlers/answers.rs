@@ -77,7 +77,9 @@ impl Handlers {
         admission: &mut Admission,
     ) -> Option<ConnId> {
         let asked = self.requests.get(ticket);
-        let Recipient { conn, reply: ReplyTo::Slot(slot), .. } = asked.recipient else { return None };
+        let Recipient { conn, reply: ReplyTo::Slot(slot), .. } = asked.recipient else {
+            return None;
+        };
         self.all.get(&conn)?;
         self.answer_slot(&asked, slot, answer, node, net, admission);
         Some(conn)

@@ -163,7 +163,7 @@ fn a_stopping_node_ends_with_clients_that_wait_for_the_replies_to_long_commands(
 
 #[test]
 fn a_stopping_node_awaits_the_reply_to_a_long_command_and_lets_its_client_read() {
-    let mut cluster = Cluster::start(3, &["--election", "300ms", "--script-timeout", "300ms"]);
+    let mut cluster = Cluster::start(3, &["--election", "300ms", "--script-timeout", "100ms"]);
     let follower = others(cluster.await_voters(&[0, 1, 2]))[0];
     let mut client = Resp::connect(&cluster, follower);
     client.expect(&[("SETRANGE long 5000000 x", ":5000001")]);

@@ -155,8 +155,10 @@ impl Client<'_> {
         let reply = reply?;
         let is_refused = is_refusal(&reply) || (self.login.is_some() && reply != "+OK");
         if is_refused && !(self.was_refused && reply.starts_with("-EXECABORT")) {
-            // With these words, a starting node closes a subscriber that may have missed messages.
-            let is_closing = self.has_subscribed && reply.starts_with("-LOADING");
+            // With these words, a starting node closes a subscriber that may have missed messages, and a
+            // stopping node turns a new connection away.
+            let is_closing = (self.has_subscribed && reply.starts_with("-LOADING"))
+                || reply.starts_with("-LOADING this node stops");
             self.complain(if is_closing { Harm::Closed } else { Harm::Refusal(&reply) });
             self.was_refused = true;
         }

@@ -1,9 +1,9 @@
 //! A read after `READONLY` waits until this node has applied the entries that it has received.
 //!
-//! A follower has a write in its log about when the leader acknowledges it, but learns of the commit only
-//! with the leader's next message. Without the wait, a client that writes at the master and then reads at
-//! a replica would nearly always miss its own write. Nothing is asked of the leader, so the read may
-//! still be stale. Without a leader it does not wait.
+//! A follower has a write in its log about when the leader acknowledges it, but learns of the commit
+//! only with the leader's next message. Without the wait, a client that writes at the master and then
+//! reads at a replica would nearly always miss its own write. Nothing is asked of the leader, so the
+//! read may still be stale. Without a leader it does not wait.
 
 use super::RedisHandler;
 use crate::net::ConnId;

@@ -30,8 +30,25 @@ fn a_client_that_never_ends_its_command_keeps_neither_the_node_nor_new_clients_w
     assert!(unix_time() < began + PROMISED_TIME);
     replies.dedup();
     let refusal = "-LOADING this node stops; nothing was done, ask another node\r\n";
-    assert_eq!(replies, ["$1\r\n1\r\n", refusal]);
+    assert_eq!(replies, [refusal]);
     assert_eq!(Resp::over(slow).hear_all_text(), ":1\r\n");
+    cluster.await_exit(node);
+}
+
+#[test]
+fn clients_that_keep_connecting_do_not_prolong_a_stop() {
+    let (mut cluster, [_, node, _]) = three_nodes(1, &[]);
+    let mut idle = Resp::connect(&cluster, node);
+    idle.expect(&[("PING", "+PONG")]);
+    cluster.ask_to_stop(node);
+    let mut turned_away = Vec::new();
+    while cluster.running().contains(&node) {
+        let mut client = Resp::connect(&cluster, node);
+        client.send(&["PING"]);
+        turned_away.push(client);
+        sleep(Duration::from_millis(100));
+    }
+    assert!(turned_away.len() < 10, "{}", turned_away.len());
     cluster.await_exit(node);
 }
 
@@ -76,9 +93,12 @@ fn a_single_node_refuses_connections_and_closes_subscribers_after_publishers() {
 #[test]
 fn a_stopping_node_takes_the_connection_of_a_peer_that_it_needs() {
     for seed in 1..5 {
-        let (mut cluster, [leader, node, other]) = three_nodes(seed, &["--requirepass", "secret"]);
+        let (mut cluster, [leader, node, other]) = three_nodes(seed, &[]);
         let mut client = Resp::connect(&cluster, leader);
-        client.expect(&[("AUTH secret", "+OK"), ("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
+        // With a password, a node proves a peer by dialling it.
+        client.expect(&[("CONFIG SET requirepass secret", "+OK"), ("AUTH secret", "+OK")]);
+        sleep(Duration::from_secs(2));
+        client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
         cluster.kill(node);
         cluster.kill(other);
         cluster.ask_to_stop(leader);
@@ -112,7 +132,8 @@ fn a_client_has_time_to_read_that_its_write_found_no_majority() {
 #[test]
 fn a_stopping_node_leaves_the_election_to_a_node_that_stays() {
     for seed in 1..9 {
-        let (mut cluster, [leader, stopping, staying]) = three_nodes(seed, &["--stop-delay", "60s"]);
+        let (mut cluster, [leader, stopping, staying]) =
+            three_nodes(seed, &["--stop-delay", "60s"]);
         cluster.await_same_applied();
         cluster.ask_to_stop(stopping);
         match seed % 3 {
@@ -141,7 +162,7 @@ fn a_stopping_node_with_the_only_whole_log_is_elected_and_transfers_leadership()
 fn cluster_clients_are_moved_to_the_successor_and_nothing_of_theirs_is_done() {
     let (cluster, [old, ..]) = three_nodes(1, &["--cluster-enabled", "on", "--stop-delay", "60s"]);
     let [mut client, mut blocked] = [old; 2].map(|node| Resp::connect(&cluster, node));
-    blocked.send_line("BLPOP foo 0");
+    blocked.send(&["BLPOP", "foo", "0"]);
     client.expect(&[("INCR n", ":1"), ("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
     cluster.ask_to_stop(old);
     await_condition("a successor", || cluster.await_leader() != old);

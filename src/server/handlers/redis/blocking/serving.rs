@@ -187,9 +187,9 @@ impl Serving<'_> {
         let what = match (blocking.has_no_leader, waiter.end) {
             (true, _) => Err(no_leader(false)),
             (_, Some(End::Error)) => Err(Ending::Reply(error_reply(UNBLOCKED))),
-            (_, Some(End::Moved)) => {
-                Err(Ending::Reply(error_reply(waiter.moved.as_deref().expect("it is set with the end"))))
-            }
+            (_, Some(End::Moved)) => Err(Ending::Reply(error_reply(
+                waiter.moved.as_deref().expect("it is set with the end"),
+            ))),
             // However short its timeout is, a command gets the element that is there when it begins.
             (_, Some(End::Timeout)) if !waiter.has_found_nothing => Ok(next),
             (_, Some(End::Timeout)) if command.is_in_session() => Ok(Some(Try::Close)),
