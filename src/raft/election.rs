@@ -24,6 +24,8 @@ impl Raft {
         let is_due = self.election_elapsed_ticks >= self.election_timeout_ticks + delay_ticks;
         if is_due && self.may_campaign() {
             self.ask_for_pre_votes();
+        } else if self.has_timed_out() {
+            self.report_instead_of_campaign();
         }
     }
 

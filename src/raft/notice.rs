@@ -37,22 +37,23 @@ pub(crate) enum Notice {
     WantsStretch(bool),
     /// To a candidate: the sender has voted for it, and has forgotten no entry.
     SureVote,
-    /// From a voter without a leader, to all members.
+    /// From a member without a leader, to all others. Advice to people may use it in any term.
     LogEnd(LogEnd),
 }
 
 impl Raft {
     pub(crate) fn step_notice(&mut self, from: NodeId, term: Term, notice: Notice) {
-        if term != self.hard_state.term || !self.knows_member(from) {
+        if !self.knows_member(from) {
             return;
         }
         match notice {
+            Notice::LogEnd(end) => self.handle_log_end(from, term, end),
+            _ if term != self.hard_state.term => {}
             Notice::HolderSynced { index } => self.handle_holder_synced(from, index),
             Notice::RequestLease { asked_at } => self.handle_lease_request(from, asked_at),
             Notice::ReturnLease { at } => self.handle_returned_lease(from, at),
             Notice::WantsStretch(is_wanted) => self.handle_wants_stretch(from, is_wanted),
             Notice::SureVote => self.handle_sure_vote(from),
-            Notice::LogEnd(end) => self.handle_log_end(from, end),
             _ if self.leader() != Some(from) => {}
             Notice::Synced { index, holders } => self.handle_synced(index, holders),
             Notice::GrantLease { asked_at, length, floor } => {

@@ -91,9 +91,6 @@ impl Raft {
             self.set_term(term, None);
         }
         let is_news = leader.is_some() && self.leader() != leader;
-        if is_news {
-            self.log_ends.reported.clear();
-        }
         let was_leader = self.is_leader();
         if let RoleState::Leader(leadership) = &mut self.role {
             self.aborted_reads.extend(leadership.reads.take_all());
@@ -101,6 +98,7 @@ impl Raft {
         self.role = RoleState::Follower { leader };
         if leader.is_some() {
             self.hurried_attempts = 0;
+            self.log_ends.reported.clear();
         }
         if was_leader {
             // Its own announcement says nothing about a second disk.

@@ -16,9 +16,8 @@ pub(crate) fn read(data_dir: &Path) -> Option<String> {
     Some(if name.is_empty() { "another member".to_owned() } else { name })
 }
 
-pub(crate) fn write(data_dir: &Path, recovered: Option<&str>) -> std::io::Result<()> {
-    let Some(name) = recovered else { return fs::remove_file(data_dir.join(FILE)) };
-    fs::write(data_dir.join(FILE), name)?;
+pub(crate) fn write(data_dir: &Path, recovered: &str) -> std::io::Result<()> {
+    fs::write(data_dir.join(FILE), recovered)?;
     fs::File::open(data_dir.join(FILE))?.sync_all()?;
     fs::File::open(data_dir)?.sync_all()
 }
@@ -29,9 +28,9 @@ pub(crate) fn write(data_dir: &Path, recovered: Option<&str>) -> std::io::Result
 pub fn check(data_dir: &Path) -> Result<(), String> {
     let Some(recovered) = read(data_dir) else { return Ok(()) };
     Err(format!(
-        "{recovered} has been recovered already, and a second recovery would make a second cluster. \
-         Stop this node, empty this directory, and start it: it then joins {recovered}. Only if that \
-         cluster is lost too, delete {}; nothing was changed",
+        "{recovered} belongs to a recovered cluster, and a second recovery would make a second one. \
+         Stop this node, keep a copy, empty this directory, and start it: it then joins {recovered}. \
+         Only if that cluster is lost too, delete {}; nothing was changed",
         data_dir.join(FILE).display()
     ))
 }

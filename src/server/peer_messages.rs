@@ -81,6 +81,7 @@ impl<D: Disk> Server<D> {
                 let publication = Publication { after: 0, is_relayed: false, channel, message };
                 self.receive_publication(from, publication);
             }
+            NodeMessage::Raft(_) if self.peers.superseded.by().is_some() => {}
             message => {
                 if let Err(distrust) = self.replica.inputs().receive(from, message) {
                     self.peers.note_distrust(from, &distrust, now);

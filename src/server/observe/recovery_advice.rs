@@ -4,29 +4,47 @@
 use super::why;
 use crate::config::{Config, DEFAULT_CLUSTER};
 use crate::node::Node;
-use crate::raft::quorum;
+use crate::raft::{NodeId, quorum};
 
 /// This node's cluster goes on elsewhere.
 pub fn waits_beside_recovered(config: &Config, recovered: &str) -> String {
     format!(
-        "in vain: {recovered} has been recovered, and is a new cluster. To join it, stop {}, empty this \
-         directory, and start the node: {}",
+        "in vain: {recovered} belongs to a recovered cluster. To join that, stop {}, keep a copy of {}, \
+         empty this directory, and start the node",
         config.name,
         config.data_dir.display()
     )
 }
 
-/// A majority of the voters has empty disks. Perhaps nobody else has what they knew. Only a person
-/// can say that it is lost.
+/// The voters that are back, but empty or damaged. This node may be one.
+fn voters_without_data(node: &Node) -> Vec<NodeId> {
+    let raft = node.raft();
+    let is_here = |id| id == raft.id() || node.is_connected(id);
+    let is_lost = |id: &NodeId| {
+        (is_here(*id) && raft.is_known_as_damaged(*id)) || node.empty_voters().any(|it| it == *id)
+    };
+    raft.membership().voters().filter(is_lost).collect()
+}
+
+fn names(node: &Node, ids: &[NodeId]) -> String {
+    ids.iter().map(|id| why::called(node, *id)).collect::<Vec<_>>().join(" and ")
+}
+
+/// Too few voters have their data. Perhaps nobody else has what the others knew. Only a person can say
+/// that it is lost.
 pub fn waits_for_lost_disks(config: &Config, node: &Node) -> Option<String> {
     let raft = node.raft();
-    let (voters, lost) = (raft.membership().voter_count(), node.voters_with_empty_disks());
-    let is_stuck = raft.leader().is_none() && voters - lost.len() < quorum::majority(voters);
-    (is_stuck && raft.membership().contains(raft.id())).then(|| {
+    if raft.leader().is_some() || !raft.membership().contains(raft.id()) {
+        return None;
+    }
+    let (voters, lost) = (raft.membership().voter_count(), voters_without_data(node));
+    let state =
+        if node.empty_voters().count() == lost.len() { "empty" } else { "empty or damaged" };
+    (voters - lost.len() < quorum::majority(voters)).then(|| {
         format!(
-            "for the data of {}, whose disks are empty: without it there is no majority of the {voters} \
-             voters. Start them with their data; if it is lost for good, {}",
-            lost.join(" and "),
+            "for the data of {}, whose disks are {state}: without it there is no majority of the \
+             {voters} voters. Start them with their data; if it is lost for good, {}",
+            names(node, &lost),
             how_to_recover(config, node)
         )
     })
@@ -38,32 +56,47 @@ pub fn waits_for_sure_voter(config: &Config, node: &Node) -> Option<String> {
     if raft.is_sure() || raft.leader().is_some() {
         return None;
     }
-    let is_back = |id| node.is_connected(id) || node.empty_voters().any(|empty| empty == id);
-    let missing = raft.membership().voters().filter(|id| *id != raft.id() && !is_back(*id));
-    let names: Vec<String> = missing.map(|id| why::called(node, id)).collect();
-    let voters = raft.membership().voter_count();
-    let lost = names.len() + node.empty_voters().count();
-    let advice = if voters - lost >= quorum::majority(voters) && !raft.is_damaged() {
+    let (voters, lost) = (raft.membership().voter_count(), voters_without_data(node));
+    let is_missing =
+        |id: &NodeId| *id != raft.id() && !node.is_connected(*id) && !lost.contains(id);
+    let missing: Vec<NodeId> = raft.membership().voters().filter(is_missing).collect();
+    if missing.is_empty() {
+        let ahead = lost.into_iter().find(|id| raft.is_damaged_and_ahead(*id));
+        let name = why::called(node, ahead.filter(|_| best_survivor(node) == Some(raft.id()))?);
+        return Some(format!(
+            "for {name}, which is damaged, and has writes that the others have lost in their crash. \
+             To go on without those writes, start {name} with an empty directory"
+        ));
+    }
+    let advice = if voters - missing.len() - lost.len() >= quorum::majority(voters) {
         "start that voter with an empty directory. If no machine is left for it, "
     } else {
         ""
     };
-    (!names.is_empty()).then(|| {
-        format!(
-            "for {}, or for any voter that has not crashed: with appendfsync everysec, those that have \
-             may lack the last writes. If a missing voter's data is lost for good, {advice}{}",
-            names.join(" and "),
-            how_to_recover(config, node)
-        )
-    })
+    Some(format!(
+        "for {}, or for any voter that has not crashed: with appendfsync everysec, those that have may \
+         lack the last writes. If a missing voter's data is lost for good, {advice}{}",
+        names(node, &missing),
+        how_to_recover(config, node)
+    ))
+}
+
+fn connected_members(node: &Node) -> impl Iterator<Item = NodeId> {
+    node.raft().membership().members.keys().copied().filter(|id| node.is_connected(*id))
+}
+
+fn best_survivor(node: &Node) -> Option<NodeId> {
+    node.raft().best_survivor(connected_members(node))
 }
 
 /// The whole command, and the one node for it.
-pub fn how_to_recover(config: &Config, node: &Node) -> String {
+fn how_to_recover(config: &Config, node: &Node) -> String {
     let (raft, membership) = (node.raft(), node.raft().membership());
-    let connected = membership.voters().filter(|id| node.is_connected(*id));
-    let Some(best) = raft.best_survivor(connected) else {
-        return "recover only one node: the undamaged voter whose log goes furthest".to_owned();
+    if connected_members(node).chain([raft.id()]).all(|id| raft.is_known_as_damaged(id)) {
+        return "restore a backup into a new cluster".to_owned();
+    }
+    let Some(best) = best_survivor(node) else {
+        return "recover only one node: the undamaged one whose log goes furthest".to_owned();
     };
     let name = why::called(node, best);
     let others = membership.members.keys().filter(|id| **id != best);

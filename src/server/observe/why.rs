@@ -9,7 +9,6 @@ use crate::node::Node;
 use crate::raft::{NodeId, Raft, number, quorum};
 use crate::server::observe::log_lines;
 use crate::server::observe::problems::{Problem, ProblemKind};
-use crate::server::observe::recovery_advice::how_to_recover;
 use crate::server::peers::{Peers, Reach};
 use std::time::Instant;
 
@@ -117,9 +116,7 @@ impl View<'_> {
         } else {
             format!(
                 "There is no leader in term {term}, though {name}, a {role}, reaches {answering} \
-                 of {others} other voters: some may have lost data, and do not vote. If a majority \
-                 has, {}",
-                how_to_recover(config, node)
+                 of {others} other voters: some may have lost data, and do not vote."
             )
         }
     }

@@ -170,10 +170,11 @@ impl Peers {
                 if refused.code == RefusedCode::Removed {
                     self.was_told_of_removal(net);
                 }
-                if let Some(name) =
-                    self.names.get(&peer).filter(|_| refused.code == hello::RECOVERED)
+                if refused.code == hello::RECOVERED
+                    && let Some(id) = self.membership.numbered(peer)
+                    && let Some(voter) = self.membership.members.get(&id).filter(|it| it.is_voter)
                 {
-                    self.superseded.note_recovered(name);
+                    self.superseded.note_refusal(&voter.name);
                 }
                 self.note_refusal(peer, &format!("it refuses this node: {refused}"));
                 return Err(Pause::Close(refused.to_string()));

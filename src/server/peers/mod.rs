@@ -171,7 +171,7 @@ impl Peers {
             leads: false,
             leader: (None, now),
             is_removed: false,
-            superseded: Superseded::default(),
+            superseded: Superseded::open(&config.data_dir),
             next_status: now,
             http_port,
             stays_learner: config.learner,

@@ -1,40 +1,47 @@
-//! Whether another member of this node's cluster has been recovered. Only the refusal of a member that
-//! this node has dialled counts, because anybody can call under a member's name.
+//! Whether a recovery has replaced this node's cluster. Then this node takes no part in consensus any
+//! more, or a voter that returns could revive the old cluster with it.
+//!
+//! Only a refusal at a voter's address counts. Anybody can call under a member's name, and a standby may
+//! be recovered in a drill.
 
 use crate::recover::superseded;
 use log::warn;
 use std::path::Path;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Superseded {
-    /// The recovered member that has refused this node since the last call of `follow`.
+    /// The node of a recovered cluster that has refused this one since the last call of `follow`.
     refused_by: Option<String>,
+    /// This cluster has had a leader in spite of such refusals, so it has only lost a member.
+    has_gone_on: bool,
     by: Option<String>,
 }
 
 impl Superseded {
-    /// The name of the recovered member.
+    pub(super) fn open(data_dir: &Path) -> Self {
+        Superseded { refused_by: None, has_gone_on: false, by: superseded::read(data_dir) }
+    }
+
+    /// The name of a node of the recovered cluster.
     pub fn by(&self) -> Option<&str> {
         self.by.as_deref()
     }
 
-    pub(super) fn note_recovered(&mut self, name: &str) {
+    pub(super) fn note_refusal(&mut self, name: &str) {
         self.refused_by = Some(name.to_owned());
     }
 
-    /// Once a second: keeps the data directory's record in step. A cluster with a leader lives on,
-    /// whatever has become of one member.
+    /// Call this once a second. An operator may have deleted the record in the data directory.
     pub fn follow(&mut self, data_dir: &Path, has_leader: bool) {
+        self.has_gone_on |= has_leader && self.refused_by.is_some();
+        let refused_by = self.refused_by.take().filter(|_| !self.has_gone_on);
         let recorded = superseded::read(data_dir);
-        let by = self.refused_by.take().or_else(|| recorded.clone()).filter(|_| !has_leader);
-        if by != recorded
-            && let Err(error) = superseded::write(data_dir, by.as_deref())
-            && by != self.by
+        if let Some(name) = refused_by.as_ref().filter(|_| recorded.is_none())
+            && let Err(error) = superseded::write(data_dir, name)
+            && self.by.is_none()
         {
-            warn!(
-                "the recovery of another member cannot be recorded in the data directory: {error}"
-            );
+            warn!("the recovery of this cluster cannot be recorded in the data directory: {error}");
         }
-        self.by = by;
+        self.by = recorded.or(refused_by);
     }
 }

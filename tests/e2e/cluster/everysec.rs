@@ -54,6 +54,16 @@ fn a_voter_that_returns_empty_or_damaged_from_a_crash_of_all_is_repaired() {
     }
 }
 
+#[test]
+fn the_last_whole_voter_is_named_beside_damaged_ones() {
+    let (mut cluster, _) = crashed(&[]);
+    cluster.damage_log(0);
+    cluster.wipe(2);
+    (0..3).for_each(|node| cluster.start_node(node));
+    let why = await_why(&cluster, 1, "for the data of raft-0 and raft-2, whose disks are empty or");
+    assert!(why.contains("at no other node: srvraft recover raft-1 "), "{why}");
+}
+
 /// Promise: Our advice never makes two clusters out of one.
 #[test]
 fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses() {
@@ -86,6 +96,17 @@ fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses(
         let (status, _, errors) = run(&mut second);
         assert!(status == Some(1) && errors.contains("empty this directory"), "{errors}");
     }
+    // Both old voters have their data, and the one that was missing no longer waits for the third.
+    std::fs::remove_file(cluster.data_dir(2).join("wal-tail")).expect("it was killed with one");
+    cluster.kill(chosen);
+    cluster.start_node(other);
+    cluster.start_node(2);
+    cluster.await_log(2, "raft-2 has had no leader for");
+    cluster.start_node(chosen);
+    await_why(&cluster, 2, "empty this directory");
+
+    cluster.kill(other);
+    cluster.kill(2);
     cluster.wipe(other);
     cluster.start_node(other);
     cluster.await_voters(&[0, 1]);

@@ -2,7 +2,7 @@
 //! A message that is made while this node has unsynced entries leaves only after the next sync.
 //!
 //! That sync is enough, also for an answer of the leader. Every voter has an entry that has committed
-//! from memory, and one synced copy of it is safe (`raft/stretch.rs`).
+//! from memory, and one synced copy of it is as safe as its disk (`raft/stretch.rs`).
 
 use super::EtcdCalls;
 use crate::net::{ConnId, Net};
