@@ -232,7 +232,7 @@ impl<D: Disk> Server<D> {
     /// Once a second: somebody may have run `srvraft recover` beside this process.
     fn look_for_recovery(&mut self, now: Instant) {
         let (config, raft) = (&self.config, self.replica.node().raft());
-        self.peers.superseded.follow(&config.data_dir, raft.leader().is_some());
+        self.peers.superseded.follow(config, raft.leader().is_some(), now);
         let leaderless = self.records.log_lines.leaderless_for(now);
         let is_stuck = leaderless >= config.election * 2 * STUCK_ELECTIONS;
         match while_running::decide(config, raft, is_stuck) {

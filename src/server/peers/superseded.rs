@@ -4,22 +4,29 @@
 //! Only a refusal at a voter's address counts. Anybody can call under a member's name, and a standby may
 //! be recovered in a drill.
 
+use crate::config::Config;
 use crate::recover::superseded;
 use log::warn;
 use std::path::Path;
+use std::time::Instant;
+
+/// A leader without a majority steps down, and its followers notice, within so many election timeouts.
+const DEPOSED_ELECTIONS: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Superseded {
     /// The node of a recovered cluster that has refused this one since the last call of `follow`.
     refused_by: Option<String>,
-    /// This cluster has had a leader in spite of such refusals, so it has only lost a member.
+    first_refused_at: Option<Instant>,
+    /// This cluster has kept a leader in spite of such refusals, so it has only lost a member.
     has_gone_on: bool,
     by: Option<String>,
 }
 
 impl Superseded {
     pub(super) fn open(data_dir: &Path) -> Self {
-        Superseded { refused_by: None, has_gone_on: false, by: superseded::read(data_dir) }
+        let by = superseded::read(data_dir);
+        Superseded { refused_by: None, first_refused_at: None, has_gone_on: false, by }
     }
 
     /// The name of a node of the recovered cluster.
@@ -32,9 +39,13 @@ impl Superseded {
     }
 
     /// Call this once a second. An operator may have deleted the record in the data directory.
-    pub fn follow(&mut self, data_dir: &Path, has_leader: bool) {
-        self.has_gone_on |= has_leader && self.refused_by.is_some();
-        let refused_by = self.refused_by.take().filter(|_| !self.has_gone_on);
+    pub fn follow(&mut self, config: &Config, has_leader: bool, now: Instant) {
+        if self.refused_by.is_some() {
+            let lasted = now - *self.first_refused_at.get_or_insert(now);
+            self.has_gone_on |= has_leader && lasted >= config.election * DEPOSED_ELECTIONS;
+        }
+        let refused_by = self.refused_by.take().filter(|_| !has_leader && !self.has_gone_on);
+        let data_dir = &config.data_dir;
         let recorded = superseded::read(data_dir);
         if let Some(name) = refused_by.as_ref().filter(|_| recorded.is_none())
             && let Err(error) = superseded::write(data_dir, name)
