@@ -46,8 +46,8 @@ fn parse_hex(text: &str) -> Option<u64> {
 }
 
 impl KnownFile {
-    pub fn own(path: &Path, hash: u64, state: u64) -> Self {
-        KnownFile { hash, name: name_of(path), is_own: true, state: Some(state) }
+    pub fn own(path: &Path, hash: u64, state: Option<u64>) -> Self {
+        KnownFile { hash, name: name_of(path), is_own: true, state }
     }
 
     fn parse(line: &str) -> Option<Self> {
@@ -166,7 +166,7 @@ mod tests {
         let dump = Path::new("dump.rdb");
         let receipt = format!("0a dump.rdb\n{}", KnownFiles::line_of_loaded(dump, 7));
         assert_eq!(KnownFiles::parse(&receipt).state_of(dump), Some(7));
-        let new = KnownFile::own(dump, 11, 8);
+        let new = KnownFile::own(dump, 11, Some(8));
         let mut known = KnownFiles::parse(&(receipt + &new.line()));
         assert!(known.has(dump, 10) && known.has(dump, 11) && known.state_of(dump).is_none());
         known.replace(&new);

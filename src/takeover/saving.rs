@@ -170,7 +170,7 @@ impl FileSave {
         let mut listed = Vec::new();
         for NewFile { file, path, hash, .. } in &new {
             hashes.add(file, hash.digest())?;
-            listed.push(KnownFile::own(path, hash.digest(), state));
+            listed.push(KnownFile::own(path, hash.digest(), Some(state)));
         }
         known.write(&listed, data_dir)?;
         let mut rename_all = || -> io::Result<()> {

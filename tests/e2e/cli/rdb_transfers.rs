@@ -2,6 +2,7 @@
 //! stores.
 
 use super::moving::{expect, started};
+use super::takeover::{APPEND_ONLY, RedisDir};
 use crate::support::processes::{Cluster, STEADY, await_condition};
 use crate::support::redis_data::{contents, succeed, write_all_types};
 use crate::support::resp::Resp;
@@ -209,4 +210,34 @@ fn no_command_needs_the_memory_of_the_data() {
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     }
     assert_eq!(client.ask("DIGEST").split(' ').nth(1), digest.split(' ').nth(1));
+}
+
+/// Like `redis-cli --rdb`, this stores the file before it closes its connection.
+fn fetch_into(dir: &RedisDir, client: &mut Resp, name: &str) {
+    let transfer = Transfer::begin(&dir.cluster, 0, "CLIENT SETNAME backup\r\n").unwrap();
+    let connection = transfer.stream.get_ref().try_clone().unwrap();
+    fs::write(dir.path.join(name), transfer.finish().unwrap()).unwrap();
+    drop(connection);
+    await_condition("the client to leave", || !client.ask("CLIENT LIST").contains("name=backup"));
+}
+
+#[test]
+fn a_file_that_is_sent_into_the_place_of_a_save_is_no_restore_but_a_later_copy_is() {
+    for flags in [&[][..], &APPEND_ONLY] {
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve(flags);
+        client.expect(&[("INCR n", ":1"), ("SAVE", "+OK"), ("INCR n", ":2")]);
+        fetch_into(&dir, &mut client, "dump.rdb");
+        client.expect(&[("INCR n", ":3"), ("SAVE", "+OK"), ("INCR n", ":4")]);
+        fetch_into(&dir, &mut client, "dump.rdb");
+        client.expect(&[("INCR n", ":5")]);
+
+        let mut client = dir.serve(flags);
+        client.expect(&[("INCR n", ":6")]);
+        fetch_into(&dir, &mut client, "backup.rdb");
+        client.expect(&[("INCR n", ":7")]);
+        fs::copy(dir.path.join("backup.rdb"), dir.path.join("dump.rdb")).unwrap();
+        assert!(client.ask("SAVE").contains("may be a restore"));
+        dir.refuses(flags, "is new or has changed");
+    }
 }

@@ -179,6 +179,9 @@ impl RedisState {
         self.oversight.forget(conn);
         self.saves.forget(conn);
         self.replica_waits.forget(conn);
-        self.rdb_transfers.forget(conn);
+        if let Some((sent, files)) = self.rdb_transfers.forget(conn).zip(self.saves.files.as_mut())
+        {
+            files.note_sent(&sent);
+        }
     }
 }

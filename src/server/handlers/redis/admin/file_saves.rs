@@ -9,7 +9,7 @@ use super::saves::SaveTimes;
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::raft::Index;
-use crate::takeover::{FileHashes, FileKinds, KnownFiles, RedisFiles};
+use crate::takeover::{FileHashes, FileKinds, KnownFiles, RedisFiles, SentFile};
 use crate::util::stamp::unix_time;
 use log::{info, warn};
 use std::io;
@@ -198,6 +198,20 @@ impl FileSaves {
 
     pub(super) fn has_ended(&self, number: u64) -> bool {
         self.ended >= number
+    }
+
+    /// The client of `redis-cli --rdb` has left, and may have stored its file in the place of a save.
+    #[cold]
+    pub(crate) fn note_sent(&mut self, sent: &SentFile) {
+        match sent.list_where_stored(&self.target.files, &self.target.data_dir) {
+            Ok(false) => {}
+            Ok(true) => {
+                // A running save has the former list, so it begins anew.
+                self.wanted = self.in_progress();
+                self.running = None;
+            }
+            Err(error) => warn!("the file of redis-cli --rdb will count as a restore: {error}"),
+        }
     }
 
     /// Follows the save points, and the schedule of the append-only files.

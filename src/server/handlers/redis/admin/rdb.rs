@@ -15,6 +15,7 @@ use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::pending::{AnswerContext, Pending};
 use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::table::RedisClients;
+use crate::takeover::SentFile;
 use crate::util::vec_map::VecMap;
 use log::warn;
 use std::time::{Duration, Instant};
@@ -57,6 +58,8 @@ impl RdbOptions {
 #[derive(Default)]
 pub struct RdbTransfers {
     running: VecMap<ConnId, Transfer>,
+    /// The whole files of the clients that are still connected.
+    sent: VecMap<ConnId, SentFile>,
 }
 
 struct Transfer {
@@ -65,6 +68,7 @@ struct Transfer {
     mark: [u8; MARK_BYTES],
     /// `None` until the node is between two entries.
     stream: Option<RdbStream>,
+    file: SentFile,
     /// When the stream began.
     free_memory_bytes: usize,
     moved_at: Option<Instant>,
@@ -87,8 +91,10 @@ impl RdbTransfers {
         self.running.keys().any(|conn| net.outbox_len(*conn) <= RDB_UNREAD_BYTES_MAX)
     }
 
-    pub fn forget(&mut self, conn: ConnId) {
+    /// Returns the last whole file that the client has got.
+    pub(crate) fn forget(&mut self, conn: ConnId) -> Option<SentFile> {
         self.running.remove(&conn);
+        self.sent.remove(&conn)
     }
 }
 
@@ -111,11 +117,10 @@ impl Transfer {
         }
         self.moved_at = Some(now);
         let Some(stream) = &mut self.stream else { return self.begin(node, outbox) };
-        if stream.go_on(node.machine().store(), outbox) {
-            Progress::Finished(self.mark.to_vec())
-        } else {
-            Progress::Unfinished
-        }
+        let start = outbox.len();
+        let is_whole = stream.go_on(node.machine().store(), outbox);
+        self.file.add(&outbox[start..]);
+        if is_whole { Progress::Finished(self.mark.to_vec()) } else { Progress::Unfinished }
     }
 
     fn begin(&mut self, node: &mut Node, outbox: &mut Vec<u8>) -> Progress {
@@ -170,8 +175,15 @@ impl RedisHandler {
         }
         let (slot, has_keys) = (context.slot, !self.rdb_options.wants_functions_only);
         let mark = std::array::from_fn(|_| fastrand::digit(16) as u8);
-        let transfer =
-            Transfer { slot, has_keys, mark, stream: None, free_memory_bytes: 0, moved_at: None };
+        let transfer = Transfer {
+            slot,
+            has_keys,
+            mark,
+            stream: None,
+            file: SentFile::default(),
+            free_memory_bytes: 0,
+            moved_at: None,
+        };
         running.insert(context.asked.recipient.conn, transfer);
         Ok(())
     }
@@ -191,13 +203,16 @@ impl RdbTransfers {
             let transfer = self.running.get_mut(&conn).expect("it was just listed");
             let unread = net.outbox_len(conn);
             let Some(outbox) = net.outbox(conn) else {
-                self.forget(conn);
+                self.running.remove(&conn);
                 continue;
             };
             let slot = transfer.slot;
             match transfer.go_on(node, outbox, unread, now) {
                 Progress::Unfinished => continue,
                 Progress::Finished(end) => {
+                    if transfer.has_keys && transfer.stream.is_some() {
+                        self.sent.insert(conn, std::mem::take(&mut transfer.file));
+                    }
                     if let Some(client) = clients.get_mut(conn) {
                         client.slots.take(slot);
                         client.complete(slot, outbox, |out| out.extend(end));
@@ -209,7 +224,7 @@ impl RdbTransfers {
                     clients.close(conn, why);
                 }
             }
-            self.forget(conn);
+            self.running.remove(&conn);
         }
         answered
     }
