@@ -28,6 +28,9 @@ pub(super) const CLIENT_UNSENT_IN_KERNEL: u32 = 128 * 1024;
 /// The limit that the system is configured with.
 const UNSENT_IN_KERNEL: u32 = 0;
 
+/// A full TCP segment has at least so many bytes, so more may be on their way behind them.
+pub(super) const BULK_BYTES_MIN: usize = 1024;
+
 pub(super) struct KeepAlive {
     pub(super) idle_s: u64,
     pub(super) interval_s: u64,
@@ -124,6 +127,10 @@ pub(super) struct Connection {
     pub(super) newcomer_since: Option<Instant>,
     /// When bytes last came or went, or reading resumed.
     pub(super) active_at: Instant,
+    /// When one turn last read [`BULK_BYTES_MIN`] or more.
+    pub(super) bulk_read_at: Option<Instant>,
+    /// Its outbox is only sent while more of its bytes are unread.
+    pub(super) delays_replies: bool,
     registered: Option<Interest>,
 }
 
@@ -180,6 +187,8 @@ impl Connection {
             deadline: None,
             newcomer_since: None,
             active_at: now,
+            bulk_read_at: None,
+            delays_replies: false,
             registered: None,
         }
     }

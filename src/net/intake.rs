@@ -109,6 +109,20 @@ impl Net {
         self.known(conn).is_some_and(|it| it.has_unread())
     }
 
+    /// While this holds, replies leave only when the client has sent more. So one that waits for them
+    /// falls silent, and one that does not wait is hardly delayed.
+    pub(crate) fn delay_last_replies(&mut self, conn: ConnId, delays_replies: bool) {
+        let Some(connection) = self.open(conn) else { return };
+        if std::mem::replace(&mut connection.delays_replies, delays_replies) && !delays_replies {
+            self.mark_dirty(conn);
+        }
+    }
+
+    /// Whether bytes have come in bulk in the last `time`, as those of a long pipeline do.
+    pub(crate) fn has_sent_bulk_within(&self, conn: ConnId, time: Duration) -> bool {
+        self.known(conn).and_then(|it| it.bulk_read_at).is_some_and(|at| self.now < at + time)
+    }
+
     /// Whether the caller has let go of the connection, but the other side has not closed it yet.
     pub(crate) fn is_lingering(&self, conn: ConnId) -> bool {
         let known = self.known(conn).filter(|it| !it.is_closed());

@@ -15,6 +15,7 @@ use super::{Entrance, Port};
 use crate::host::return_if_simulated;
 use crate::host::sockets::{TcpListener, TcpStream};
 use log::{info, warn};
+use mio::{Registry, Token};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -44,6 +45,8 @@ const EMFILE: i32 = 24;
 pub(super) struct Acceptor {
     /// `None` once it is closed.
     listener: Option<TcpListener>,
+    /// Where it has listened before it was closed.
+    last_address: Option<SocketAddr>,
     pub(super) port: Port,
     pub(super) entrance: Entrance,
     connections_max: usize,
@@ -108,6 +111,7 @@ impl Acceptor {
     pub(super) fn new(listener: TcpListener, connections_max: usize) -> Acceptor {
         Acceptor {
             listener: Some(listener),
+            last_address: None,
             port: Port::Main,
             entrance: Entrance::Tcp,
             connections_max,
@@ -122,7 +126,23 @@ impl Acceptor {
 
     /// The kernel refuses connections from now on.
     pub(super) fn close(&mut self) {
-        self.listener = None;
+        if let Some(listener) = self.listener.take() {
+            self.last_address = listener.local_addr().ok();
+        }
+    }
+
+    /// Listens again if it is closed. `main`: the address of the node's main listener.
+    pub(super) fn reopen(
+        &mut self,
+        main: SocketAddr,
+        registry: &Registry,
+        token: Token,
+    ) -> io::Result<()> {
+        let Some(address) = self.last_address.take() else { return Ok(()) };
+        let mut listener = bind(address, address.ip() != main.ip())?;
+        listener.watch(registry, token)?;
+        (self.listener, self.ready) = (Some(listener), true);
+        Ok(())
     }
 
     /// Ends the pause after a failure when it is over.

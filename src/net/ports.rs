@@ -94,23 +94,23 @@ impl Net {
 
     /// Refuses new connections everywhere but at the listener for HTTP. Open connections stay.
     pub(crate) fn stop_listening(&mut self) {
-        self.acceptor.close();
-        self.client_acceptors.iter_mut().for_each(Acceptor::close);
-        self.remove_socket_file();
+        self.listen_only_for_peers(false);
     }
 
-    /// Like `stop_listening`, but the main port stays open at all of its addresses.
-    pub(crate) fn listen_only_for_peers(&mut self) {
+    /// Like `stop_listening`, but if `awaits_peer`, the main port stays open or opens again.
+    pub(crate) fn listen_only_for_peers(&mut self, awaits_peer: bool) {
         let main = self.local_addr;
-        for acceptor in &mut self.client_acceptors {
-            if acceptor.entrance == Entrance::Unix || acceptor.port.address(main) != main {
+        let others = self.client_acceptors.iter_mut().map(|it| (it, CLIENT_LISTENERS_TOKEN));
+        for (acceptor, token) in others.chain([(&mut self.acceptor, LISTENER_TOKEN)]) {
+            let is_main =
+                acceptor.entrance != Entrance::Unix && acceptor.port.address(main) == main;
+            if awaits_peer && is_main {
+                // If another process has taken the port, this node can still dial its peers.
+                let _ = acceptor.reopen(main, self.poll.registry(), token);
+            } else {
                 acceptor.close();
             }
         }
-        self.remove_socket_file();
-    }
-
-    fn remove_socket_file(&mut self) {
         if let Some(path) = self.socket_file.take() {
             // The next start removes a file that stays.
             let _ = std::fs::remove_file(path);

@@ -1,7 +1,7 @@
 //! What happens inside [`Net::wait`]: timers, socket events, reading, and the ends of connections.
 
 use super::buffer::Flushed;
-use super::connection::{BufferLimits, Connection, Phase, ReadEnd};
+use super::connection::{BULK_BYTES_MIN, BufferLimits, Connection, Phase, ReadEnd};
 use super::dialer::{DialStep, seconds};
 use super::listener::Acceptor;
 use super::{
@@ -433,7 +433,11 @@ impl Net {
             connection.active_at = self.now;
             connection.read_at = self.woke;
         }
+        if result.bytes >= BULK_BYTES_MIN {
+            connection.bulk_read_at = Some(self.now);
+        }
         let news = tells && (result.bytes > 0 || std::mem::take(&mut connection.announce));
+        let releases_replies = connection.delays_replies && result.bytes > 0;
         let half_closed = connection.half_closed;
         let is_open = connection.phase == Phase::Open;
         let worth_telling = news && (half_closed || !connection.inbox.bytes().is_empty());
@@ -445,6 +449,9 @@ impl Net {
             connection.acknowledge_handshake();
             // Its next part, or what had to wait for its end.
             self.mark_dirty(conn);
+        }
+        if releases_replies {
+            self.flush(conn);
         }
         self.time_newcomer(conn, is_handshaking);
         self.count_held(conn);
@@ -473,7 +480,10 @@ impl Net {
         let now = self.now;
         let Some(connection) = self.get(conn) else { return };
         let waiting = connection.outbox.len();
-        let flushed = connection.flush();
+        let is_delayed = connection.delays_replies
+            && connection.is_open()
+            && connection.inbox.bytes().is_empty();
+        let flushed = if is_delayed { Ok(Flushed::Part) } else { connection.flush() };
         let (len, max) = (connection.outbox.len(), connection.outbox_max);
         let is_flushing = connection.phase == Phase::Flushing;
         let (counted, unsent) = (connection.counted_unsent, connection.client_unsent());

@@ -96,7 +96,7 @@ impl<D: Disk> Server<D> {
         peers.share_durability(net, awaited.unwrap_or(0), held);
         let holders = |index| peers.holders_of(index) + usize::from(held >= index);
         let (redis, clients) = (&mut handlers.redis, &mut handlers.all.redis());
-        for conn in redis.replica_waits.answer(clients, holders, redis.ends_waits, net, now) {
+        for conn in redis.replica_waits.answer(clients, holders, redis.is_closed, net, now) {
             self.admission.note(conn);
             self.close_if_done(conn);
         }

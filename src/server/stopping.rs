@@ -1,8 +1,8 @@
 //! How a node stops: it transfers leadership, closes each client between two commands, lets the client
 //! read its replies, and exits. So a client that resends what is unanswered repeats no write.
 //!
-//! The node is a member until it exits: its peers can connect, and it votes. A stop without clients
-//! takes one turn. Clients can prolong it through the [`Step`]s, but not beyond them.
+//! The node is a member until it exits: a voter without a connection can make one, and it votes. A stop
+//! without clients takes one turn. Clients can prolong it through the [`Step`]s, but not beyond them.
 
 use super::Server;
 use super::handlers::{Handler, Handlers};
@@ -12,13 +12,15 @@ use crate::net::notify::notify;
 use crate::net::{ConnId, signal_name};
 use crate::wal::Disk;
 use log::info;
-use std::rc::Rc;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// The longest time of each [`Step`]. With four of them, a stop takes less than the promised 3 s.
 const STEP_TIME: Duration = Duration::from_millis(700);
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
+/// A client that has sent nothing in bulk for so long is not in the middle of a long pipeline.
+const PIPELINE_GAP: Duration = Duration::from_millis(250);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
@@ -27,8 +29,8 @@ pub struct Stopping {
     phase: Phase,
     /// The node has begun a transfer since another one last led. If that fails, it does not try again.
     has_tried_transfer: bool,
-    /// The Redis clients that the node had when it began to close them. It admits no others.
-    clients: Rc<[ConnId]>,
+    /// The Redis clients that the node has had since it began to close them.
+    clients: BTreeSet<ConnId>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +57,7 @@ enum Phase {
 /// What a node that closes its clients still waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    /// That a client pauses: nothing else marks the end of a pipeline, which libraries resend whole.
+    /// That a client pauses. One that has just connected is served too.
     Pause,
     /// That all that a client has sent is read. A shared connection never pauses.
     EndOfInput,
@@ -76,7 +78,7 @@ impl Step {
 
 impl Stopping {
     fn new(why: String, phase: Phase) -> Self {
-        Stopping { why, phase, has_tried_transfer: false, clients: Rc::new([]) }
+        Stopping { why, phase, has_tried_transfer: false, clients: BTreeSet::new() }
     }
 
     /// Whether the node closes its connections.
@@ -128,22 +130,27 @@ impl<D: Disk> Server<D> {
     }
 
     fn begin_to_close(&mut self, stopping: Stopping) {
-        let clients = self.handlers.redis_clients().map(|(conn, _)| conn).collect();
-        self.stopping = Some(Stopping { clients, ..stopping });
-        self.handlers.redis.is_closed = true;
-        // A balancer takes a refused connection elsewhere, but passes on the end of an accepted one.
-        if self.replica.node().raft().membership().members.len() > 1 {
-            self.net.listen_only_for_peers();
-        } else {
-            self.net.stop_listening();
-        }
+        self.stopping = Some(stopping);
+        self.listen_for_missing_voters();
         self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
     }
 
+    /// A balancer takes a refused connection elsewhere, but passes on the end of an accepted one.
+    /// Clients share the main port with peers, so it is open only while a voter has no connection.
+    fn listen_for_missing_voters(&mut self) {
+        let node = self.replica.node();
+        let is_missing = |id| id != node.raft().id() && !node.is_connected(id);
+        self.net.listen_only_for_peers(node.raft().membership().voters().any(is_missing));
+    }
+
     /// Whether the node is told to stop, and may do so now.
     pub(super) fn may_stop(&mut self, now: Instant) -> bool {
-        let Some(Stopping { why, phase, .. }) = self.stopping.clone() else { return false };
+        let Some(stopping) = &self.stopping else { return false };
+        let (why, phase) = (stopping.why.clone(), stopping.phase);
+        if stopping.is_closing() {
+            self.listen_for_missing_voters();
+        }
         match phase {
             Phase::Unready { until } if now >= until => self.withdraw_and_stop(why, now),
             Phase::Withdrawing { .. } if self.handlers.etcd.delays_stop(STEP_TIME, now) => {}
@@ -152,6 +159,7 @@ impl<D: Disk> Server<D> {
             }
             Phase::Withdrawing { began } => self.stop_soon(why, began),
             Phase::Draining { began } if self.drain(began, now) => {
+                self.handlers.redis.is_closed = true;
                 self.replica.inputs().leave_for_good();
                 self.stopping = Some(Stopping::new(why, Phase::Leaving));
             }
@@ -183,8 +191,10 @@ impl<D: Disk> Server<D> {
     /// Closes the connections whose time has come. Returns whether nothing is left to wait for.
     fn drain(&mut self, began: Instant, now: Instant) -> bool {
         let Some(step) = Step::after(now.saturating_duration_since(began)) else { return true };
-        let clients = Rc::clone(&self.stopping.as_ref().expect("the node stops").clients);
-        self.handlers.redis.ends_waits |= step > Step::Pause;
+        let known = &mut self.stopping.as_mut().expect("the node stops").clients;
+        known.extend(self.handlers.redis_clients().map(|(conn, _)| conn));
+        let clients: Vec<ConnId> = known.iter().copied().collect();
+        self.handlers.redis.is_closed |= step > Step::Pause;
         if step == Step::Receipt {
             self.give_up_redis_requests();
         }
@@ -214,7 +224,7 @@ impl<D: Disk> Server<D> {
     fn close_redis_clients(&mut self, clients: &[ConnId], step: Step) -> bool {
         let mut may_publish = self.handlers.redis.pubsub().has_work();
         for conn in clients {
-            let is_between_commands = self.is_between_commands(*conn, step);
+            let is_between_commands = self.await_gap(*conn, step);
             if let Some(Handler::Redis(client)) = self.handlers.all.get_mut(conn) {
                 if is_between_commands {
                     client.stop_reading();
@@ -242,7 +252,11 @@ impl<D: Disk> Server<D> {
         are_closed
     }
 
-    fn is_between_commands(&self, conn: ConnId, step: Step) -> bool {
+    /// Returns whether the client is between two commands, as far as this step cares.
+    ///
+    /// Libraries resend a pipeline whole, and nothing on the wire marks its end. But there a client
+    /// waits for its replies, so it gets the last ones only when it has fallen silent.
+    fn await_gap(&mut self, conn: ConnId, step: Step) -> bool {
         let Some(Handler::Redis(client)) = self.handlers.all.get(&conn) else { return false };
         // Messages to a subscriber say nothing about what it sends next.
         let silence = if client.listens() {
@@ -250,12 +264,16 @@ impl<D: Disk> Server<D> {
         } else {
             self.net.idle_time(conn)
         };
-        let pauses = silence >= QUIET_TIME
-            && !client.collected.is_queueing()
-            && !self.handlers.redis.held_pops.awaits_pop(&client.consumer);
+        let goes_on = step == Step::Pause
+            && (client.collected.is_queueing()
+                || self.handlers.redis.held_pops.awaits_pop(&client.consumer));
+        let is_in_pipeline =
+            step < Step::Answers && self.net.has_sent_bulk_within(conn, PIPELINE_GAP);
+        self.net.delay_last_replies(conn, is_in_pipeline && !goes_on);
+        let has_more = goes_on || is_in_pipeline || self.net.has_unread(conn);
         match step {
-            Step::Pause => pauses && !self.net.has_unread(conn),
-            Step::EndOfInput => !self.net.has_unread(conn),
+            Step::Pause => !has_more && silence >= QUIET_TIME,
+            Step::EndOfInput => !has_more,
             Step::Answers | Step::Receipt => true,
         }
     }

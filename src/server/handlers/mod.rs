@@ -61,8 +61,8 @@ use std::time::Instant;
 use table::HandlerTable;
 use users::Access;
 
-/// For a new client at the port that a stopping node keeps open for its peers. Libraries connect again
-/// after `LOADING`.
+/// For a new client at the port that a stopping node keeps open for a missing voter. Libraries connect
+/// again after `LOADING`.
 const NODE_STOPS: &str = "LOADING this node stops; nothing was done, ask another node";
 
 /// What both sides have agreed on so far.

@@ -26,8 +26,6 @@ pub struct RedisState {
     pub held_pops: HeldPops,
     /// The node is about to end, and takes no new clients, who would keep it from doing so.
     pub is_closed: bool,
-    /// The node is about to end, so `WAIT` replies with the count so far.
-    pub ends_waits: bool,
     /// In cluster mode, the leader's address while this node stops ([`super::redirects`]).
     pub(super) successor: Option<String>,
     /// When the node began to listen.
@@ -70,7 +68,6 @@ impl RedisState {
             blocking: Blocking::new(config),
             held_pops: HeldPops::new(),
             is_closed: false,
-            ends_waits: false,
             successor: None,
             opened_at: crate::host::now(),
             pubsub: PubSub::new(kept, config.request_timeout),

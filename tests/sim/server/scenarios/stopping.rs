@@ -2,7 +2,7 @@
 
 use crate::support::processes::{Cluster, QUICK, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::time::Duration;
 
 const PROMISED_TIME: Duration = Duration::from_secs(3);
@@ -14,6 +14,10 @@ fn three_nodes(seed: u64, flags: &[&str]) -> (Cluster, [usize; 3]) {
     (cluster, [leader, (leader + 1) % 3, (leader + 2) % 3])
 }
 
+fn refuses_connections(cluster: &Cluster, node: usize) -> bool {
+    cluster.connect(node).read(&mut [0]).is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused)
+}
+
 #[test]
 fn a_client_that_never_ends_its_command_keeps_neither_the_node_nor_new_clients_waiting() {
     let (mut cluster, [node, ..]) = three_nodes(1, &["--stop-delay", "2s"]);
@@ -21,17 +25,43 @@ fn a_client_that_never_ends_its_command_keeps_neither_the_node_nor_new_clients_w
     slow.write_all(b"INCR n\r\nINCR ").unwrap();
     cluster.ask_to_stop(node);
     cluster.await_log(node, "stops: SIGTERM");
-    let (began, mut replies) = (unix_time(), Vec::new());
+    let began = unix_time();
     while cluster.running().contains(&node) {
         slow.write_all(b"n").unwrap();
-        replies.push(cluster.nc(node, "GET n\n"));
+        assert!(refuses_connections(&cluster, node), "a balancer would not try another node");
         sleep(Duration::from_millis(150));
     }
     assert!(unix_time() < began + PROMISED_TIME);
-    replies.dedup();
-    let refusal = "-LOADING this node stops; nothing was done, ask another node\r\n";
-    assert_eq!(replies, [refusal]);
     assert_eq!(Resp::over(slow).hear_all_text(), ":1\r\n");
+    cluster.await_exit(node);
+}
+
+#[test]
+fn a_stopping_node_listens_again_when_it_loses_a_voter() {
+    let (mut cluster, [_, node, other]) = three_nodes(1, &["--stop-delay", "1s"]);
+    let mut slow = cluster.connect(node);
+    slow.write_all(b"PING\r\nINCR ").unwrap();
+    cluster.ask_to_stop(node);
+    cluster.await_log(node, "stops: SIGTERM");
+    assert!(refuses_connections(&cluster, node));
+    cluster.kill(other);
+    sleep(Duration::from_millis(100));
+    assert_eq!(cluster.nc(node, "INCR n\n"), ":1\r\n");
+    sleep(Duration::from_millis(700));
+    let refusal = "-LOADING this node stops; nothing was done, ask another node\r\n";
+    assert_eq!(cluster.nc(node, "INCR n\n"), refusal);
+    cluster.await_exit(node);
+}
+
+#[test]
+fn a_client_that_has_connected_just_before_a_stop_is_served() {
+    let (mut cluster, [_, node, _]) = three_nodes(1, &[]);
+    let [mut new, mut busy] = [node; 2].map(|node| Resp::connect(&cluster, node));
+    busy.expect(&[("PING", "+PONG"), ("MULTI", "+OK")]);
+    cluster.ask_to_stop(node);
+    cluster.await_log(node, "stops: SIGTERM");
+    new.expect(&[("INCR n", ":1")]);
+    assert!(new.is_over());
     cluster.await_exit(node);
 }
 
@@ -43,8 +73,8 @@ fn clients_that_keep_connecting_do_not_prolong_a_stop() {
     cluster.ask_to_stop(node);
     let mut turned_away = Vec::new();
     while cluster.running().contains(&node) {
-        let mut client = Resp::connect(&cluster, node);
-        client.send(&["PING"]);
+        let mut client = cluster.connect(node);
+        client.write_all(b"PING\r\n").ok();
         turned_away.push(client);
         sleep(Duration::from_millis(100));
     }
@@ -67,6 +97,29 @@ fn a_pipeline_that_arrives_in_parts_is_not_cut() {
 }
 
 #[test]
+fn a_client_that_sends_one_pipeline_after_another_is_closed_between_two_of_them() {
+    for gap_ms in [10, 40, 100, 200] {
+        let (mut cluster, [leader, node, _]) = three_nodes(1, &[]);
+        let mut client = BufReader::new(cluster.connect(node));
+        let mut count_replies = || {
+            for pause_ms in [0, gap_ms, gap_ms, gap_ms, gap_ms] {
+                sleep(Duration::from_millis(pause_ms));
+                client.get_mut().write_all(&b"INCR n\r\n".repeat(400)).ok();
+            }
+            (&mut client).lines().take(2000).map_while(Result::ok).count()
+        };
+        let mut answered = count_replies();
+        cluster.ask_to_stop(node);
+        while let count @ 1.. = count_replies() {
+            assert_eq!(count, 2000, "with gaps of {gap_ms} ms");
+            answered += count;
+        }
+        cluster.await_exit(node);
+        Resp::connect(&cluster, leader).expect(&[("GET n", &answered.to_string())]);
+    }
+}
+
+#[test]
 fn a_single_node_refuses_connections_and_closes_subscribers_after_publishers() {
     let mut cluster = Cluster::start(1, &QUICK);
     cluster.await_leader();
@@ -76,7 +129,7 @@ fn a_single_node_refuses_connections_and_closes_subscribers_after_publishers() {
     both.ask("SUBSCRIBE news");
     cluster.ask_to_stop(0);
     cluster.await_log(0, "stops: SIGTERM");
-    assert_eq!(cluster.connect(0).read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    assert!(refuses_connections(&cluster, 0));
     for _ in 0..100 {
         both.send_line("PUBLISH news a");
         sleep(Duration::from_millis(10));
