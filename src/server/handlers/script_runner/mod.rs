@@ -222,8 +222,10 @@ impl ScriptRunner {
             ScriptSite::Leader(_) if may_run && !self.knows_log(node) => false,
             ScriptSite::Leader(_) => {
                 let has_capacity = self.has_capacity() && !node.is_gate_closed();
+                // Only a run resumes deferred writes, even if no script can run.
+                let has_writes = node.queue().waiting() > 0 && !node.is_gate_closed();
                 (may_run && has_capacity && self.next(is_backlogged).is_some())
-                    || (!may_run && node.queue().defers_writes())
+                    || (node.queue().defers_writes() && (!may_run || has_writes))
                     || self.reads.keys().any(|source| node.queue().has_lane(*source))
             }
             ScriptSite::UnderOlderLeader => may_run && self.has_work_under_older_leader(node),
