@@ -365,7 +365,7 @@ impl Node {
         self.raft.first_own_index() > Some(self.machine.applied() + 1) && self.is_store_full()
     }
 
-    /// Other nodes leave it to their leader whether there is space. A held request is checked again.
+    /// Other nodes leave it to their leader whether there is space. A waiting request is checked again.
     #[inline]
     fn judges_space(&self) -> bool {
         self.raft.is_leader() && !self.may_inherit_space()

@@ -134,9 +134,9 @@ impl Node {
         self.abandon_backups();
         self.give_up_waiters();
         self.give_up_pipelines();
-        for held in self.queue.take_all() {
+        for waiting in self.queue.take_all() {
             let what = "this node has dropped its state; ask another".to_string();
-            self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
+            self.answer(waiting.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }
         for origin in std::mem::take(&mut self.writes).origins() {
             let what = format!("this node has dropped its state; {OUTCOME_UNKNOWN_ADVICE}");

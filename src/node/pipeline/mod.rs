@@ -68,7 +68,7 @@ impl Node {
     pub(super) fn enqueue(&mut self, request: Submitted, accepted: &Accepted) -> usize {
         let client = client_of(request.routing);
         if !self.pipelines.admits(client, &request) {
-            return self.hold(client, request);
+            return self.keep_unsent(client, request);
         }
         if request.is_of_binary_client() && self.members.is_leaving() {
             let what = format!("{} stops; nothing was done, ask another node", self.config.name);
@@ -81,7 +81,7 @@ impl Node {
     }
 
     #[cold]
-    fn hold(&mut self, client: u64, request: Submitted) -> usize {
+    fn keep_unsent(&mut self, client: u64, request: Submitted) -> usize {
         let value_bytes = self.value_bytes_of(&request.submission);
         let slot = self.slot_for(request, State::Unsent);
         self.pipelines.put(client, slot);

@@ -366,7 +366,7 @@ impl Pipeline {
     pub fn may_follow(&self, route: Route, is_read: bool) -> bool {
         let Counts { sent_reads, sent_writes, in_doubt, local_reads, .. } = self.counts;
         let (to, reads) = match route {
-            Route::Hold => return false,
+            Route::Unsettled => return false,
             Route::Nowhere { .. } => return self.counts.in_flight() == 0,
             Route::Here => return self.counts.in_flight() + local_reads == 0,
             Route::Leader { to, reads, .. } => (to, reads),

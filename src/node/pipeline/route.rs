@@ -15,7 +15,7 @@ pub(in crate::node) struct Leadership {
 pub(super) enum Route {
     /// Leadership is changing, and requests wait.
     #[default]
-    Hold,
+    Unsettled,
     /// There has been no leader for long, and requests fail. Below feature level 8 they do so at once.
     Nowhere { fails_at_once: bool },
     /// This node leads.
@@ -110,7 +110,7 @@ impl Node {
     #[inline]
     pub(super) fn choose_route(&self) -> Route {
         if self.is_leadership_unsettled() {
-            return Route::Hold;
+            return Route::Unsettled;
         }
         if self.raft.is_leader() {
             return Route::Here;
@@ -135,7 +135,7 @@ impl Node {
     #[inline]
     pub(super) fn follow_leader(&mut self) {
         let route = self.choose_route();
-        if route != self.pipelines.route() || route == Route::Hold {
+        if route != self.pipelines.route() || route == Route::Unsettled {
             self.change_route();
         }
     }

@@ -154,7 +154,7 @@ impl Pipelines {
             queue.counts().unsent == 0
                 && queue.may_follow(self.route, request.submission.reads_state())
         };
-        self.route != Route::Hold
+        self.route != Route::Unsettled
             && !self.route.awaits_deadline(request.routing == Routing::Redirect)
             && (self.queues.is_empty() || self.of(client).is_none_or(may_follow))
     }

@@ -37,7 +37,7 @@ pub(in crate::node) struct Reads {
     searches: VecDeque<Search>,
     /// Those that need further turns.
     listings: VecDeque<Listed>,
-    /// At the leader: the newest entry that a held read, or a read of due keys, waits for. Later reads
+    /// At the leader: the newest entry that a queued read, or a read of due keys, waits for. Later reads
     /// wait for it too, because they may be the same client's, and must not see an older state.
     pub floor: Index,
     /// Like `floor`, but for single clients. With a lease, the reads of others need not wait so long.

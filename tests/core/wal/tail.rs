@@ -1,4 +1,4 @@
-//! Entries that are held before their sync: a killed process loses none, and a power cut only the last.
+//! Entries in the tail: a killed process loses none, and a power cut only the last.
 
 use crate::support::mem_disk::{DISK_FAILS, MemDisk};
 use crate::support::wal_model::{self as model, Model, command, hard_state};
@@ -17,20 +17,20 @@ fn entries(count: u64) -> Vec<Entry> {
     (1..=count).map(|index| command(1, index, &[index as u8; 20])).collect()
 }
 
-/// One entry is synced, and three are held: first one, and then two.
-fn with_held_entries() -> (MemDisk, Wal<MemDisk>) {
+/// One entry is synced, and three are in the tail: first one, and then two.
+fn with_tail() -> (MemDisk, Wal<MemDisk>) {
     let (disk, entries) = (MemDisk::default(), entries(4));
     let (mut wal, _) = open(&disk);
     wal.append_entries(&entries[..1]);
     wal.sync().unwrap();
-    for held in [&entries[1..2], &entries[2..]] {
-        wal.append_entries(held);
+    for written in [&entries[1..2], &entries[2..]] {
+        wal.append_entries(written);
         assert!(wal.write_tail().unwrap());
     }
     (disk, wal)
 }
 
-/// Where the two frames of `with_held_entries` end.
+/// Where the two frames of `with_tail` end.
 const FRAME_ENDS: [usize; 2] = [9 + 42, 9 + 42 + 9 + 2 * 26];
 
 fn with_tail(disk: &MemDisk, change: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
@@ -39,7 +39,7 @@ fn with_tail(disk: &MemDisk, change: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
     MemDisk::holding(&files)
 }
 
-/// The tail of `with_held_entries`, written by hand from the documentation.
+/// The tail of `with_tail`, written by hand from the documentation.
 fn documented_tail(disk: &MemDisk, version: u8, first_index: u64) -> Vec<u8> {
     let header_crc = &disk.files()["wal-0000000000000001.log"][1024 + 41..][..4];
     let mut crc = crc32c::crc32c(&[&2_u64.to_be_bytes(), header_crc].concat());
@@ -58,7 +58,7 @@ fn documented_tail(disk: &MemDisk, version: u8, first_index: u64) -> Vec<u8> {
 
 #[test]
 fn the_tail_has_the_documented_format_and_any_other_is_refused() {
-    let (disk, _wal) = with_held_entries();
+    let (disk, _wal) = with_tail();
     assert_eq!(disk.files()[TAIL], documented_tail(&disk, 1, 2));
     let error = |version, first_index| {
         let disk = with_tail(&disk, |tail| *tail = documented_tail(&disk, version, first_index));
@@ -69,8 +69,8 @@ fn the_tail_has_the_documented_format_and_any_other_is_refused() {
 }
 
 #[test]
-fn holding_costs_one_write_and_no_sync() {
-    let (disk, mut wal) = with_held_entries();
+fn the_tail_costs_one_write_and_no_sync() {
+    let (disk, mut wal) = with_tail();
     let before = disk.counts();
     wal.append_entries(&entries(5)[4..]);
     assert!(wal.write_tail().unwrap() && wal.write_tail().unwrap());
@@ -82,7 +82,7 @@ fn holding_costs_one_write_and_no_sync() {
 
 #[test]
 fn a_tail_that_is_cut_or_damaged_at_any_byte_gives_the_frames_before_it() {
-    let (disk, _wal) = with_held_entries();
+    let (disk, _wal) = with_tail();
     for at in 0..=FRAME_ENDS[1] {
         let expected = entries([1, 2, 4][FRAME_ENDS.iter().filter(|end| **end <= at).count()]);
         let cut = with_tail(&disk, |tail| tail.truncate(at));
@@ -104,7 +104,7 @@ fn a_tail_that_is_cut_or_damaged_at_any_byte_gives_the_frames_before_it() {
 
 #[test]
 fn the_frames_of_an_earlier_batch_never_pass() {
-    let (disk, mut wal) = with_held_entries();
+    let (disk, mut wal) = with_tail();
     let earlier = disk.files()[TAIL].clone();
     wal.sync().unwrap();
     assert_eq!(open(&disk.copy()).1, entries(4));
@@ -116,24 +116,24 @@ fn the_frames_of_an_earlier_batch_never_pass() {
 }
 
 #[test]
-fn only_new_entries_that_fit_into_the_segment_are_held() {
+fn only_new_entries_that_fit_into_the_segment_go_to_the_tail() {
     let changes: [fn(&mut Wal<MemDisk>); 5] = [
         |wal| wal.append_hard_state(hard_state(2, None)),
         |wal| wal.append_entries(&[command(2, 1, b"replaces a synced entry")]),
-        |wal| wal.append_entries(&[command(2, 3, b"replaces a held entry")]),
+        |wal| wal.append_entries(&[command(2, 3, b"replaces an unsynced entry")]),
         |wal| wal.append_entries(&[command(1, 5, &[0; SEGMENT_BYTES as usize])]),
         |wal| wal.reset(Default::default()),
     ];
     for change in changes {
-        let (_, mut wal) = with_held_entries();
+        let (_, mut wal) = with_tail();
         change(&mut wal);
         assert!(!wal.write_tail().unwrap());
     }
 }
 
 #[test]
-fn what_is_held_outlasts_a_power_cut_once_the_full_disk_has_refused_its_batch() {
-    let (disk, mut wal) = with_held_entries();
+fn the_tail_outlasts_a_power_cut_once_the_full_disk_has_refused_its_batch() {
+    let (disk, mut wal) = with_tail();
     disk.make_full();
     wal.append_entries(&[command(1, 5, &[0; 2 * SEGMENT_BYTES as usize])]);
     assert!(wal.sync().unwrap_err().is_full());
@@ -147,7 +147,7 @@ fn what_is_held_outlasts_a_power_cut_once_the_full_disk_has_refused_its_batch() 
 struct Promised {
     appended: Vec<Entry>,
     synced: usize,
-    held: usize,
+    written: usize,
     /// Since the last start that has succeeded.
     has_lost_power: bool,
 }
@@ -158,12 +158,12 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
     let found = Model::of(&recovered).entries;
     assert!(promised.appended.starts_with(&found), "the log has what nobody has appended");
     assert!(found.len() >= promised.synced, "a synced entry is lost");
-    if found.len() < promised.held {
-        assert!(promised.has_lost_power, "a kill has lost a held entry");
+    if found.len() < promised.written {
+        assert!(promised.has_lost_power, "a kill has lost an unsynced entry");
         assert!(wal.has_tail(), "a loss is not reported");
     }
     let count = found.len();
-    *promised = Promised { appended: found, synced: count, held: count, has_lost_power: false };
+    *promised = Promised { appended: found, synced: count, written: count, has_lost_power: false };
     for _ in 0..rng.usize(..20) {
         let known = promised.appended.len();
         for index in known + 1..=known + rng.usize(..3) {
@@ -172,7 +172,7 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
         }
         wal.append_entries(&promised.appended[known..]);
         if rng.u8(..5) > 0 && wal.write_tail()? {
-            promised.held = promised.appended.len();
+            promised.written = promised.appended.len();
             continue;
         }
         match wal.sync() {
@@ -180,8 +180,8 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
             Err(error) if error.is_full() => {}
             Err(error) => return Err(error),
             Ok(()) => {
-                promised.held = promised.appended.len();
-                promised.synced = promised.held;
+                promised.written = promised.appended.len();
+                promised.synced = promised.written;
                 if rng.u8(..4) == 0 {
                     wal.remove_tail()?;
                 }
@@ -196,7 +196,7 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
 /// Promise: With `appendfsync everysec`, nothing is lost unless all voters lose power, and then about a
 /// second at most, unless a script runs for longer.
 #[test]
-fn a_kill_loses_nothing_and_a_power_cut_only_the_end_of_what_was_held() {
+fn a_kill_loses_nothing_and_a_power_cut_only_the_end_of_what_was_unsynced() {
     for seed in 0..3000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut disk, mut promised) = (MemDisk::default(), Promised::default());

@@ -307,7 +307,7 @@ fn an_idle_watch_and_a_read_leave_everysec_in_force() {
 
 /// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
-fn waitaof_syncs_at_once_and_never_counts_what_is_only_held() {
+fn waitaof_syncs_at_once_and_never_counts_what_is_unsynced() {
     let (mut cluster, mut client) = started(1);
     client.expect(&[("SET a 1", "+OK"), ("WAITAOF 0 0 0", "[:0 :0]")]);
     assert_eq!(client.pipeline(&["MULTI", "SET a 2", "WAITAOF 1 0 0", "EXEC"])[3], "[+OK [:0 :0]]");
