@@ -17,12 +17,11 @@ const RUNS: u64 = 20;
 /// A second, and the time of a sync.
 const LOSS_MAX: Micros = SECOND + 50 * MS;
 /// The replies to these commands promise that all earlier writes are on disk.
-const CONFIRMING: [&str; 6] = [
+const CONFIRMING: [&str; 5] = [
     "WAITAOF 1 0 0",
     "ACL SETUSER somebody on",
     "LEASE GRANT 100",
     "CONFIG SET maxmemory 0",
-    "CONFIG SET appendfsync always",
     "QUEUES PROTECT delivered:jobs",
 ];
 
@@ -72,7 +71,7 @@ impl<'a> Run<'a> {
     /// A new value of the counter has a revision that no client has seen.
     async fn check_revision(&mut self, client: &mut Client<'_>) -> Result<(), Lost> {
         self.increment(client).await?;
-        // A read of etcd's would make the node sync every write.
+        // A read of etcd's would make the node sync.
         let stat = client.try_ask("STAT n").await?;
         if !stat.starts_with('-') {
             let (_, rest) = stat.split_once("mod_revision :").expect(&stat);
@@ -91,6 +90,12 @@ impl<'a> Run<'a> {
                 if !client.try_ask(line).await?.starts_with('-') {
                     self.confirmed = self.newest();
                 }
+            }
+            // As in Redis, the setting covers the next write, and its own reply promises no sync.
+            20 => {
+                client.try_ask("CONFIG SET appendfsync always").await?;
+                self.increment(client).await?;
+                self.confirmed = self.newest();
                 client.try_ask("CONFIG SET appendfsync everysec").await?;
             }
             1 => {
