@@ -8,7 +8,7 @@ use crate::net::ConnId;
 use crate::node::NodeMessage;
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::message::{Durability, LoadedScript, Message, Publication};
-use crate::raft::NodeId;
+use crate::raft::{self, NodeId, Notice};
 use crate::wal::Disk;
 use std::time::Instant;
 
@@ -80,6 +80,14 @@ impl<D: Disk> Server<D> {
             NodeMessage::Published { channel, message } => {
                 let publication = Publication { after: 0, is_relayed: false, channel, message };
                 self.receive_publication(from, publication);
+            }
+            // A later leader may have committed the removal without telling the node. Its next hello is
+            // refused with the reason.
+            NodeMessage::Raft(raft::Message::RequestPreVote { .. })
+            | NodeMessage::Notice { notice: Notice::LogEnd(_), .. }
+                if self.replica.node().raft().committed_membership().was_removed(from) =>
+            {
+                return Err(Pause::Close("it was removed from the cluster".to_owned()));
             }
             NodeMessage::Raft(_) if self.peers.superseded.by().is_some() => {}
             message => {

@@ -1,6 +1,6 @@
-//! Requests that reach a node before it has met the other members.
+//! Nodes that have yet to meet the other members, or to hear that they are none any more.
 
-use crate::support::processes::{Cluster, sleep};
+use crate::support::processes::{Cluster, sleep, unix_time};
 use crate::support::resp::Resp;
 use std::time::Duration;
 
@@ -45,4 +45,17 @@ fn a_node_may_append_before_it_has_met_the_member_with_the_least_memory() {
     cluster.start_node(small);
     sleep(Duration::from_secs(2));
     client.expect(&[("EXEC", "[:4 :5]"), ("GET a", "xyzyz")]);
+}
+
+#[test]
+fn a_removed_node_that_no_leader_tells_learns_it_from_a_follower() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("RAFT TRANSFER raft-0", "+OK")]);
+    cluster.delay_link(0, 2, Duration::from_secs(600));
+    client.expect(&[("RAFT REMOVE raft-2", "+OK")]);
+    let began = unix_time();
+    cluster.await_log(2, "raft-2 was removed from the cluster");
+    assert!(unix_time() - began < Duration::from_secs(2), "{:?}", unix_time() - began);
 }
