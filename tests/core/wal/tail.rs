@@ -18,7 +18,7 @@ fn entries(count: u64) -> Vec<Entry> {
 }
 
 /// One entry is synced, and three are in the tail: first one, and then two.
-fn with_tail() -> (MemDisk, Wal<MemDisk>) {
+fn with_unsynced_entries() -> (MemDisk, Wal<MemDisk>) {
     let (disk, entries) = (MemDisk::default(), entries(4));
     let (mut wal, _) = open(&disk);
     wal.append_entries(&entries[..1]);
@@ -30,7 +30,7 @@ fn with_tail() -> (MemDisk, Wal<MemDisk>) {
     (disk, wal)
 }
 
-/// Where the two frames of `with_tail` end.
+/// Where the two frames of `with_unsynced_entries` end.
 const FRAME_ENDS: [usize; 2] = [9 + 42, 9 + 42 + 9 + 2 * 26];
 
 fn with_tail(disk: &MemDisk, change: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
@@ -39,7 +39,7 @@ fn with_tail(disk: &MemDisk, change: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
     MemDisk::holding(&files)
 }
 
-/// The tail of `with_tail`, written by hand from the documentation.
+/// The tail of `with_unsynced_entries`, written by hand from the documentation.
 fn documented_tail(disk: &MemDisk, version: u8, first_index: u64) -> Vec<u8> {
     let header_crc = &disk.files()["wal-0000000000000001.log"][1024 + 41..][..4];
     let mut crc = crc32c::crc32c(&[&2_u64.to_be_bytes(), header_crc].concat());
@@ -58,7 +58,7 @@ fn documented_tail(disk: &MemDisk, version: u8, first_index: u64) -> Vec<u8> {
 
 #[test]
 fn the_tail_has_the_documented_format_and_any_other_is_refused() {
-    let (disk, _wal) = with_tail();
+    let (disk, _wal) = with_unsynced_entries();
     assert_eq!(disk.files()[TAIL], documented_tail(&disk, 1, 2));
     let error = |version, first_index| {
         let disk = with_tail(&disk, |tail| *tail = documented_tail(&disk, version, first_index));
@@ -70,7 +70,7 @@ fn the_tail_has_the_documented_format_and_any_other_is_refused() {
 
 #[test]
 fn the_tail_costs_one_write_and_no_sync() {
-    let (disk, mut wal) = with_tail();
+    let (disk, mut wal) = with_unsynced_entries();
     let before = disk.counts();
     wal.append_entries(&entries(5)[4..]);
     assert!(wal.write_tail().unwrap() && wal.write_tail().unwrap());
@@ -82,7 +82,7 @@ fn the_tail_costs_one_write_and_no_sync() {
 
 #[test]
 fn a_tail_that_is_cut_or_damaged_at_any_byte_gives_the_frames_before_it() {
-    let (disk, _wal) = with_tail();
+    let (disk, _wal) = with_unsynced_entries();
     for at in 0..=FRAME_ENDS[1] {
         let expected = entries([1, 2, 4][FRAME_ENDS.iter().filter(|end| **end <= at).count()]);
         let cut = with_tail(&disk, |tail| tail.truncate(at));
@@ -104,7 +104,7 @@ fn a_tail_that_is_cut_or_damaged_at_any_byte_gives_the_frames_before_it() {
 
 #[test]
 fn the_frames_of_an_earlier_batch_never_pass() {
-    let (disk, mut wal) = with_tail();
+    let (disk, mut wal) = with_unsynced_entries();
     let earlier = disk.files()[TAIL].clone();
     wal.sync().unwrap();
     assert_eq!(open(&disk.copy()).1, entries(4));
@@ -125,7 +125,7 @@ fn only_new_entries_that_fit_into_the_segment_go_to_the_tail() {
         |wal| wal.reset(Default::default()),
     ];
     for change in changes {
-        let (_, mut wal) = with_tail();
+        let (_, mut wal) = with_unsynced_entries();
         change(&mut wal);
         assert!(!wal.write_tail().unwrap());
     }
@@ -133,7 +133,7 @@ fn only_new_entries_that_fit_into_the_segment_go_to_the_tail() {
 
 #[test]
 fn the_tail_outlasts_a_power_cut_once_the_full_disk_has_refused_its_batch() {
-    let (disk, mut wal) = with_tail();
+    let (disk, mut wal) = with_unsynced_entries();
     disk.make_full();
     wal.append_entries(&[command(1, 5, &[0; 2 * SEGMENT_BYTES as usize])]);
     assert!(wal.sync().unwrap_err().is_full());
