@@ -275,6 +275,9 @@ fn what_etcd_shows_outlasts_a_power_cut_of_all_voters() {
             stream.write_all(request.as_bytes()).unwrap();
         }
         read_until(&mut stream, r#""value":"c2Vlbg==""#);
+        // A power cut may also spare what is unsynced.
+        let info = cluster.info(reader).unwrap();
+        assert_eq!(info["raft_log_synced_index"], info["raft_last_log_index"], "{path}, {size}");
         (0..size).for_each(|node| cluster.cut_power(node));
         (0..size).for_each(|node| cluster.start_node(node));
         Resp::connect(&cluster, cluster.await_leader()).expect(&[("GET a", "seen")]);
