@@ -1,9 +1,9 @@
 //! The documents against the program, and the layering of the sources.
 
+mod client_paths;
 mod commands;
 mod config;
 mod limits;
 mod manual;
 mod page_policy;
-mod public_paths;
 mod tidy;
