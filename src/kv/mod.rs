@@ -80,7 +80,7 @@ pub(crate) use entry::durability::needs_disk;
 pub(crate) use entry::envelope::Envelope;
 pub(crate) use entry::kind::EntryKind;
 pub(crate) use entry::level::{
-    COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVELS,
+    COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, LEVELS,
 };
 pub use entry::level::{
     FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,

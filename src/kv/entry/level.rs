@@ -29,10 +29,12 @@ pub(crate) const LEVEL_10: FeatureLevel = 10;
 pub(crate) const LEVEL_11: FeatureLevel = 11;
 /// The level of release 0.8.0, which also needs the members' agreement.
 pub(crate) const LEVEL_12: FeatureLevel = 12;
+/// The level of release 0.9.0, which also needs the members' agreement.
+pub(crate) const LEVEL_13: FeatureLevel = 13;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_12;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_13;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 10] = [
+pub(crate) const LEVELS: [FeatureLevel; 11] = [
     FIRST_LEVEL,
     3,
     USERS_LEVEL,
@@ -43,6 +45,7 @@ pub(crate) const LEVELS: [FeatureLevel; 10] = [
     LEVEL_10,
     LEVEL_11,
     LEVEL_12,
+    LEVEL_13,
 ];
 
 /// Whether this program knows the level on which the members have agreed.

@@ -6,7 +6,7 @@
 //! becomes part of the applied index. A state whose users, leases or functions would be lost is not
 //! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
-//! For a program of feature level 7 to 11 only the level of the members changes.
+//! For a program of feature level 7 to 12 only the level of the members changes.
 //!
 //! From level 9 on, the reader may be `cltraft archive`. A restore applies the log to its snapshot,
 //! which therefore keeps the real level and the state of an import.
@@ -19,7 +19,7 @@ use crate::kv::entry::level::members_count_versions;
 use crate::kv::following::FollowState;
 use crate::kv::{
     COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12,
-    Sessions, USERS_LEVEL,
+    LEVEL_13, Sessions, USERS_LEVEL,
 };
 use crate::raft::payload::{hide_level_above, put_membership};
 use crate::raft::{Index, Membership};
@@ -77,7 +77,7 @@ fn without_unneeded(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < LEVEL_12
+        protocol < LEVEL_13
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {

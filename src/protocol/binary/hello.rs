@@ -25,7 +25,7 @@ pub use self::{Speaker as Role, WelcomingNode as Identity};
 /// The oldest version of the messages that this program speaks.
 pub const VERSION_MIN: u16 = 2;
 /// The newest version of the messages that this program speaks.
-pub const VERSION_MAX: u16 = 12;
+pub const VERSION_MAX: u16 = 13;
 /// From this version on, clients can say who they are.
 pub const USERS_VERSION: u16 = USERS_LEVEL;
 

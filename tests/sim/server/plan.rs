@@ -6,7 +6,7 @@ use crate::faults::{Strike, Swarm};
 use crate::world::{Micros, SECOND};
 use raftkv::kv::FeatureLevel;
 
-pub const NEWEST_LEVEL: FeatureLevel = 12;
+pub const NEWEST_LEVEL: FeatureLevel = 13;
 
 /// How the user `default` gets its password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
