@@ -33,7 +33,7 @@ use crate::node::{
 };
 use crate::raft::{Distrust, Entry, NodeId, Position, Restored, Waits};
 use crate::wal::{Disk, Recovered, SnapshotFile, Wal, WalConfig, WalError};
-use persisting::{Outstanding, Stage};
+use persisting::{Outstanding, PersistStage};
 use receiving::Receiving;
 use std::fmt;
 use std::rc::Rc;
@@ -367,7 +367,7 @@ impl<D: Disk> Replica<D> {
     /// The disk has no room for the outstanding `Ready`, so the turn only tries to make some.
     #[cold]
     fn refuse_turn(&mut self) -> Result<TurnOutput, WalError> {
-        self.outstanding.as_mut().expect("a turn has one").stage = Stage::Refused;
+        self.outstanding.as_mut().expect("a turn has one").stage = PersistStage::Refused;
         self.wal.free_some()?;
         self.look_for_space()?;
         let ticks = self.ticks_passed();
@@ -428,7 +428,7 @@ impl<D: Disk> Replica<D> {
         for chunk in std::mem::take(&mut ready.snapshot_chunks) {
             self.receive(chunk)?;
         }
-        let (bytes, stage) = (self.turn_bytes, Stage::New);
+        let (bytes, stage) = (self.turn_bytes, PersistStage::New);
         self.outstanding.get_or_insert(Outstanding { ready, bytes, stage });
         Ok(())
     }

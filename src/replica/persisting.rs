@@ -10,11 +10,11 @@ pub(super) struct Outstanding {
     pub ready: Ready,
     /// Of its entries.
     pub bytes: usize,
-    pub stage: Stage,
+    pub stage: PersistStage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum PersistStage {
     /// This turn has taken it.
     New,
     /// It waits until all of the log is synced.
@@ -30,7 +30,7 @@ impl<D: Disk> Replica<D> {
     }
 
     pub(super) fn is_refused(&self) -> bool {
-        self.outstanding.as_ref().is_some_and(|it| it.stage == Stage::Refused)
+        self.outstanding.as_ref().is_some_and(|it| it.stage == PersistStage::Refused)
     }
 
     /// The number of the sync that is in flight, if there is one.
@@ -76,7 +76,7 @@ impl<D: Disk> Replica<D> {
     fn write_tail(&mut self) -> Result<bool, WalError> {
         let Outstanding { ready, bytes, stage } =
             self.outstanding.as_mut().expect("a turn has one");
-        if std::mem::replace(stage, Stage::Syncing) != Stage::New
+        if std::mem::replace(stage, PersistStage::Syncing) != PersistStage::New
             || !self.node.may_skip_sync(ready, *bytes)
         {
             return Ok(false);

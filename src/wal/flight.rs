@@ -5,7 +5,7 @@
 
 use super::active::NoSegment;
 use super::batch::KEPT_BUFFER_BYTES;
-use super::jobs::{Lane, StepError};
+use super::jobs::{DiskQueue, StepError};
 use super::{Disk, Wal, WalError};
 use crate::raft::Index;
 
@@ -36,7 +36,7 @@ impl<D: Disk> Wal<D> {
     /// start recovers the log.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_running()?;
-        let finished = self.disk.finish(Lane::Log).map(|()| true);
+        let finished = self.disk.finish(DiskQueue::Log).map(|()| true);
         self.end_flight(finished)?;
         if self.has_batch() {
             let written = self.write_and_sync();
@@ -50,7 +50,7 @@ impl<D: Disk> Wal<D> {
     /// that is. After an error of either, only [`Wal::sync`] tries again.
     pub(crate) fn begin_sync(&mut self) -> Result<(), WalError> {
         self.check_running()?;
-        assert!(!self.disk.is_busy(Lane::Log), "one batch is in flight at a time");
+        assert!(!self.disk.is_busy(DiskQueue::Log), "one batch is in flight at a time");
         // Compaction takes the log before a new base for void at once.
         let is_plain = self.batch.bytes.len() <= QUEUED_BATCH_BYTES_MAX && !self.batch.has_base;
         if !self.disk.has_queue() || !is_plain || !self.has_batch() {
@@ -60,14 +60,14 @@ impl<D: Disk> Wal<D> {
         let (synced_index, segment) =
             (self.standing.last.index.min(kept), self.active.header.number);
         let bytes = self.batch.bytes.len() as u64;
-        self.disk.start_recording(Lane::Log);
+        self.disk.start_recording(DiskQueue::Log);
         let recorded = self.write_and_sync();
         self.disk.stop_recording();
         self.or_refuse(recorded)?;
         // Writes to the tail wait while ext4 commits their file's time. Left to its own timer, that
         // commit could begin in the middle of a stall.
         if self.has_tail() {
-            self.disk.sync_times_too(Lane::Log);
+            self.disk.sync_times_too(DiskQueue::Log);
         }
         let begins_segment = self.active.header.number != segment;
         self.flight = Some(Flight { synced_index, bytes, begins_segment });
@@ -82,7 +82,7 @@ impl<D: Disk> Wal<D> {
             return Ok(true);
         }
         self.check_running()?;
-        let polled = self.disk.poll(Lane::Log);
+        let polled = self.disk.poll(DiskQueue::Log);
         self.end_flight(polled)
     }
 

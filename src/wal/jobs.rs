@@ -1,8 +1,8 @@
 //! Lets the log go on while its disk works.
 //!
 //! The log makes the same calls with and without a queue. Within [`Jobs::record`], its writes, syncs and
-//! renames only become the steps of a job. Each lane does its steps one after another, so a crash finds
-//! no state that blocking calls could not have left. Lanes concern different files, and do not wait for
+//! renames only become the steps of a job. Each queue does its steps one after another, so a crash finds
+//! no state that blocking calls could not have left. Queues concern different files, and do not wait for
 //! each other. All other calls take effect at once.
 
 use super::disk::{Disk, DiskRequest, InFlight};
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum DiskQueue {
     /// A batch, and the segment that it needs.
     Log,
     OwnSnapshot,
@@ -25,12 +25,12 @@ pub(super) enum Lane {
     Directory,
 }
 
-const LANES: usize = Lane::Directory as usize + 1;
+const QUEUES: usize = DiskQueue::Directory as usize + 1;
 
 /// A job may outlast the log's own use of a file.
 pub(super) type SharedFile<D> = Rc<RefCell<<D as Disk>::File>>;
 
-enum Step<F> {
+enum DiskStep<F> {
     Write { file: F, offset: u64, bytes: Rc<Aligned> },
     SyncData(F),
     SyncAll(F),
@@ -40,17 +40,17 @@ enum Step<F> {
 
 struct Job<F> {
     /// Writes stay until their sync is complete, because a failed sync may have dropped them.
-    steps: VecDeque<Step<F>>,
+    steps: VecDeque<DiskStep<F>>,
     /// The step that is in flight, or else the next one.
     at: usize,
     in_flight: Option<Box<dyn InFlight>>,
 }
 
-/// A disk with its lanes.
+/// A disk with its queues.
 pub(super) struct Jobs<D: Disk> {
     disk: D,
-    lanes: [Job<SharedFile<D>>; LANES],
-    recording: Option<Lane>,
+    queues: [Job<SharedFile<D>>; QUEUES],
+    recording: Option<DiskQueue>,
 }
 
 /// A step has failed. Its job stays, and the next attempt begins after the last complete sync.
@@ -68,16 +68,16 @@ impl StepError {
 impl<D: Disk> Jobs<D> {
     pub fn new(disk: D) -> Self {
         let idle = |_| Job { steps: VecDeque::new(), at: 0, in_flight: None };
-        Jobs { disk, lanes: std::array::from_fn(idle), recording: None }
+        Jobs { disk, queues: std::array::from_fn(idle), recording: None }
     }
 
     pub fn into_disk(self) -> D {
         self.disk
     }
 
-    /// Until [`Jobs::stop_recording`], calls become steps of this lane, if the disk has a queue.
-    pub fn start_recording(&mut self, lane: Lane) {
-        self.recording = self.disk.has_queue().then_some(lane);
+    /// Until [`Jobs::stop_recording`], calls become steps of this queue, if the disk has a queue.
+    pub fn start_recording(&mut self, queue: DiskQueue) {
+        self.recording = self.disk.has_queue().then_some(queue);
     }
 
     pub fn stop_recording(&mut self) {
@@ -85,50 +85,50 @@ impl<D: Disk> Jobs<D> {
     }
 
     /// Nothing of it begins before the next [`Jobs::poll`].
-    pub fn record<T>(&mut self, lane: Lane, calls: impl FnOnce(&mut Self) -> T) -> T {
-        self.start_recording(lane);
+    pub fn record<T>(&mut self, queue: DiskQueue, calls: impl FnOnce(&mut Self) -> T) -> T {
+        self.start_recording(queue);
         let result = calls(self);
         self.stop_recording();
         result
     }
 
     /// Makes the sync that was recorded last a [`DiskRequest::SyncAll`].
-    pub fn sync_times_too(&mut self, lane: Lane) {
-        if let Some(step) = self.lanes[lane as usize].steps.back_mut()
-            && let Step::SyncData(file) = step
+    pub fn sync_times_too(&mut self, queue: DiskQueue) {
+        if let Some(step) = self.queues[queue as usize].steps.back_mut()
+            && let DiskStep::SyncData(file) = step
         {
-            *step = Step::SyncAll(Rc::clone(file));
+            *step = DiskStep::SyncAll(Rc::clone(file));
         }
     }
 
     #[inline]
-    pub fn is_busy(&self, lane: Lane) -> bool {
-        !self.lanes[lane as usize].steps.is_empty()
+    pub fn is_busy(&self, queue: DiskQueue) -> bool {
+        !self.queues[queue as usize].steps.is_empty()
     }
 
-    /// Does what needs no waiting. Returns whether the lane is idle.
+    /// Does what needs no waiting. Returns whether the queue is idle.
     #[inline]
-    pub fn poll(&mut self, lane: Lane) -> Result<bool, StepError> {
-        if self.is_busy(lane) { self.advance(lane, false) } else { Ok(true) }
+    pub fn poll(&mut self, queue: DiskQueue) -> Result<bool, StepError> {
+        if self.is_busy(queue) { self.advance(queue, false) } else { Ok(true) }
     }
 
-    /// Blocks until the lane is idle.
-    pub fn finish(&mut self, lane: Lane) -> Result<(), StepError> {
-        self.advance(lane, true).map(|_| ())
+    /// Blocks until the queue is idle.
+    pub fn finish(&mut self, queue: DiskQueue) -> Result<(), StepError> {
+        self.advance(queue, true).map(|_| ())
     }
 
     /// Drops the steps that have not begun, and waits for the one in flight.
-    pub fn cancel(&mut self, lane: Lane) -> Result<(), StepError> {
-        let job = &mut self.lanes[lane as usize];
+    pub fn cancel(&mut self, queue: DiskQueue) -> Result<(), StepError> {
+        let job = &mut self.queues[queue as usize];
         job.steps.truncate(if job.in_flight.is_some() { job.at + 1 } else { 0 });
         job.at = job.at.min(job.steps.len());
-        let finished = self.finish(lane);
-        self.lanes[lane as usize].steps.clear();
+        let finished = self.finish(queue);
+        self.queues[queue as usize].steps.clear();
         finished
     }
 
-    fn advance(&mut self, lane: Lane, waits: bool) -> Result<bool, StepError> {
-        let job = &mut self.lanes[lane as usize];
+    fn advance(&mut self, queue: DiskQueue, waits: bool) -> Result<bool, StepError> {
+        let job = &mut self.queues[queue as usize];
         while let Some(step) = job.steps.get(job.at) {
             let request = job.in_flight.get_or_insert_with(|| step.submit(&mut self.disk));
             let result = if waits { Some(request.wait()) } else { request.poll() };
@@ -139,7 +139,7 @@ impl<D: Disk> Jobs<D> {
                 return Err(StepError { operation: step.operation(), source });
             }
             job.at += 1;
-            if !matches!(step, Step::Write { .. }) {
+            if !matches!(step, DiskStep::Write { .. }) {
                 job.steps.drain(..std::mem::take(&mut job.at));
             }
         }
@@ -148,33 +148,33 @@ impl<D: Disk> Jobs<D> {
         Ok(true)
     }
 
-    fn add(&mut self, lane: Lane, step: Step<SharedFile<D>>) -> io::Result<()> {
-        self.lanes[lane as usize].steps.push_back(step);
+    fn add(&mut self, queue: DiskQueue, step: DiskStep<SharedFile<D>>) -> io::Result<()> {
+        self.queues[queue as usize].steps.push_back(step);
         Ok(())
     }
 }
 
-impl<F> Step<Rc<RefCell<F>>> {
+impl<F> DiskStep<Rc<RefCell<F>>> {
     fn submit<D: Disk<File = F>>(&self, disk: &mut D) -> Box<dyn InFlight> {
         match self {
-            Step::Write { file, offset, bytes } => disk.submit(DiskRequest::Write {
+            DiskStep::Write { file, offset, bytes } => disk.submit(DiskRequest::Write {
                 file: &mut file.borrow_mut(),
                 offset: *offset,
                 bytes,
             }),
-            Step::SyncData(file) => disk.submit(DiskRequest::SyncData(&mut file.borrow_mut())),
-            Step::SyncAll(file) => disk.submit(DiskRequest::SyncAll(&mut file.borrow_mut())),
-            Step::Rename { from, to } => Box::new(Some(disk.rename(from, to))),
-            Step::SyncDir => disk.submit(DiskRequest::SyncDir),
+            DiskStep::SyncData(file) => disk.submit(DiskRequest::SyncData(&mut file.borrow_mut())),
+            DiskStep::SyncAll(file) => disk.submit(DiskRequest::SyncAll(&mut file.borrow_mut())),
+            DiskStep::Rename { from, to } => Box::new(Some(disk.rename(from, to))),
+            DiskStep::SyncDir => disk.submit(DiskRequest::SyncDir),
         }
     }
 
     fn operation(&self) -> &'static str {
         match self {
-            Step::Write { .. } => "write",
-            Step::SyncData(_) | Step::SyncAll(_) => "sync",
-            Step::Rename { .. } => "name",
-            Step::SyncDir => "sync the directory of",
+            DiskStep::Write { .. } => "write",
+            DiskStep::SyncData(_) | DiskStep::SyncAll(_) => "sync",
+            DiskStep::Rename { .. } => "name",
+            DiskStep::SyncDir => "sync the directory of",
         }
     }
 }
@@ -183,31 +183,33 @@ impl<D: Disk> Disk for Jobs<D> {
     type File = SharedFile<D>;
 
     fn write_at(&mut self, file: &mut Self::File, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let Some(lane) = self.recording else {
+        let Some(queue) = self.recording else {
             return self.disk.write_at(&mut file.borrow_mut(), offset, bytes);
         };
         let mut copy = Aligned::default();
         copy.copy(bytes);
-        self.add(lane, Step::Write { file: Rc::clone(file), offset, bytes: Rc::new(copy) })
+        self.add(queue, DiskStep::Write { file: Rc::clone(file), offset, bytes: Rc::new(copy) })
     }
 
     fn sync_data(&mut self, file: &mut Self::File) -> io::Result<()> {
         match self.recording {
-            Some(lane) => self.add(lane, Step::SyncData(Rc::clone(file))),
+            Some(queue) => self.add(queue, DiskStep::SyncData(Rc::clone(file))),
             None => self.disk.sync_data(&mut file.borrow_mut()),
         }
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         match self.recording {
-            Some(lane) => self.add(lane, Step::Rename { from: from.to_owned(), to: to.to_owned() }),
+            Some(queue) => {
+                self.add(queue, DiskStep::Rename { from: from.to_owned(), to: to.to_owned() })
+            }
             None => self.disk.rename(from, to),
         }
     }
 
     fn sync_dir(&mut self) -> io::Result<()> {
         match self.recording {
-            Some(lane) => self.add(lane, Step::SyncDir),
+            Some(queue) => self.add(queue, DiskStep::SyncDir),
             None => self.disk.sync_dir(),
         }
     }
@@ -221,7 +223,7 @@ impl<D: Disk> Disk for Jobs<D> {
 
     /// A crash must not bring back the name of a file that is partly freed.
     fn free_some(&mut self) -> io::Result<()> {
-        if self.is_busy(Lane::Directory) { Ok(()) } else { self.disk.free_some() }
+        if self.is_busy(DiskQueue::Directory) { Ok(()) } else { self.disk.free_some() }
     }
 
     fn create(&mut self, name: &str, bytes: u64) -> io::Result<Self::File> {
@@ -275,7 +277,7 @@ impl<D: Disk> Wal<D> {
 
     /// Begins to make the present names durable.
     pub(super) fn sync_dir_soon(&mut self) -> Result<(), WalError> {
-        let synced = self.disk.record(Lane::Directory, Disk::sync_dir);
+        let synced = self.disk.record(DiskQueue::Directory, Disk::sync_dir);
         self.or_stop(synced.map_err(|e| WalError::io("sync", self.disk.path(""), e)))?;
         self.poll_directory().map(|_| ())
     }
@@ -283,15 +285,15 @@ impl<D: Disk> Wal<D> {
     /// Returns whether every [`Wal::sync_dir_soon`] is complete. Call this in every turn.
     #[inline]
     pub(crate) fn poll_directory(&mut self) -> Result<bool, WalError> {
-        match self.disk.poll(Lane::Directory) {
+        match self.disk.poll(DiskQueue::Directory) {
             Ok(is_idle) => Ok(is_idle),
             Err(error) => self.or_stop(Err(WalError::io("sync", self.disk.path(""), error.source))),
         }
     }
 
     /// Gives up the job for this file, which may have found the disk full.
-    pub(super) fn cancel_lane(&mut self, lane: Lane, name: &str) -> Result<(), WalError> {
-        match self.disk.cancel(lane).map_err(|error| error.of(self.disk.path(name))) {
+    pub(super) fn cancel_queue(&mut self, queue: DiskQueue, name: &str) -> Result<(), WalError> {
+        match self.disk.cancel(queue).map_err(|error| error.of(self.disk.path(name))) {
             Err(error) if error.is_full() => Ok(()),
             cancelled => self.or_stop(cancelled),
         }
@@ -299,10 +301,10 @@ impl<D: Disk> Wal<D> {
 
     /// Waits for what is in flight, and drops the other steps. The log is about to be given up.
     pub(super) fn cancel_jobs(&mut self) {
-        use Lane::*;
-        for lane in [Log, OwnSnapshot, IncomingSnapshot, Spare, Directory] {
+        use DiskQueue::*;
+        for queue in [Log, OwnSnapshot, IncomingSnapshot, Spare, Directory] {
             // Nobody needs these files any more.
-            let _ = self.disk.cancel(lane);
+            let _ = self.disk.cancel(queue);
         }
     }
 }

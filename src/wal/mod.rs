@@ -167,7 +167,7 @@ use active::{Active, NoSegment, Reserve, Spare};
 use batch::Batch;
 use entries::Places;
 use flight::Flight;
-use jobs::{Jobs, Lane, SharedFile};
+use jobs::{DiskQueue, Jobs, SharedFile};
 use record::{BATCH_HEADER_BYTES, BatchHeader};
 use room::Preparing;
 use segment::LogEnd;
@@ -372,7 +372,7 @@ impl<D: Disk> Wal<D> {
         let was_low = self.is_low();
         self.active.close(&mut self.disk)?;
         // A crash must not bring back the former name of a spare that is overwritten.
-        if self.disk.is_busy(Lane::Directory) {
+        if self.disk.is_busy(DiskQueue::Directory) {
             self.disk.sync_dir().map_err(|e| WalError::io("sync", self.disk.path(""), e))?;
         }
         let new = active::create_segment(

@@ -3,7 +3,7 @@
 //! one more segment.
 
 use super::active::{self, NEW_SPARE, NoSegment, Spare, ZEROS_BYTES_MAX};
-use super::jobs::Lane;
+use super::jobs::DiskQueue;
 use super::{Disk, Wal, WalError, segment};
 use crate::raft::Index;
 
@@ -63,7 +63,7 @@ impl<D: Disk> Wal<D> {
     /// An error of the disk, which is final.
     pub fn drop_spares(&mut self) -> Result<(), WalError> {
         self.check_running()?;
-        self.cancel_lane(Lane::Spare, &active::spare_name(NEW_SPARE))?;
+        self.cancel_queue(DiskQueue::Spare, &active::spare_name(NEW_SPARE))?;
         let mut names: Vec<_> = self.spares.drain(..).map(|spare| spare.name).collect();
         names.extend(self.preparing.take().map(|_| active::spare_name(NEW_SPARE)));
         for name in names {
@@ -94,16 +94,16 @@ impl<D: Disk> Wal<D> {
             && written < capacity
             && self.spares.is_empty()
             && !self.is_low()
-            && !self.disk.is_busy(Lane::Spare);
-        if !writes && !self.disk.is_busy(Lane::Spare) {
+            && !self.disk.is_busy(DiskQueue::Spare);
+        if !writes && !self.disk.is_busy(DiskQueue::Spare) {
             return Ok(());
         }
         let (name, preparing) = (active::spare_name(NEW_SPARE), &mut self.preparing);
         let is_idle = active::or_remove(&mut self.disk, &name, |disk| {
             if writes {
-                disk.record(Lane::Spare, |disk| prepare_part(disk, preparing, capacity))?;
+                disk.record(DiskQueue::Spare, |disk| prepare_part(disk, preparing, capacity))?;
             }
-            disk.poll(Lane::Spare).map_err(|error| error.of(disk.path(&name)))
+            disk.poll(DiskQueue::Spare).map_err(|error| error.of(disk.path(&name)))
         });
         match is_idle {
             Ok(is_idle) => {
@@ -115,7 +115,7 @@ impl<D: Disk> Wal<D> {
             // Then the next segment is made without it.
             Err(NoSegment::Full(_)) => {
                 self.preparing = None;
-                self.cancel_lane(Lane::Spare, &name)
+                self.cancel_queue(DiskQueue::Spare, &name)
             }
             Err(NoSegment::Failed(error)) => self.or_stop(Err(error)),
         }

@@ -25,7 +25,7 @@
 use crate::raft::Position;
 use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 use crate::wal::active::give_name;
-use crate::wal::jobs::{Jobs, Lane};
+use crate::wal::jobs::{DiskQueue, Jobs};
 use crate::wal::{Disk, WalError};
 
 /// Bytes of payload in each block but the last.
@@ -296,7 +296,7 @@ fn open_frame(frame: &[u8], salt: u32, block: u64, expected: usize) -> Result<&[
 /// A snapshot that is being written, under a temporary name.
 pub struct SnapshotWriter<F> {
     name: &'static str,
-    lane: Lane,
+    queue: DiskQueue,
     file: F,
     position: Position,
     salt: u32,
@@ -308,7 +308,7 @@ pub struct SnapshotWriter<F> {
     rest: Vec<u8>,
     /// Written since the last sync began.
     unsynced_bytes: usize,
-    /// The file is whole, and gets its name when the lane is idle.
+    /// The file is whole, and gets its name when the queue is idle.
     pub sealed: Option<SnapshotHeader>,
 }
 
@@ -316,7 +316,7 @@ impl<F> SnapshotWriter<F> {
     pub fn create<D: Disk<File = F>>(
         disk: &mut D,
         name: &'static str,
-        lane: Lane,
+        queue: DiskQueue,
         position: Position,
         salt: u32,
     ) -> Result<Self, WalError> {
@@ -326,7 +326,7 @@ impl<F> SnapshotWriter<F> {
             .map_err(|e| WalError::io("write", path, e))?;
         Ok(SnapshotWriter {
             name,
-            lane,
+            queue,
             file,
             position,
             salt,
@@ -355,7 +355,7 @@ impl<F> SnapshotWriter<F> {
     /// Goes on with the syncs. Returns whether none is left.
     pub fn poll<D: Disk>(&self, disk: &mut Jobs<D>, waits: bool) -> Result<bool, WalError> {
         let is_idle =
-            if waits { disk.finish(self.lane).map(|()| true) } else { disk.poll(self.lane) };
+            if waits { disk.finish(self.queue).map(|()| true) } else { disk.poll(self.queue) };
         is_idle.map_err(|error| error.of(disk.path(self.name)))
     }
 
@@ -384,7 +384,7 @@ impl<F> SnapshotWriter<F> {
         }
         let offset = offset_of(first);
         if self.unsynced_bytes + frames.len() > SYNC_BYTES && self.poll(disk, self.has_backlog())? {
-            disk.record(self.lane, |disk| self.sync(disk))?;
+            disk.record(self.queue, |disk| self.sync(disk))?;
             self.poll(disk, false)?;
         }
         self.write(disk, offset, &frames)?;
@@ -407,7 +407,7 @@ impl<F> SnapshotWriter<F> {
         let header = SnapshotHeader { file, salt: self.salt, payload_crc: self.crc };
         self.write(disk, 0, &header.encode())?;
         self.sealed = Some(header);
-        disk.record(self.lane, |disk| {
+        disk.record(self.queue, |disk| {
             self.sync(disk)?;
             give_name(disk, self.name, &header.file_name())
         })

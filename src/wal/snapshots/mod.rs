@@ -12,7 +12,7 @@ pub use file::{
     BLOCK_BYTES, SYNC_BYTES as SNAPSHOT_SYNC_BYTES, SnapshotFile, VERSION as SNAPSHOT_VERSION,
 };
 
-use super::jobs::Lane;
+use super::jobs::DiskQueue;
 use super::{Disk, Wal, WalError};
 use crate::raft::Position;
 use crate::util::vec_map::VecMap;
@@ -44,10 +44,10 @@ impl SnapshotKind {
         }
     }
 
-    fn lane(self) -> Lane {
+    fn queue(self) -> DiskQueue {
         match self {
-            SnapshotKind::Own => Lane::OwnSnapshot,
-            SnapshotKind::Incoming => Lane::IncomingSnapshot,
+            SnapshotKind::Own => DiskQueue::OwnSnapshot,
+            SnapshotKind::Incoming => DiskQueue::IncomingSnapshot,
         }
     }
 }
@@ -150,8 +150,8 @@ impl<D: Disk> Wal<D> {
         // The salts only have to differ. The two kinds may have the same position.
         let seed = self.config.salt_seed ^ position.index.rotate_left(20) ^ position.term;
         let salt = fastrand::Rng::with_seed(seed.wrapping_add(kind as u64)).u32(..);
-        let (name, lane) = (kind.temporary_name(), kind.lane());
-        let created = SnapshotWriter::create(&mut self.disk, name, lane, position, salt);
+        let (name, queue) = (kind.temporary_name(), kind.queue());
+        let created = SnapshotWriter::create(&mut self.disk, name, queue, position, salt);
         let writer = self.or_give_up(kind, created)?;
         *self.snapshots.writer(kind) = Some(writer);
         Ok(())
@@ -210,7 +210,7 @@ impl<D: Disk> Wal<D> {
     /// Whether more of this node's own snapshot would have to wait for the disk.
     pub(crate) fn has_snapshot_backlog(&self) -> bool {
         self.snapshots.own.as_ref().is_some_and(SnapshotWriter::has_backlog)
-            && self.disk.is_busy(Lane::OwnSnapshot)
+            && self.disk.is_busy(DiskQueue::OwnSnapshot)
     }
 
     /// Removes the older of two snapshots when the disk is short of room. The newest one and the log
@@ -368,7 +368,7 @@ impl<D: Disk> Wal<D> {
 
     fn remove_unfinished(&mut self, kind: SnapshotKind) -> Result<(), WalError> {
         let sealed = self.snapshots.writer(kind).take().and_then(|writer| writer.sealed);
-        self.cancel_lane(kind.lane(), kind.temporary_name())?;
+        self.cancel_queue(kind.queue(), kind.temporary_name())?;
         let is_new = |header: &SnapshotHeader| !self.snapshots.files.contains(&header.file);
         let named = sealed.filter(is_new).map(|header| header.file_name());
         // The disk may have had no room for the file's name, or the file has its final name already.

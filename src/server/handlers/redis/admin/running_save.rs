@@ -37,7 +37,7 @@ impl DataVersion {
 
 /// Each stage begins when the syncs of the one before are complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum SaveStage {
     /// A save that would replace a restore fails before it writes anything.
     FirstCheck,
     Writing,
@@ -68,7 +68,7 @@ pub(super) struct RunningSave {
     pub kinds: FileKinds,
     pub version: DataVersion,
     pub space: Space,
-    stage: Stage,
+    stage: SaveStage,
     /// The entry that the node's log has to have synced.
     wanted_index: Index,
     stream: RdbStream,
@@ -99,7 +99,7 @@ impl RunningSave {
             kinds,
             version: DataVersion::of(node),
             space: Space::Enough,
-            stage: Stage::FirstCheck,
+            stage: SaveStage::FirstCheck,
             wanted_index,
             renamed: Ok(()),
             save: FileSave::begin(&target.files, &target.data_dir, kinds)?,
@@ -112,38 +112,38 @@ impl RunningSave {
 
     /// Whether only the node's log or snapshot can let the save go on.
     pub fn awaits_node(&self) -> bool {
-        self.space == Space::Awaited || self.stage == Stage::AwaitingLog
+        self.space == Space::Awaited || self.stage == SaveStage::AwaitingLog
     }
 
     /// Takes one step, after the syncs of the last one. Returns whether the files are durable under
     /// their names.
     pub fn go_on(&mut self, target: &mut SaveTarget, node: &Node) -> io::Result<bool> {
-        let keeps_old_values = matches!(self.stage, Stage::FirstCheck | Stage::Writing);
+        let keeps_old_values = matches!(self.stage, SaveStage::FirstCheck | SaveStage::Writing);
         if keeps_old_values && has_used_up_memory(node, self.free_memory_bytes) {
             return Err(io::Error::other(NO_MEMORY));
         }
         let SaveTarget { files, data_dir, hashes, syncs, .. } = target;
         match self.stage {
-            Stage::FirstCheck | Stage::LastCheck if !self.save.check(files, hashes)? => {}
-            Stage::FirstCheck => self.stage = Stage::Writing,
-            Stage::Writing => self.add_to_piece(target, node)?,
-            Stage::Listing => {
+            SaveStage::FirstCheck | SaveStage::LastCheck if !self.save.check(files, hashes)? => {}
+            SaveStage::FirstCheck => self.stage = SaveStage::Writing,
+            SaveStage::Writing => self.add_to_piece(target, node)?,
+            SaveStage::Listing => {
                 KnownFiles::name_next(data_dir, syncs)?;
-                self.stage = Stage::Listed;
+                self.stage = SaveStage::Listed;
             }
-            Stage::Listed | Stage::AwaitingLog => {
+            SaveStage::Listed | SaveStage::AwaitingLog => {
                 let is_synced = node.synced_index() >= self.wanted_index;
-                self.stage = if is_synced { Stage::LastCheck } else { Stage::AwaitingLog };
+                self.stage = if is_synced { SaveStage::LastCheck } else { SaveStage::AwaitingLog };
             }
-            Stage::LastCheck => {
+            SaveStage::LastCheck => {
                 self.renamed = self.save.rename(files, data_dir, hashes, syncs)?;
-                self.stage = Stage::Forgetting;
+                self.stage = SaveStage::Forgetting;
             }
-            Stage::Forgetting => {
+            SaveStage::Forgetting => {
                 KnownFiles::name_next(data_dir, syncs)?;
-                self.stage = Stage::Done;
+                self.stage = SaveStage::Done;
             }
-            Stage::Done => return std::mem::replace(&mut self.renamed, Ok(())).map(|()| true),
+            SaveStage::Done => return std::mem::replace(&mut self.renamed, Ok(())).map(|()| true),
         }
         Ok(false)
     }
@@ -168,7 +168,7 @@ impl RunningSave {
         self.piece.clear();
         if self.is_last_piece {
             self.save.seal(self.version.digest, files, data_dir, hashes, syncs)?;
-            self.stage = Stage::Listing;
+            self.stage = SaveStage::Listing;
         }
         Ok(())
     }
