@@ -41,7 +41,11 @@ pub(crate) enum SyncKind {
 type Outcome = Rc<RefCell<Option<io::Result<usize>>>>;
 
 /// A write or a sync that has been submitted.
-pub(crate) struct Request(Outcome);
+pub(crate) struct Request {
+    outcome: Outcome,
+    /// The file of a queued sync. The kernel does not restart a request that a signal interrupts.
+    synced: Option<(Rc<File>, SyncKind)>,
+}
 
 struct Queue {
     /// Dropping it waits for all requests, so it comes before their buffers.
@@ -96,10 +100,14 @@ pub(crate) fn write(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Reques
 pub(crate) fn sync(file: &Rc<File>, kind: SyncKind) -> Request {
     let opcode = if kind == SyncKind::Data { IOCB_CMD_FDSYNC } else { IOCB_CMD_FSYNC };
     let block = IoControlBlock { aio_lio_opcode: opcode as u16, ..IoControlBlock::default() };
-    submit(block, file, None).unwrap_or_else(|| {
-        let synced = if kind == SyncKind::Data { file.sync_data() } else { file.sync_all() };
-        Request::complete(synced.map(|()| 0))
-    })
+    match submit(block, file, None) {
+        Some(request) => Request { synced: Some((Rc::clone(file), kind)), ..request },
+        None => Request::complete(sync_blocking(file, kind)),
+    }
+}
+
+fn sync_blocking(file: &File, kind: SyncKind) -> io::Result<usize> {
+    if kind == SyncKind::Data { file.sync_data() } else { file.sync_all() }.map(|()| 0)
 }
 
 /// Closing a file that has lost its last name frees its blocks, which takes long for a large file. The
@@ -134,7 +142,7 @@ fn submit(
         }
         let outcome = Outcome::default();
         queue.in_flight.insert(Submitted { outcome: Rc::clone(&outcome), _bytes: bytes.cloned() });
-        Some(Request(outcome))
+        Some(Request { outcome, synced: None })
     })
 }
 
@@ -142,19 +150,23 @@ fn submit(
 fn warn_of_refusal(error: &io::Error) {
     log::warn!(
         "the kernel refuses asynchronous I/O ({error}), so all clients wait while this node syncs. \
-         It needs Linux 4.18, and fs.aio-nr below fs.aio-max-nr"
+         It needs Linux 4.18, fs.aio-nr below fs.aio-max-nr, and a seccomp profile that allows \
+         io_setup, io_submit and io_getevents"
     );
 }
 
 impl Queue {
     fn new() -> io::Result<Self> {
-        Ok(Queue {
+        let mut queue = Queue {
             context: IoContext::new(REQUESTS_MAX as u32)?,
             in_flight: Slab::new(),
             wakes: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             has_warned: false,
             is_last_refused: false,
-        })
+        };
+        // A seccomp profile may deny only this call. Then no request's result could ever be fetched.
+        queue.reap(false)?;
+        Ok(queue)
     }
 
     /// Takes the completions that are there, after it has waited for one if `waits`.
@@ -175,7 +187,7 @@ impl Queue {
 
 impl Request {
     fn complete(result: io::Result<usize>) -> Self {
-        Request(Rc::new(RefCell::new(Some(result))))
+        Request { outcome: Rc::new(RefCell::new(Some(result))), synced: None }
     }
 
     /// The result, if the request is complete: the bytes written, or 0 for a sync. It is returned once.
@@ -192,13 +204,22 @@ impl Request {
     }
 
     fn take(&mut self, waits: bool) -> Option<io::Result<usize>> {
-        if let Some(result) = self.0.take() {
-            return Some(result);
+        if self.outcome.borrow().is_none() {
+            assert!(Rc::strong_count(&self.outcome) > 1, "the result of a request is taken once");
+            let reaped =
+                QUEUE.with_borrow_mut(|it| it.as_mut().expect("it has the request").reap(waits));
+            if let Err(error) = reaped {
+                return Some(Err(error));
+            }
         }
-        assert!(Rc::strong_count(&self.0) > 1, "the result of a request is taken once");
-        let reaped =
-            QUEUE.with_borrow_mut(|it| it.as_mut().expect("it has the request").reap(waits));
-        reaped.err().map(Err).or_else(|| self.0.take())
+        Some(match (self.outcome.take()?, &self.synced) {
+            (Err(error), Some((file, kind))) if error.kind() == io::ErrorKind::Interrupted => {
+                sync_blocking(file, *kind)
+            }
+            // The caller writes what is left.
+            (Err(error), None) if error.kind() == io::ErrorKind::Interrupted => Ok(0),
+            (result, _) => result,
+        })
     }
 }
 

@@ -162,6 +162,17 @@ fn a_sync_that_fails_after_its_submission_ends_the_process() {
 }
 
 #[test]
+fn interrupted_writes_and_syncs_are_repeated() {
+    for policy in POLICIES {
+        let (mut cluster, shim, mut client) = one_node(policy, &[Fault::Interrupt]);
+        client.expect(&[("SET saved 1", "+OK"), ("SAVE", "+OK"), ("SET logged 2", "+OK")]);
+        assert!(client.ask("WAITAOF 1 0 0").starts_with("[:1"));
+        cluster.kill(0);
+        restarted(&mut cluster, &shim).expect(&[("MGET saved logged", "[1 2]")]);
+    }
+}
+
+#[test]
 fn a_kill_while_both_files_of_the_tail_are_in_use_loses_nothing() {
     for held in [Fault::HoldWrites, Fault::HoldSyncs] {
         let (mut cluster, shim, _) = one_node("everysec", &[]);
@@ -175,7 +186,7 @@ fn a_kill_while_both_files_of_the_tail_are_in_use_loses_nothing() {
 
 #[test]
 fn a_node_that_is_refused_aio_says_so_once_and_works() {
-    let refusals = [Fault::RefuseSetup, Fault::RefuseSubmit];
+    let refusals = [Fault::RefuseSetup, Fault::RefuseSubmit, Fault::RefuseEvents];
     for (policy, refusal) in POLICIES.into_iter().flat_map(|policy| refusals.map(|it| (policy, it)))
     {
         let (mut cluster, shim, mut client) = one_node(policy, &[refusal]);

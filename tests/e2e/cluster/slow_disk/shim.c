@@ -53,6 +53,8 @@ static const char *hold_of(const struct iocb *block) {
 
 static long submit_now(long context, struct iocb *block) {
     if (block->aio_lio_opcode != IOCB_CMD_PWRITE && has("fail-syncs")) failing |= 1ULL << block->aio_data;
+    /* An interrupted write has written nothing. */
+    if (has("interrupt")) block->aio_nbytes = 0;
     return real_syscall(SYS_io_submit, context, 1L, &block);
 }
 
@@ -89,10 +91,12 @@ long syscall(long call, ...) {
     if (call == SYS_io_submit) {
         return has("refuse-submit") ? fail(EINVAL) : submit(with[0], with[1], (struct iocb **)with[2]);
     }
+    if (call == SYS_io_getevents && has("refuse-events")) return fail(EPERM);
     long result = real_syscall(call, with[0], with[1], with[2], with[3], with[4], with[5]);
     for (long at = 0; call == SYS_io_getevents && at < result; at++) {
         struct io_event *event = (struct io_event *)with[3] + at;
         if (failing >> event->data & 1) event->res = -EIO;
+        if (has("interrupt")) event->res = -EINTR;
     }
     return result;
 }

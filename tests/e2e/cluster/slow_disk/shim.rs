@@ -18,6 +18,9 @@ pub enum Fault {
     HoldWrites,
     /// Syncs end with `EIO`.
     FailSyncs,
+    /// Submitted writes and syncs end with `EINTR`.
+    Interrupt,
+    RefuseEvents,
     RefuseSetup,
     RefuseSubmit,
 }
@@ -29,6 +32,8 @@ impl Fault {
             Fault::HoldSyncs => "hold-syncs",
             Fault::HoldWrites => "hold-writes",
             Fault::FailSyncs => "fail-syncs",
+            Fault::Interrupt => "interrupt",
+            Fault::RefuseEvents => "refuse-events",
             Fault::RefuseSetup => "refuse-setup",
             Fault::RefuseSubmit => "refuse-submit",
         }
