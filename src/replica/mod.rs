@@ -379,8 +379,13 @@ impl<D: Disk> Replica<D> {
     #[inline]
     fn keep_files(&mut self) -> Result<(), WalError> {
         if self.wal.damaged().is_some() && !self.node.raft().is_damaged() {
-            self.wal.mark_whole()?;
-            log::info!("this node has fetched what its disk had lost, and votes again");
+            match self.wal.mark_whole() {
+                Ok(()) => {
+                    log::info!("this node has fetched what its disk had lost, and votes again")
+                }
+                Err(error) if error.is_full() => {}
+                Err(error) => return Err(error),
+            }
         }
         self.drop_unused_tail()?;
         self.look_for_space()?;

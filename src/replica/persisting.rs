@@ -105,8 +105,8 @@ impl<D: Disk> Replica<D> {
         if !self.wal.has_tail() {
             return Ok(());
         }
-        match self.wal.sync() {
-            Ok(()) if self.node.raft().is_sure() => self.wal.remove_tail(),
+        let is_sure = self.node.raft().is_sure();
+        match self.wal.sync().and_then(|()| if is_sure { self.wal.remove_tail() } else { Ok(()) }) {
             Err(error) if error.is_full() => Ok(()),
             synced => synced,
         }

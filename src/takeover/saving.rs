@@ -232,7 +232,11 @@ fn remove(path: &Path) -> io::Result<()> {
 
 /// Where the file system has links, a crash leaves the file under its first name too.
 fn keep_until_replaced(path: &Path, kept: &Path) -> io::Result<()> {
-    fs::hard_link(path, kept).or_else(|_| fs::rename(path, kept))
+    match fs::hard_link(path, kept) {
+        // On a full disk, the rename that fills the gap might fail too.
+        Err(error) if !crate::wal::is_full(&error) => fs::rename(path, kept),
+        linked => linked,
+    }
 }
 
 /// The append-only files in their directory. The manifest comes last.

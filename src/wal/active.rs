@@ -5,6 +5,7 @@
 //! the next snapshot, which frees room. The reserve is called `reserve-<bytes>`, its size in 16
 //! hexadecimal digits.
 
+use super::jobs::{Jobs, SharedFile};
 use super::segment::{self, BATCHES_OFFSET, COPY_OFFSET, FIRST_SECTOR};
 use super::segment::{LogEnd, SegmentHeader};
 use super::{Aligned, Disk, WalConfig, WalError, sector};
@@ -254,13 +255,13 @@ pub type Reserve = Option<u64>;
 /// Makes a segment, and then its name, durable. Only after that may a batch go into it. Uses a spare
 /// file if one fits. On a full disk it uses the reserve, if that is large enough.
 pub fn create_segment<D: Disk>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     config: &WalConfig,
     number: u64,
     start: LogEnd,
     frame_bytes: u64,
     (spares, reserve): (&mut VecDeque<Spare>, &mut Reserve),
-) -> Result<Active<D::File>, NoSegment> {
+) -> Result<Active<SharedFile<D>>, NoSegment> {
     let capacity = segment::capacity_for(config, frame_bytes);
     let header = SegmentHeader::new(number, capacity, config, start);
     let fits = |spare: &Spare| spare.capacity == capacity && spare.salt != Some(header.salt);
@@ -286,9 +287,10 @@ pub fn create_segment<D: Disk>(
             let name = reserve_name(capacity);
             let header = SegmentHeader::new(number, capacity, config, start);
             let file = prepare_reserve(disk, &name, capacity, &front(disk, &header))?;
-            let active = name_segment(disk, &name, header, file)?;
+            rename(disk, &name, &header.file_name())?;
             *reserve = None;
-            Ok(active)
+            sync_new_name(disk, &header.file_name())?;
+            Ok(Active::new(header, file))
         }
         _ => Err(NoSegment::Full(error)),
     }
@@ -303,26 +305,23 @@ fn front<D: Disk>(disk: &D, header: &SegmentHeader) -> Vec<u8> {
 
 /// Makes a file. If the disk has no room for it, removes what is there.
 pub fn or_remove<D: Disk, T>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     name: &str,
-    make: impl FnOnce(&mut D) -> Result<T, WalError>,
+    make: impl FnOnce(&mut Jobs<D>) -> Result<T, WalError>,
 ) -> Result<T, NoSegment> {
     let made = make(disk).map_err(NoSegment::from);
-    if let Err(NoSegment::Full(_)) = &made
-        && let Err(e) = disk.remove(name)
-        && e.kind() != std::io::ErrorKind::NotFound
-    {
-        return Err(NoSegment::Failed(WalError::io("remove", disk.path(name), e)));
+    if let Err(NoSegment::Full(_)) = &made {
+        disk.discard_if_there(name).map_err(NoSegment::Failed)?;
     }
     made
 }
 
 /// This may fail for lack of room: on some file systems even overwriting needs room.
 fn from_spare<D: Disk>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     spare: &Spare,
     header: SegmentHeader,
-) -> Result<Active<D::File>, WalError> {
+) -> Result<Active<SharedFile<D>>, WalError> {
     let opened = disk.open(&spare.name, spare.capacity);
     let mut file = opened.map_err(|e| WalError::io("open", disk.path(&spare.name), e))?;
     write_front(disk, &mut file, &spare.name, &front(disk, &header))?;
@@ -390,23 +389,37 @@ fn write_front<D: Disk>(
 }
 
 fn name_segment<D: Disk>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     from: &str,
     header: SegmentHeader,
-    file: D::File,
-) -> Result<Active<D::File>, WalError> {
-    give_name(disk, from, &header.file_name())?;
+    file: SharedFile<D>,
+) -> Result<Active<SharedFile<D>>, WalError> {
+    rename(disk, from, &header.file_name())?;
+    sync_new_name(disk, &header.file_name())?;
     Ok(Active::new(header, file))
 }
 
+/// If the disk is too full for this sync, the file goes, so that the next attempt has its space.
+fn sync_new_name<D: Disk>(disk: &mut Jobs<D>, name: &str) -> Result<(), WalError> {
+    or_remove(disk, name, sync_dir).map_err(NoSegment::into_error)
+}
+
 pub fn give_name<D: Disk>(disk: &mut D, from: &str, to: &str) -> Result<(), WalError> {
-    disk.rename(from, to).map_err(|e| WalError::io("rename", disk.path(from), e))?;
+    rename(disk, from, to)?;
+    sync_dir(disk)
+}
+
+fn rename<D: Disk>(disk: &mut D, from: &str, to: &str) -> Result<(), WalError> {
+    disk.rename(from, to).map_err(|e| WalError::io("rename", disk.path(from), e))
+}
+
+fn sync_dir<D: Disk>(disk: &mut D) -> Result<(), WalError> {
     disk.sync_dir().map_err(|e| WalError::io("sync", disk.path(""), e))
 }
 
 /// Makes the reserve if there is none and if there is room for it.
 pub fn fill_reserve<D: Disk>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     config: &WalConfig,
     reserve: &mut Reserve,
 ) -> Result<(), WalError> {
@@ -416,7 +429,8 @@ pub fn fill_reserve<D: Disk>(
     let bytes = segment::capacity_for(config, 0);
     let made = or_remove(disk, UNFINISHED_RESERVE, |disk| {
         create_prepared(disk, UNFINISHED_RESERVE, bytes, &[])?;
-        give_name(disk, UNFINISHED_RESERVE, &reserve_name(bytes))
+        rename(disk, UNFINISHED_RESERVE, &reserve_name(bytes))?;
+        sync_new_name(disk, &reserve_name(bytes))
     });
     match made {
         Ok(()) => *reserve = Some(bytes),
@@ -426,7 +440,7 @@ pub fn fill_reserve<D: Disk>(
     Ok(())
 }
 
-fn reserve_name(bytes: u64) -> String {
+pub fn reserve_name(bytes: u64) -> String {
     format!("reserve-{bytes:016x}")
 }
 

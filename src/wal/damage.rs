@@ -28,7 +28,13 @@ impl<D: Disk> Wal<D> {
             Some(before) => Marker { what: before, hard_state }.and(what),
             None => Marker { what: what.to_owned(), hard_state },
         };
-        let written = marker.write(&mut self.disk);
+        let mut written = marker.write(&mut self.disk);
+        // A node must not go on with a state that it knows to be wrong, so the mark cannot wait.
+        if written.as_ref().is_err_and(WalError::is_full) {
+            self.remove_if_there(marker::UNFINISHED_MARKER)?;
+            self.free_all_spare_room()?;
+            written = marker.write(&mut self.disk);
+        }
         self.damaged = Some(marker::one_line(&marker.what));
         self.or_stop(written)
     }
@@ -68,14 +74,17 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     ///
-    /// An error of the disk, which is final.
+    /// If the disk is full, the mark stays, and the call can be repeated. Any other error is final.
     pub fn mark_whole(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         if self.damaged.is_none() {
             return Ok(());
         }
-        let removed = Marker::remove(&mut self.disk);
-        self.or_stop(removed)?;
+        self.remove_if_there(marker::FILE)?;
+        match self.disk.finish_discarding() {
+            Err(error) if error.is_full() => return Err(error),
+            removed => self.or_stop(removed)?,
+        }
         self.damaged = None;
         Ok(())
     }

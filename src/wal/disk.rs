@@ -8,6 +8,7 @@
 //! - names (made, renamed, removed) are durable once [`Disk::sync_dir`] returned; until then each may or
 //!   may not survive a crash, but a rename is never seen half done;
 //! - after a write or a sync has failed, any part of its data may or may not be durable;
+//! - a full disk may refuse any call that changes it, also a rename, a removal or a sync;
 //! - a submitted request takes effect at any time before its completion, and a submitted sync covers
 //!   only what was complete before.
 
@@ -310,9 +311,10 @@ impl Disk for FileDisk {
     fn free_some(&mut self) -> io::Result<()> {
         let Some((file, bytes)) = self.leaving.last_mut() else { return Ok(()) };
         *bytes = bytes.saturating_sub(FREED_BYTES);
-        file.set_len(*bytes)?;
-        self.leaving.pop_if(|(_, bytes)| *bytes == 0);
-        Ok(())
+        let shortened = file.set_len(*bytes);
+        // Closing frees a file also on a disk that is too full to shorten it.
+        self.leaving.pop_if(|(_, bytes)| *bytes == 0 || shortened.is_err());
+        shortened
     }
 
     fn leaving_bytes(&self) -> u64 {

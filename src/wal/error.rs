@@ -52,13 +52,16 @@ impl WalError {
 
     /// Whether the disk (or this user's share of it) has no room left.
     pub fn is_full(&self) -> bool {
-        let WalError::Io { source, .. } = self else { return false };
-        matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        matches!(self, WalError::Io { source, .. } if is_full(source))
     }
 
     pub(super) fn corrupt(file: PathBuf, offset: usize, what: impl Into<String>) -> Self {
         WalError::Corrupt { file, offset: offset as u64, what: what.into() }
     }
+}
+
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Such an error does not come from the system, and has its own advice.

@@ -5,7 +5,9 @@
 //! no state that blocking calls could not have left. Queues concern different files, and do not wait for
 //! each other. All other calls take effect at once.
 
+use super::discarded::Discarded;
 use super::disk::{Disk, DiskRequest, InFlight};
+use super::error::is_full;
 use super::{Aligned, Wal, WalError};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -51,6 +53,10 @@ pub(super) struct Jobs<D: Disk> {
     disk: D,
     queues: [Job<SharedFile<D>>; QUEUES],
     recording: Option<DiskQueue>,
+    discarded: Discarded,
+    /// A sync of the directory has found the disk full. It is tried again with [`Wal::free_some`],
+    /// because each attempt wakes the loop.
+    is_directory_refused: bool,
 }
 
 /// A step has failed. Its job stays, and the next attempt begins after the last complete sync.
@@ -68,7 +74,13 @@ impl StepError {
 impl<D: Disk> Jobs<D> {
     pub fn new(disk: D) -> Self {
         let idle = |_| Job { steps: VecDeque::new(), at: 0, in_flight: None };
-        Jobs { disk, queues: std::array::from_fn(idle), recording: None }
+        Jobs {
+            disk,
+            queues: std::array::from_fn(idle),
+            recording: None,
+            discarded: Discarded::default(),
+            is_directory_refused: false,
+        }
     }
 
     pub fn into_disk(self) -> D {
@@ -90,6 +102,34 @@ impl<D: Disk> Jobs<D> {
         let result = calls(self);
         self.stop_recording();
         result
+    }
+
+    /// Removes a file, or does so later if the disk is too full even for that.
+    pub fn discard(&mut self, name: &str) -> Result<(), WalError> {
+        let removed = self.discarded.add(&mut self.disk, name);
+        removed.map_err(|e| WalError::io("remove", self.path(name), e))
+    }
+
+    /// Like [`Jobs::discard`]. Returns whether there was such a file.
+    pub fn discard_if_there(&mut self, name: &str) -> Result<bool, WalError> {
+        match self.discard(name) {
+            Err(WalError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                Ok(false)
+            }
+            discarded => discarded.map(|()| true),
+        }
+    }
+
+    /// Blocks until all discarded files are durably gone.
+    pub fn finish_discarding(&mut self) -> Result<(), WalError> {
+        let finished = self.discarded.retry(&mut self.disk).and_then(|_| {
+            if self.discarded.is_empty() {
+                self.disk.sync_dir()
+            } else {
+                Err(io::ErrorKind::StorageFull.into())
+            }
+        });
+        finished.map_err(|e| WalError::io("remove files of", self.path(""), e))
     }
 
     /// Makes the sync that was recorded last a [`DiskRequest::SyncAll`].
@@ -199,6 +239,7 @@ impl<D: Disk> Disk for Jobs<D> {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        self.discarded.vacate(&mut self.disk, to)?;
         match self.recording {
             Some(queue) => {
                 self.add(queue, DiskStep::Rename { from: from.to_owned(), to: to.to_owned() })
@@ -221,12 +262,15 @@ impl<D: Disk> Disk for Jobs<D> {
         }
     }
 
-    /// A crash must not bring back the name of a file that is partly freed.
+    /// A crash should not bring back the name of a file that is partly freed, because a start would
+    /// report its damage. But the sync of the directory may need that very space.
     fn free_some(&mut self) -> io::Result<()> {
-        if self.is_busy(DiskQueue::Directory) { Ok(()) } else { self.disk.free_some() }
+        let waits = self.is_busy(DiskQueue::Directory) && !self.is_directory_refused;
+        if waits { Ok(()) } else { self.disk.free_some() }
     }
 
     fn create(&mut self, name: &str, bytes: u64) -> io::Result<Self::File> {
+        self.discarded.vacate(&mut self.disk, name)?;
         self.disk.create(name, bytes).map(|file| Rc::new(RefCell::new(file)))
     }
 
@@ -277,18 +321,40 @@ impl<D: Disk> Wal<D> {
 
     /// Begins to make the present names durable.
     pub(super) fn sync_dir_soon(&mut self) -> Result<(), WalError> {
-        let synced = self.disk.record(DiskQueue::Directory, Disk::sync_dir);
-        self.or_stop(synced.map_err(|e| WalError::io("sync", self.disk.path(""), e)))?;
+        let job = &mut self.disk.queues[DiskQueue::Directory as usize];
+        // A sync that has not begun will cover these names too.
+        if job.steps.len() == usize::from(job.in_flight.is_some()) {
+            job.steps.push_back(DiskStep::SyncDir);
+        }
         self.poll_directory().map(|_| ())
     }
 
     /// Returns whether every [`Wal::sync_dir_soon`] is complete. Call this in every turn.
     #[inline]
     pub(crate) fn poll_directory(&mut self) -> Result<bool, WalError> {
+        if self.disk.is_directory_refused {
+            return Ok(false);
+        }
         match self.disk.poll(DiskQueue::Directory) {
             Ok(is_idle) => Ok(is_idle),
+            Err(error) if is_full(&error.source) => {
+                self.disk.is_directory_refused = true;
+                Ok(false)
+            }
             Err(error) => self.or_stop(Err(WalError::io("sync", self.disk.path(""), error.source))),
         }
+    }
+
+    /// Tries again the removals and the sync of the directory that a full disk has refused.
+    pub(super) fn retry_directory(&mut self) -> Result<(), WalError> {
+        self.disk.is_directory_refused = false;
+        let removed = self.disk.discarded.retry(&mut self.disk.disk);
+        if self
+            .or_stop(removed.map_err(|e| WalError::io("remove files of", self.disk.path(""), e)))?
+        {
+            self.sync_dir_soon()?;
+        }
+        self.poll_directory().map(|_| ())
     }
 
     /// Gives up the job for this file, which may have found the disk full.

@@ -69,11 +69,6 @@ impl Marker {
         give_name(disk, UNFINISHED_MARKER, FILE)
     }
 
-    pub fn remove<D: Disk>(disk: &mut D) -> Result<(), WalError> {
-        disk.remove(FILE).map_err(|e| WalError::io("remove", disk.path(FILE), e))?;
-        disk.sync_dir().map_err(|e| WalError::io("sync", disk.path(""), e))
-    }
-
     fn encode(&self) -> String {
         let HardState { term, voted_for } = self.hard_state;
         let vote = voted_for.map_or("none".to_owned(), |node| node.to_string());

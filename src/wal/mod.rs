@@ -113,7 +113,7 @@
 //! header says up to which batch.
 //!
 //! Snapshots are in files of their own, `snapshot-<index>-<term>` (16 hexadecimal digits each); their
-//! format is described in `snapshot.rs`, that of `damaged` in `marker.rs`. Files `undo-*` are
+//! format is described in `snapshots/file.rs`, that of `damaged` in `marker.rs`. Files `undo-*` are
 //! former segments and snapshots (`undo.rs`). `wal-tail` has entries that wait for their sync
 //! (`tail.rs`).
 
@@ -121,6 +121,7 @@ mod active;
 mod batch;
 mod damage;
 mod direct;
+mod discarded;
 mod disk;
 mod entries;
 mod error;
@@ -147,6 +148,8 @@ mod undo;
 pub use crate::host::aligned::Aligned;
 pub use disk::{Disk, DiskRequest, FileDisk, InFlight};
 pub use error::WalError;
+#[cfg(feature = "server")]
+pub(crate) use error::is_full;
 pub(crate) use identity::{DECLARED_USERS_FILE, NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
 pub use identity::{Identity, LEAVE_FILE};
 pub use marker::LOG_BEGINS_ANEW;

@@ -13,7 +13,7 @@
 
 use super::active::{self, Active, Reserve, UNFINISHED_RESERVE, UNFINISHED_SEGMENT};
 use super::entries::Places;
-use super::jobs::Jobs;
+use super::jobs::{Jobs, SharedFile};
 use super::marker::{Marker, UNFINISHED_MARKER, one_line};
 use super::newest::Newest;
 use super::replay::{Replay, Segment, SegmentRun, Stop};
@@ -348,12 +348,12 @@ fn after(newest: Newest, shape: &LogShape, base: Position) -> (Evicted, Vec<Entr
 
 /// The segment of a log that has none.
 fn first_segment<D: Disk>(
-    disk: &mut D,
+    disk: &mut Jobs<D>,
     config: &WalConfig,
     number: u64,
     start: LogEnd,
     reserve: &mut Reserve,
-) -> Result<Active<D::File>, WalError> {
+) -> Result<Active<SharedFile<D>>, WalError> {
     let from = (&mut VecDeque::new(), reserve);
     let made = active::create_segment(disk, config, number, start, 0, from);
     let mut made = made.map_err(|e| e.into_error())?;

@@ -67,8 +67,7 @@ impl<D: Disk> Wal<D> {
         let mut names: Vec<_> = self.spares.drain(..).map(|spare| spare.name).collect();
         names.extend(self.preparing.take().map(|_| active::spare_name(NEW_SPARE)));
         for name in names {
-            let removed = self.disk.remove(&name);
-            let removed = removed.map_err(|e| WalError::io("remove", self.disk.path(&name), e));
+            let removed = self.disk.discard(&name);
             self.or_stop(removed)?;
         }
         Ok(())
@@ -159,6 +158,23 @@ impl<D: Disk> Wal<D> {
         }
         let filled = active::fill_reserve(&mut self.disk, &self.config, &mut self.reserve);
         self.or_stop(filled)
+    }
+
+    /// Frees at once all that the log can do without, even the reserve.
+    pub(super) fn free_all_spare_room(&mut self) -> Result<(), WalError> {
+        self.drop_undo()?;
+        self.drop_spares()?;
+        if let Some(bytes) = self.reserve.take() {
+            self.remove_if_there(&active::reserve_name(bytes))?;
+        }
+        match self.disk.finish(DiskQueue::Directory).map_err(|error| error.of(self.disk.path(""))) {
+            Err(error) if error.is_full() => return Ok(()),
+            synced => self.or_stop(synced)?,
+        }
+        while self.is_freeing() && !self.disk.is_busy(DiskQueue::Directory) {
+            self.free_some()?;
+        }
+        Ok(())
     }
 
     /// Bytes allocated on disk for all segments.

@@ -212,7 +212,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     ///
-    /// An error of the disk, which is final.
+    /// If the disk is full, the next start may still find the tail. Any other error is final.
     ///
     /// # Panics
     ///
@@ -221,8 +221,10 @@ impl<D: Disk> Wal<D> {
         if !self.unlink_tail()? {
             return Ok(());
         }
-        let synced = self.disk.sync_dir();
-        self.or_stop(synced.map_err(|e| WalError::io("remove", self.disk.path(FILES[0]), e)))
+        match self.disk.finish_discarding() {
+            Err(error) if error.is_full() => Err(error),
+            removed => self.or_stop(removed),
+        }
     }
 
     /// Like [`Wal::remove_tail`], but a power cut in the next moment may bring the files back.
@@ -237,8 +239,7 @@ impl<D: Disk> Wal<D> {
         let existed = std::mem::take(&mut self.tail.exists);
         self.tail.files.clear();
         for (name, _) in FILES.iter().zip(existed).rev().filter(|(_, exists)| *exists) {
-            let removed = self.disk.remove(name);
-            self.or_stop(removed.map_err(|e| WalError::io("remove", self.disk.path(name), e)))?;
+            self.remove_if_there(name)?;
         }
         Ok(existed != [false; 2])
     }

@@ -6,6 +6,7 @@
 //! keeps every state of the last hour. The files count as free space, and the oldest go first.
 
 use super::active::{self, Spare};
+use super::error::is_full;
 use super::snapshots::file::{self, SnapshotHeader};
 use super::{Disk, SPARES_MAX, Wal, WalError};
 use crate::raft::Position;
@@ -174,10 +175,19 @@ impl<D: Disk> Wal<D> {
             return self.recycle(&name, bytes, segment);
         }
         let file = UndoFile { retired_at: limits.now, former_name: name, bytes, segment };
-        let renamed = self.disk.rename(&file.former_name, &file.name());
-        renamed.map_err(|e| WalError::io("rename", self.disk.path(&file.former_name), e))?;
-        self.undo.push(file);
+        if self.rename_or_discard(&file.former_name, &file.name())? {
+            self.undo.push(file);
+        }
         Ok(())
+    }
+
+    /// Returns whether the file is kept. On XFS, a new name may need space that a removal does not.
+    fn rename_or_discard(&mut self, from: &str, to: &str) -> Result<bool, WalError> {
+        match self.disk.rename(from, to) {
+            Ok(()) => Ok(true),
+            Err(error) if is_full(&error) => self.disk.discard(from).map(|()| false),
+            Err(error) => Err(WalError::io("rename", self.disk.path(from), error)),
+        }
     }
 
     /// Removes a file, or keeps it for a new segment while the disk has space.
@@ -190,14 +200,12 @@ impl<D: Disk> Wal<D> {
         match segment {
             Some((number, salt)) if self.spares.len() < SPARES_MAX && !self.is_low() => {
                 let spare = active::spare_name(number);
-                let renamed = self.disk.rename(name, &spare);
-                renamed.map_err(|e| WalError::io("rename", self.disk.path(name), e))?;
-                self.spares.push_back(Spare { name: spare, capacity: bytes, salt: Some(salt) });
+                if self.rename_or_discard(name, &spare)? {
+                    self.spares.push_back(Spare { name: spare, capacity: bytes, salt: Some(salt) });
+                }
                 Ok(())
             }
-            _ => {
-                self.disk.remove(name).map_err(|e| WalError::io("remove", self.disk.path(name), e))
-            }
+            _ => self.disk.discard(name),
         }
     }
 }

@@ -251,7 +251,7 @@ impl SimDisk {
     fn sync_late(&mut self, scope: &SyncScope) -> io::Result<()> {
         let is_of_data = matches!(scope, SyncScope::Data { .. });
         let result = self.begin(if is_of_data { Operation::Sync } else { Operation::SyncDir }, &[]);
-        let needs_space = is_of_data && self.is_full() && self.state.borrow().copies_on_write;
+        let needs_space = self.is_full() && self.state.borrow().copies_on_write;
         if result.is_ok() && needs_space && self.part_of(1) == 1 {
             self.mem.forget_scope(scope);
             return Err(io::ErrorKind::StorageFull.into());
@@ -344,6 +344,15 @@ impl SimDisk {
         state.fired = Some((*failure, operation));
         state.armed = None;
         Err(io::Error::other("a fault of the simulation"))
+    }
+
+    /// Any full disk may refuse a new name. One that copies on write may also refuse a removal, or a
+    /// sync of the directory.
+    fn find_room_for_names(&self, is_new_name: bool) -> io::Result<()> {
+        let mut state = self.state.borrow_mut();
+        let is_refused =
+            state.is_full && (is_new_name || state.copies_on_write) && state.rng.bool();
+        if is_refused { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     /// Any number from 0 to `bytes`.
@@ -468,7 +477,9 @@ impl Disk for SimDisk {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        let result = self.begin(Operation::Name, to.as_bytes());
+        let result = self
+            .begin(Operation::Name, to.as_bytes())
+            .and_then(|()| self.find_room_for_names(true));
         if result.is_ok() || self.is_done_all_the_same() {
             self.mem.rename(from, to)?;
             self.state.borrow_mut().snapshots_set_aside += u64::from(to == SET_ASIDE);
@@ -478,6 +489,9 @@ impl Disk for SimDisk {
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         let result = self.begin(Operation::Name, name.as_bytes());
+        if result.is_ok() && self.mem.list()?.iter().any(|it| it == name) {
+            self.find_room_for_names(false)?;
+        }
         if result.is_ok() || self.is_done_all_the_same() {
             self.mem.remove(name)?;
             let mut state = self.state.borrow_mut();
@@ -490,7 +504,8 @@ impl Disk for SimDisk {
 
     fn sync_dir(&mut self) -> io::Result<()> {
         self.device().block(true);
-        let result = self.begin(Operation::SyncDir, &[]);
+        let result =
+            self.begin(Operation::SyncDir, &[]).and_then(|()| self.find_room_for_names(false));
         if result.is_ok() || self.is_done_all_the_same() {
             self.mem.sync_dir()?;
         }

@@ -41,6 +41,8 @@ struct State {
     left_until_full: Option<usize>,
     /// Overwriting needs room too, as on btrfs. Decides which sectors of a refused write reach the disk.
     copies_on_write: Option<fastrand::Rng>,
+    /// A full disk also refuses renames, removals and syncs of the directory, where this says so.
+    refuses_names: Option<fastrand::Rng>,
     /// Bytes that `read_at` has returned.
     read_bytes: usize,
     /// Writes from memory that a direct write would have to copy first.
@@ -167,6 +169,11 @@ impl MemDisk {
     /// A file system that never overwrites a block in place. When it is full, it refuses every write.
     pub fn copy_on_write(&self, seed: u64) {
         self.0.borrow_mut().copies_on_write = Some(fastrand::Rng::with_seed(seed));
+    }
+
+    /// When the disk is full, it refuses half of the renames, removals and syncs of the directory.
+    pub fn refuse_names(&self, seed: u64) {
+        self.0.borrow_mut().refuses_names = Some(fastrand::Rng::with_seed(seed));
     }
 
     /// A copy with what processes see of this disk.
@@ -301,9 +308,17 @@ impl MemDisk {
     fn change_name(&self, change: NameChange) -> io::Result<()> {
         let (mut state, result) = self.begin(|counts| &mut counts.other);
         result?;
+        state.find_room_for_name()?;
         apply(&mut state.names, &change);
         state.unsynced_names.push(change);
         Ok(())
+    }
+}
+
+impl State {
+    fn find_room_for_name(&mut self) -> io::Result<()> {
+        let is_refused = self.full && self.refuses_names.as_mut().is_some_and(fastrand::Rng::bool);
+        if is_refused { Err(full()) } else { Ok(()) }
     }
 }
 
@@ -488,6 +503,7 @@ impl Disk for MemDisk {
 
     fn sync_dir(&mut self) -> io::Result<()> {
         self.begin(|counts| &mut counts.dir_syncs).1?;
+        self.0.borrow_mut().find_room_for_name()?;
         self.end_sync(&self.begin_sync_dir());
         Ok(())
     }

@@ -236,7 +236,8 @@ impl<D: Disk> Wal<D> {
         self.sync_dir_soon()
     }
 
-    /// Frees a part of the room of large files that were removed.
+    /// Frees a part of the room of large files that were removed, and removes those that a full disk has
+    /// kept.
     ///
     /// # Errors
     ///
@@ -249,7 +250,8 @@ impl<D: Disk> Wal<D> {
             // The next tick tries again.
             Err(error) if error.is_full() => Ok(()),
             freed => self.or_stop(freed),
-        }
+        }?;
+        self.retry_directory()
     }
 
     /// Whether there is still room to free.
@@ -312,8 +314,13 @@ impl<D: Disk> Wal<D> {
             Err(SnapshotProblem::Bad { offset, what }) => {
                 self.snapshots.take(at);
                 let name = file::file_name(position);
-                let set_aside = set_aside(&mut self.disk, &name);
-                self.or_stop(set_aside)?;
+                match set_aside(&mut self.disk, &name) {
+                    Err(error) if error.is_full() => {
+                        self.remove_if_there(&name)?;
+                        self.sync_dir_soon()?;
+                    }
+                    set_aside => self.or_stop(set_aside)?,
+                }
                 Err(WalError::BadSnapshot { file: self.disk.path(&name), offset, what })
             }
         }
@@ -339,11 +346,10 @@ impl<D: Disk> Wal<D> {
         assert!(self.damaged().is_some(), "snapshots discarded without marking the loss");
         while let Some(last) = self.snapshots.files.len().checked_sub(1) {
             let name = self.snapshots.take(last).file_name();
-            let removed = self.disk.remove(&name);
-            self.or_stop(removed.map_err(|e| WalError::io("remove", self.disk.path(&name), e)))?;
+            self.remove_if_there(&name)?;
         }
-        let synced = self.disk.sync_dir();
-        self.or_stop(synced.map_err(|e| WalError::io("sync", self.disk.path(""), e)))
+        let removed = self.disk.finish_discarding();
+        self.or_stop(removed)
     }
 
     fn none_begun(&self) -> WalError {
@@ -380,16 +386,17 @@ impl<D: Disk> Wal<D> {
     }
 
     pub(super) fn remove_if_there(&mut self, name: &str) -> Result<bool, WalError> {
-        let removed = match self.disk.remove(name) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-            other => other.map_err(|e| WalError::io("remove", self.disk.path(name), e)),
-        };
-        self.or_stop(removed).map(|()| true)
+        let removed = self.disk.discard_if_there(name);
+        self.or_stop(removed)
     }
 }
 
-/// Renames a damaged snapshot, so that nothing reads it any more.
+/// Renames a damaged snapshot, so that nothing reads it any more. Without space for that, removes it.
 pub fn set_aside<D: Disk>(disk: &mut D, name: &str) -> Result<(), WalError> {
-    disk.rename(name, SET_ASIDE).map_err(|e| WalError::io("rename", disk.path(name), e))?;
+    match disk.rename(name, SET_ASIDE) {
+        Err(error) if super::error::is_full(&error) => disk.remove(name),
+        renamed => renamed,
+    }
+    .map_err(|e| WalError::io("set aside", disk.path(name), e))?;
     disk.sync_dir().map_err(|e| WalError::io("sync", disk.path(""), e))
 }

@@ -232,3 +232,14 @@ fn a_large_state_gets_half_as_many_snapshots_on_a_disk_with_space_to_spare() {
     let (ample, tight) = (writes_between_snapshots(8 << 20), writes_between_snapshots(1200 << 10));
     assert!((180..=210).contains(&ample) && (90..=125).contains(&tight), "{ample}, {tight}");
 }
+
+#[test]
+fn the_reserve_makes_room_for_a_mark_of_damage() {
+    let mut disk = SmallDisk::of(1 << 20);
+    disk.frees_slowly = true;
+    let config = raftkv::wal::WalConfig { segment_bytes: 4096, salt_seed: 1 };
+    let (mut wal, _) = raftkv::wal::Wal::open(disk.clone(), config).unwrap();
+    disk.leave_room(0);
+    wal.void("a test").unwrap();
+    assert!(disk.mem.has_durably("damaged"));
+}

@@ -198,6 +198,77 @@ fn a_disk_that_fills_up_at_any_operation_costs_nothing_acknowledged() {
     assert!(retried > 100, "{retried} retried");
 }
 
+/// One round of all that a running node does with its files. Returns whether its entry is synced.
+fn work_with_files(wal: &mut Wal<MemDisk>, index: u64) -> bool {
+    let unless_full = |result: Result<(), WalError>| match result {
+        Err(error) if error.is_full() => false,
+        other => other.map(|()| true).unwrap(),
+    };
+    wal.append_entries(&[large(index)]);
+    wal.write_tail().unwrap();
+    let is_synced = unless_full(wal.sync());
+    if is_synced {
+        unless_full(wal.remove_tail());
+        let begun = wal.begin_snapshot(Own, position(index, 1));
+        unless_full(begun.and_then(|()| wal.finish_snapshot(Own)).map(drop));
+    }
+    if let [older, _] = wal.snapshots() {
+        wal.compact(older.position.index).unwrap();
+    }
+    if index.is_multiple_of(3) {
+        wal.drop_spares().unwrap();
+        wal.drop_older_snapshot().unwrap();
+    }
+    wal.prepare_spare(true).unwrap();
+    wal.fill_reserve().unwrap();
+    wal.free_some().unwrap();
+    is_synced
+}
+
+/// On XFS a rename needs space, and on btrfs even a removal.
+/// Promise: A node resumes when disk space returns.
+#[test]
+fn a_full_disk_that_refuses_changes_of_names_ends_no_log_and_keeps_no_litter() {
+    for seed in 0..600 {
+        let disk = MemDisk::default();
+        let mut wal = open(&disk);
+        disk.refuse_names(seed);
+        disk.full_after(seed as usize / 4);
+        for index in 1..=12 {
+            if work_with_files(&mut wal, index) {
+                let cut = disk.after_power_cut(|| seed % 2 == 0);
+                let (_, found) = model::open(&cut, SEGMENT_BYTES).unwrap();
+                let last = found.base.index + found.entries.len() as u64;
+                assert_eq!((last, found.damaged), (index, None), "seed {seed}");
+            }
+        }
+        disk.heal();
+        assert!((13..=15).all(|index| work_with_files(&mut wal, index)), "seed {seed}");
+        let count = |start| disk.files().keys().filter(|it| it.starts_with(start)).count();
+        let counts = ["wal-", "snapshot-", "reserve", "segment"].map(count);
+        assert_eq!(counts, [wal.segments(), wal.snapshots().len(), 1, 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_mark_of_damage_stays_until_the_full_disk_allows_its_removal() {
+    let mut refusals = 0;
+    for seed in 0..20 {
+        let disk = MemDisk::default();
+        let mut wal = open(&disk);
+        wal.mark_damaged("a test").unwrap();
+        disk.refuse_names(seed);
+        disk.make_full();
+        while let Err(error) = wal.mark_whole() {
+            assert!(error.is_full() && wal.damaged().is_some(), "{error}");
+            refusals += 1;
+        }
+        let cut = disk.after_power_cut(|| false);
+        assert_eq!(model::open(&cut, SEGMENT_BYTES).unwrap().1.damaged, None);
+    }
+    assert!(refusals > 0);
+}
+
 /// On btrfs, reserved room is used up by the first write to it.
 /// Promise: A node resumes when disk space returns.
 #[test]
