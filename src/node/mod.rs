@@ -89,7 +89,7 @@ pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 pub use submission::request_bytes;
 pub(crate) use submission::{SCRIPT_STATE_BYTES, ScriptCall, Submission, write_bytes};
-pub(crate) use syncing::{AppendFsync, SyncPolicy};
+pub(crate) use syncing::{AppendFsync, SyncPolicy, TailDemand};
 pub(crate) use waiters::{ParkedCommand, WaitQueues, WaiterId};
 
 use crate::kv::{Answer, Limits, Machine, Request};

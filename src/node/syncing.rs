@@ -34,8 +34,9 @@ const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// Writes wait for the disk while an entry has been unsynced for so long.
 const UNSYNCED_TIME_MAX: Duration = Duration::from_millis(1250);
 
-/// A node that has skipped no sync for so long removes its tail, and so is sure after a crash. The next
-/// write then waits for its own sync.
+/// A member of a cluster that has skipped no sync for so long marks its tail as idle, and so is sure
+/// after a crash. The next write then waits for its own sync. A sole member keeps its tail in use,
+/// because it waits for nobody when it is unsure.
 const TAIL_IDLE: Duration = Duration::from_secs(3);
 
 /// The marker is a fence of no node, so it changes no state. Its bytes are part of the protocol.
@@ -123,6 +124,18 @@ impl SyncPolicy {
             }
         }
     }
+}
+
+/// What the node needs of the log's tail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TailDemand {
+    /// The tail has unsynced entries, or has to tell the next start that this node is unsure.
+    Unchanged,
+    /// The next write may skip its sync, so a tail that is in use stays so.
+    Files,
+    Idle,
+    /// Every write is synced.
+    Absent,
 }
 
 #[derive(Debug, Default)]
@@ -391,14 +404,24 @@ impl Node {
         self.syncing.waiting = None;
     }
 
-    /// Whether the log needs its tail: now, soon, or to tell the next start that this node is unsure.
     #[inline]
-    pub(crate) fn needs_tail(&self) -> bool {
-        let idle_ticks = self.now_ticks - self.syncing.skipped_at_ticks;
-        self.has_unsynced()
-            || !self.raft.is_sure()
-            || (self.commits_from_memory()
-                && self.config.tick.as_nanos() * u128::from(idle_ticks) < TAIL_IDLE.as_nanos())
+    pub(crate) fn tail_demand(&self) -> TailDemand {
+        if self.has_unsynced() || !self.raft.is_sure() {
+            return TailDemand::Unchanged;
+        }
+        let idle_ticks = u128::from(self.now_ticks - self.syncing.skipped_at_ticks);
+        match self.sync_policy() {
+            SyncPolicy::EverySecond => TailDemand::Files,
+            SyncPolicy::EverySecondInCluster
+                if self.config.tick.as_nanos() * idle_ticks < TAIL_IDLE.as_nanos() =>
+            {
+                TailDemand::Files
+            }
+            SyncPolicy::EverySecondInCluster | SyncPolicy::AlwaysForMembers => TailDemand::Idle,
+            SyncPolicy::Always | SyncPolicy::AlwaysAtOlderLevel | SyncPolicy::AlwaysOnFullDisk => {
+                TailDemand::Absent
+            }
+        }
     }
 
     /// `has_tail`: the last process has ended while it was allowed to skip syncs.

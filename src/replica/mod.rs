@@ -336,6 +336,7 @@ impl<D: Disk> Replica<D> {
         self.read_to_apply()?;
         let mut outgoing = self.node.end_flush().map_err(ReplicaError::Unreadable)?;
         self.wal.poll_directory()?;
+        self.wal.poll_tail()?;
         if !self.waits.own_disk {
             self.keep_files()?;
         }
@@ -387,7 +388,7 @@ impl<D: Disk> Replica<D> {
                 Err(error) => return Err(error),
             }
         }
-        self.drop_unused_tail()?;
+        self.keep_tail()?;
         self.look_for_space()?;
         let ticks = self.ticks_passed();
         self.take_snapshot(ticks)?;

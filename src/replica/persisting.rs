@@ -2,6 +2,7 @@
 //! of the log. `node/syncing.rs` decides which, and says why that is safe.
 
 use super::Replica;
+use crate::node::TailDemand;
 use crate::raft::Ready;
 use crate::wal::{Disk, WalError};
 
@@ -90,19 +91,25 @@ impl<D: Disk> Replica<D> {
         Ok(is_written)
     }
 
-    /// A node without a tail is sure at its next start.
+    /// A node with an idle tail, or with none, is sure at its next start.
     #[inline]
-    pub(super) fn drop_unused_tail(&mut self) -> Result<(), WalError> {
-        if self.wal.has_tail() && !self.node.needs_tail() {
-            self.wal.remove_tail_soon()?;
+    pub(super) fn keep_tail(&mut self) -> Result<(), WalError> {
+        match self.node.tail_demand() {
+            TailDemand::Unchanged => Ok(()),
+            TailDemand::Files => self.wal.prepare_tail(self.node.may_overlap_syncs()),
+            TailDemand::Idle => {
+                self.wal.prepare_tail(self.node.may_overlap_syncs())?;
+                self.wal.mark_tail_idle()
+            }
+            TailDemand::Absent if self.wal.has_tail_files() => self.wal.remove_tail_soon(),
+            TailDemand::Absent => Ok(()),
         }
-        Ok(())
     }
 
     /// The process is about to exit. On a full disk the tail stays, as after a kill.
     #[cfg(feature = "server")]
     pub(crate) fn sync_for_exit(&mut self) -> Result<(), WalError> {
-        if !self.wal.has_tail() {
+        if !self.wal.has_tail_files() {
             return Ok(());
         }
         let is_sure = self.node.raft().is_sure();

@@ -23,6 +23,8 @@ pub(super) enum DiskQueue {
     IncomingSnapshot,
     /// Zeros for the next segment.
     Spare,
+    /// The mark of an idle tail, and its end.
+    Tail,
     /// Syncs after files were made or removed.
     Directory,
 }
@@ -368,7 +370,7 @@ impl<D: Disk> Wal<D> {
     /// Waits for what is in flight, and drops the other steps. The log is about to be given up.
     pub(super) fn cancel_jobs(&mut self) {
         use DiskQueue::*;
-        for queue in [Log, OwnSnapshot, IncomingSnapshot, Spare, Directory] {
+        for queue in [Log, OwnSnapshot, IncomingSnapshot, Spare, Tail, Directory] {
             // Nobody needs these files any more.
             let _ = self.disk.cancel(queue);
         }

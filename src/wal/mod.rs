@@ -163,6 +163,7 @@ pub use snapshots::{
     BLOCK_BYTES, SET_ASIDE, SNAPSHOT_SYNC_BYTES, SNAPSHOT_VERSION, SNAPSHOTS_KEPT, SnapshotFile,
     SnapshotKind,
 };
+pub use tail::IDLE_MARK as IDLE_TAIL_MARK;
 pub(crate) use undo::UndoLimits;
 
 use crate::raft::{Entry, Evicted, HardState, Index, Position, Term};

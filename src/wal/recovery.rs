@@ -272,6 +272,7 @@ fn resume<D: Disk>(
     };
     let snapshot = found.finished.last().map(|header| header.file);
     let first_kept = found.finished.len().saturating_sub(SNAPSHOTS_KEPT);
+    let tail = super::tail::Tail::find(&disk, names)?;
     let mut wal = Wal {
         disk,
         config,
@@ -281,7 +282,7 @@ fn resume<D: Disk>(
         flight: None,
         shape,
         batch: Batch::new(),
-        tail: super::tail::Tail::among(names),
+        tail,
         image: Default::default(),
         snapshots: Snapshots::new(found.finished[first_kept..].to_vec()),
         places,

@@ -19,12 +19,24 @@
 //! CRC of the batch before it (4 bytes). So the frames of an earlier batch never pass. The salt of the
 //! segment would not do, because a new segment may appear before the batch does.
 //!
-//! The names are durable before the first frame counts. So a start that finds no such file knows that
-//! nothing is lost. One that finds any cannot tell, however intact it looks. A release that does not
-//! know one of the names takes it for a segment's, and refuses the directory before it changes it:
-//! `wal-tail` needs 0.7.0, and `wal-tail-2`, with the frames of version 2, needs 0.8.0.
+//! The files stay while the node is quiet, because making and removing them would block the loop. Then
+//! `wal-tail` begins with the *idle mark*, which says that everything is synced:
+//!
+//! ```text
+//! idle mark
+//!     0   5  zero, which no frame has as its version
+//!     5  19  "raftkv idle tail 1\n", with the format version
+//! ```
+//!
+//! The names, and the zeros over the mark, are durable before the first frame counts. So a start that
+//! finds no such file, or the mark, knows that nothing is lost. Any other start cannot tell, however
+//! intact the files look. Neither can a release before 0.9.0, which does not know the mark.
+//!
+//! A release that does not know one of the names takes it for a segment's, and refuses the directory
+//! before it changes it: `wal-tail` needs 0.7.0, and `wal-tail-2`, with the frames of version 2, 0.8.0.
 
 use super::active::{self, NoSegment};
+use super::jobs::DiskQueue;
 use super::record::{BATCH_HEADER_BYTES, BatchRecords, Record};
 use super::segment::{self, LogEnd};
 use super::{Disk, Wal, WalError};
@@ -36,6 +48,7 @@ use std::io::ErrorKind;
 const FILES: [&str; 2] = ["wal-tail", "wal-tail-2"];
 const ENTRIES_VERSION: u8 = 1;
 const LAST_FRAME_VERSION: u8 = 2;
+pub const IDLE_MARK: &[u8; 24] = b"\0\0\0\0\0raftkv idle tail 1\n";
 const CRC_BYTES: usize = 4;
 /// Bytes of frame buffer kept between frames.
 const KEPT_FRAME_BYTES: usize = 64 << 10;
@@ -49,8 +62,12 @@ pub struct Tail<F> {
     exists: [bool; 2],
     /// Those that this process has made, in the order of their names.
     files: Vec<F>,
-    /// The sync of the directory after the last new file is complete.
-    is_named: bool,
+    /// The first file has the idle mark, or is about to get it.
+    is_idle: bool,
+    /// The names are durable, and so is the end of the idle mark.
+    is_ready: bool,
+    /// The disk had no space for a file or its mark. Only a write tries again.
+    lacks_room: bool,
     /// `None`: no file has anything of the present batch.
     end: Option<TailEnd>,
     /// The same for the batch in flight.
@@ -72,16 +89,22 @@ struct TailEnd {
 }
 
 impl<F> Tail<F> {
-    pub fn among(names: &[String]) -> Self {
-        Tail {
-            exists: FILES.map(|file| names.iter().any(|name| name == file)),
+    pub fn find<D: Disk>(disk: &D, names: &[String]) -> Result<Self, WalError> {
+        let exists = FILES.map(|file| names.iter().any(|name| name == file));
+        let front =
+            if exists[0] { disk.read_at(FILES[0], 0, IDLE_MARK.len()) } else { Ok(Vec::new()) };
+        let front = front.map_err(|e| WalError::io("read", disk.path(FILES[0]), e))?;
+        Ok(Tail {
+            exists,
             files: Vec::new(),
-            is_named: false,
+            is_idle: front == IDLE_MARK,
+            is_ready: false,
+            lacks_room: false,
             end: None,
             flight_end: None,
             is_batch_refused: false,
             frame: Vec::new(),
-        }
+        })
     }
 
     pub fn note_synced(&mut self) {
@@ -201,11 +224,82 @@ impl<D: Disk> Wal<D> {
             || (may_use_reserve && self.reserve.is_some_and(|it| both <= segment::room(it)))
     }
 
-    /// Whether the directory has a file of the tail. Directly after a start, this means that a power cut
-    /// may have lost unsynced entries.
+    /// Whether the directory has a tail that is not idle. Directly after a start, this means that a
+    /// power cut may have lost unsynced entries.
     #[inline]
     pub fn has_tail(&self) -> bool {
+        self.has_tail_files() && !self.tail.is_idle
+    }
+
+    #[inline]
+    pub(crate) fn has_tail_files(&self) -> bool {
         self.tail.exists != [false; 2]
+    }
+
+    /// Makes the files ahead of the first write, if the disk has space. They begin idle, so this ends
+    /// what [`Wal::has_tail`] said of an earlier process.
+    #[inline]
+    pub(crate) fn prepare_tail(&mut self, may_overlap: bool) -> Result<(), WalError> {
+        let (present, wanted) = (self.tail.files.len(), 1 + usize::from(may_overlap));
+        if present >= wanted || self.tail.lacks_room {
+            return Ok(());
+        }
+        if let Err(NoSegment::Failed(error)) = self.create_tail(wanted) {
+            return self.or_stop(Err(error));
+        }
+        if present == 0 { self.mark_tail_idle() } else { Ok(()) }
+    }
+
+    /// Tells the next start that nothing is lost, and keeps the files. A power cut in the next moment
+    /// may undo that. [`Wal::write_tail`] then returns false until a sync has ended the mark.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk, except that it is full. It is final.
+    ///
+    /// # Panics
+    ///
+    /// If the tail has entries that are not synced.
+    #[inline]
+    pub fn mark_tail_idle(&mut self) -> Result<(), WalError> {
+        if !self.has_tail() {
+            Ok(())
+        } else if self.tail.files.is_empty() {
+            self.remove_tail_soon()
+        } else {
+            self.write_idle_mark(true)
+        }
+    }
+
+    /// Writes the mark or the zeros that end it, and begins their sync.
+    #[cold]
+    fn write_idle_mark(&mut self, is_idle: bool) -> Result<(), WalError> {
+        self.check_running()?;
+        assert!(!self.tail.has_unsynced(), "the mark would overwrite unsynced entries");
+        self.tail.is_idle = is_idle;
+        self.tail.is_ready = false;
+        let bytes = if is_idle { IDLE_MARK } else { &[0; IDLE_MARK.len()] };
+        let file = &mut self.tail.files[0];
+        let recorded = self.disk.record(DiskQueue::Tail, |disk| {
+            disk.write_at(file, 0, bytes).and_then(|()| disk.sync_data(file))
+        });
+        self.or_stop(recorded.map_err(|e| WalError::io("write", self.disk.path(FILES[0]), e)))?;
+        self.poll_tail().map(|_| ())
+    }
+
+    /// Returns whether the last [`Wal::write_idle_mark`] is durable. Call this in every turn.
+    #[inline]
+    pub(crate) fn poll_tail(&mut self) -> Result<bool, WalError> {
+        match self.disk.poll(DiskQueue::Tail).map_err(|error| error.of(self.disk.path(FILES[0]))) {
+            // A missing file says the same as the mark, and needs no space.
+            Err(error) if error.is_full() => {
+                self.cancel_queue(DiskQueue::Tail, FILES[0])?;
+                self.remove_tail_soon()?;
+                self.tail.lacks_room = true;
+                Ok(false)
+            }
+            polled => self.or_stop(polled),
+        }
     }
 
     /// Tells the next start that nothing is lost. Durable when this returns.
@@ -238,21 +332,30 @@ impl<D: Disk> Wal<D> {
         assert!(!self.tail.has_unsynced(), "the tail has the only copy of unsynced entries");
         let existed = std::mem::take(&mut self.tail.exists);
         self.tail.files.clear();
+        self.tail.is_idle = false;
+        self.tail.lacks_room = false;
         for (name, _) in FILES.iter().zip(existed).rev().filter(|(_, exists)| *exists) {
             self.remove_if_there(name)?;
         }
         Ok(existed != [false; 2])
     }
 
-    /// Returns false until so many `files` have durable names.
+    /// Returns false until so many `files` have durable names, and no idle mark.
     fn write_frame(&mut self, files: usize) -> Result<bool, NoSegment> {
         if self.tail.files.len() < files {
             self.create_tail(files)?;
         }
-        if !self.tail.is_named && !self.poll_directory().map_err(NoSegment::Failed)? {
+        if self.tail.is_idle {
+            self.write_idle_mark(false).map_err(NoSegment::Failed)?;
+        }
+        if !self.tail.is_ready {
+            self.tail.is_ready = self.poll_directory().map_err(NoSegment::Failed)?
+                && self.poll_tail().map_err(NoSegment::Failed)?
+                && self.tail.files.len() >= files;
+        }
+        if !self.tail.is_ready {
             return Ok(false);
         }
-        self.tail.is_named = true;
         let LogEnd { next_sequence, previous_crc, .. } = self.standing;
         let (tail, disk, batch) = (&mut self.tail, &mut self.disk, &self.batch.bytes);
         let end = match (tail.end, tail.flight_end) {
@@ -277,15 +380,17 @@ impl<D: Disk> Wal<D> {
         if self.tail.files.is_empty() {
             self.remove_tail_soon().map_err(NoSegment::Failed)?;
         }
+        self.tail.lacks_room = true;
         for (at, name) in FILES.iter().enumerate().take(files).skip(self.tail.files.len()) {
             let file = active::or_remove(&mut self.disk, name, |disk| {
                 disk.create(name, 0).map_err(|e| WalError::io("create", disk.path(name), e))
             })?;
             self.tail.files.push(file);
             self.tail.exists[at] = true;
-            self.tail.is_named = false;
+            self.tail.is_ready = false;
             self.sync_dir_soon().map_err(NoSegment::Failed)?;
         }
+        self.tail.lacks_room = false;
         Ok(())
     }
 

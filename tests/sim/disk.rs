@@ -5,8 +5,8 @@
 //! result. If the process ends before that, any part of the request may take effect.
 
 use crate::device::{Device, RequestId};
-use crate::support::mem_disk::{Files, MemDisk, SECTOR_BYTES, SyncScope, Unsynced};
-use raftkv::wal::{Disk, DiskRequest, InFlight, SET_ASIDE};
+use crate::support::mem_disk::{Counts, Files, MemDisk, SECTOR_BYTES, SyncScope, Unsynced};
+use raftkv::wal::{Disk, DiskRequest, IDLE_TAIL_MARK, InFlight, SET_ASIDE};
 use std::cell::{RefCell, RefMut};
 use std::io;
 use std::path::PathBuf;
@@ -192,6 +192,10 @@ impl SimDisk {
     /// Operations that changed the disk so far.
     pub fn operations(&self) -> u64 {
         self.state.borrow().operations
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.mem.counts()
     }
 
     /// A hash of every operation so far.
@@ -389,6 +393,12 @@ impl InFlight for Submitted {
 /// Whether the file has a copy of the entries that wait for their sync.
 pub fn is_tail(name: &str) -> bool {
     name.starts_with("wal-tail")
+}
+
+/// Whether a start with these files cannot tell if unsynced entries are lost.
+pub fn has_tail_in_use(files: &Files) -> bool {
+    let is_idle = files.get("wal-tail").is_some_and(|it| it.starts_with(IDLE_TAIL_MARK));
+    !is_idle && files.keys().any(|name| is_tail(name))
 }
 
 pub fn is_segment(name: &str) -> bool {

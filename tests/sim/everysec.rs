@@ -1,7 +1,7 @@
 //! `appendfsync everysec`. The judge allows no loss, so the last voter with a committed entry keeps its
 //! page cache in a power cut. `server/power_cuts.rs` has the runs in which all voters lose it.
 
-use super::disk::is_tail;
+use super::disk::has_tail_in_use;
 use super::faults::Fault;
 use super::world::{Health, Number, World};
 use raftkv::node::Node;
@@ -82,7 +82,7 @@ impl World {
         let votes = |id: NodeId| stays(number(id)) && self.has_its_data(id);
         let is_sure = |id: NodeId| match self.process_ref(number(id)) {
             Some(process) => process.replica.node().raft().is_sure() && process.stops.is_none(),
-            None => !self.host_ref(number(id)).disk.files().keys().any(|it| is_tail(it)),
+            None => !has_tail_in_use(&self.host_ref(number(id)).disk.files()),
         };
         let can_elect = |it: &Membership| {
             it.voters().map(number).all(&stays) || it.voters().any(|id| votes(id) && is_sure(id))

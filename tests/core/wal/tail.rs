@@ -142,6 +142,30 @@ fn the_tail_outlasts_a_power_cut_once_the_full_disk_has_refused_its_batch() {
     assert_eq!(open(&disk).1, entries(4));
 }
 
+#[test]
+fn an_idle_tail_says_that_nothing_is_lost_until_its_next_frame() {
+    let (disk, mut wal) = with_unsynced_entries();
+    wal.sync().unwrap();
+    let before = disk.counts();
+    wal.mark_tail_idle().unwrap();
+    assert!(disk.files()[TAIL].starts_with(b"\0\0\0\0\0raftkv idle tail 1\n"));
+    let (restarted, found) = open(&disk.after_power_cut(|| false));
+    assert!(!restarted.has_tail() && found == entries(4));
+    for at in 0..24 {
+        assert!(open(&with_tail(&disk, |tail| tail[at] ^= 1)).0.has_tail(), "byte {at}");
+    }
+
+    wal.append_entries(&entries(5)[4..]);
+    assert!(wal.write_tail().unwrap());
+    assert!(open(&disk.after_power_cut(|| false)).0.has_tail());
+    assert_eq!(open(&disk.copy()).1, entries(5));
+    let after = disk.counts();
+    assert_eq!(
+        (after.creates, after.other, after.dir_syncs),
+        (before.creates, before.other, before.dir_syncs)
+    );
+}
+
 /// What the log has promised, as numbers of the entries that were appended.
 #[derive(Default)]
 struct Promised {
@@ -182,8 +206,10 @@ fn run(disk: &MemDisk, promised: &mut Promised, rng: &mut fastrand::Rng) -> Resu
             Ok(()) => {
                 promised.written = promised.appended.len();
                 promised.synced = promised.written;
-                if rng.u8(..4) == 0 {
-                    wal.remove_tail()?;
+                match rng.u8(..5) {
+                    0 => wal.remove_tail()?,
+                    1 | 2 => wal.mark_tail_idle()?,
+                    _ => {}
                 }
             }
         }

@@ -6,6 +6,12 @@ use std::process::Command;
 
 const TAILS: [&str; 2] = ["wal-tail", "wal-tail-2"];
 
+/// `None`: the node lacks a file of the tail.
+pub fn is_tail_idle(cluster: &Cluster, node: usize) -> Option<bool> {
+    let [first, second] = TAILS.map(|name| std::fs::read(cluster.data_dir(node).join(name)).ok());
+    second.and(first).map(|bytes| bytes.starts_with(raftkv::wal::IDLE_TAIL_MARK))
+}
+
 /// Three voters that were killed at once, and the last acknowledged value of their counter `n`.
 fn crashed(flags: &[&str]) -> (Cluster, u64) {
     let mut cluster = Cluster::start(3, &[&["--appendfsync", "everysec"], flags].concat());
@@ -16,13 +22,12 @@ fn crashed(flags: &[&str]) -> (Cluster, u64) {
         assert!(client.ask("WAITAOF 1 1 0").starts_with("[:1"));
     }
     let mut count = 0;
-    // A voter that outlives another one syncs and removes its tail, so all stop before the first kill.
+    // A voter that outlives another one marks its tail as idle, so all stop before the first kill.
     await_condition("all voters skip syncs", || {
         count += 1;
         assert_eq!(client.ask("INCR n"), format!(":{count}"));
         (0..3).for_each(|node| cluster.pause(node));
-        let has_tail = |node| TAILS.iter().all(|name| cluster.data_dir(node).join(name).exists());
-        let all_have_tails = (0..3).all(has_tail);
+        let all_have_tails = (0..3).all(|node| is_tail_idle(&cluster, node) == Some(false));
         if !all_have_tails {
             (0..3).for_each(|node| cluster.resume(node));
         }

@@ -308,7 +308,7 @@ impl Replicas {
     /// The number of this state, which may be an old one.
     fn note(&mut self, origin: Origin, replica: &Replica<SimDisk>, on_disk: Rc<OnDisk>) -> StateId {
         let next = self.states.len() as StateId;
-        let has_tail = on_disk.files.contains_key("wal-tail");
+        let has_tail = crate::disk::has_tail_in_use(&on_disk.files);
         let text = format!("{:?} {has_tail}", replica.node());
         let whole = fingerprint(&text, &on_disk.recovered, &[]);
         let id = *self.by_fingerprint.entry(whole).or_insert(next);

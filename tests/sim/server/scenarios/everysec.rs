@@ -13,14 +13,40 @@ fn started(size: usize) -> (Cluster, Resp) {
     let cluster = Cluster::start(size, &EVERYSEC);
     let mut client = Resp::connect(&cluster, cluster.await_voters(&Vec::from_iter(0..size)));
     await_in_force(&cluster, "everysec");
-    create_tail(&mut client);
+    wake_tail(&mut client);
     (cluster, client)
 }
 
-/// The first write after a pause is synced, because it would wait as long for the name of the tail.
-fn create_tail(client: &mut Resp) {
+/// The write that finds the tail idle is synced, because it would wait as long for the end of the mark.
+fn wake_tail(client: &mut Resp) {
     client.expect(&[("SET first 1", "+OK")]);
     sleep(Duration::from_millis(1));
+}
+
+fn changes_of_names(cluster: &Cluster, node: usize) -> usize {
+    let counts = cluster.machine(node).disk.borrow().counts();
+    counts.creates + counts.other
+}
+
+#[test]
+fn writes_between_pauses_make_and_remove_no_file_and_a_sole_member_does_not_sync_them_first() {
+    for size in [1, 3] {
+        let cluster = Cluster::start(size, &EVERYSEC);
+        let mut client = Resp::connect(&cluster, cluster.await_voters(&Vec::from_iter(0..size)));
+        await_in_force(&cluster, "everysec");
+        let changes = || Vec::from_iter((0..size).map(|node| changes_of_names(&cluster, node)));
+        let before = changes();
+        wake_tail(&mut client);
+        for _ in 0..3 {
+            sleep(Duration::from_secs(10));
+            let synced = syncs(&cluster, 0);
+            client.expect(&[("SET a 1", "+OK")]);
+            if size == 1 {
+                assert!(!is_synced(&cluster) && syncs(&cluster, 0) == synced);
+            }
+        }
+        assert_eq!(changes(), before, "{size} nodes");
+    }
 }
 
 fn restarted(cluster: &mut Cluster) -> Resp {
@@ -178,7 +204,7 @@ fn any_majority_of_an_idle_cluster_serves_after_a_power_cut() {
     for size in [1, 3, 5] {
         let (mut cluster, mut client) = started(size);
         for value in ["1", "2"] {
-            create_tail(&mut client);
+            wake_tail(&mut client);
             client.expect(&[(&format!("SET a {value}"), "+OK")]);
             assert!(!is_synced(&cluster));
             // Barriers leave nothing unsynced, so they do not count.
@@ -191,7 +217,8 @@ fn any_majority_of_an_idle_cluster_serves_after_a_power_cut() {
         (0..=size / 2).for_each(|node| cluster.start_node(node));
         let leader = cluster.await_leader();
         Resp::connect(&cluster, leader).expect(&[("GET a", "2")]);
-        assert_eq!(metrics(&cluster, leader)["raftkv_unclean_start"], 0.0);
+        // A sole member acknowledges a write without a sync at any time, so its disk cannot tell.
+        assert_eq!(metrics(&cluster, leader)["raftkv_unclean_start"], f64::from(size == 1));
     }
 }
 
@@ -337,7 +364,7 @@ fn config_set_changes_the_promise_of_one_node_at_once() {
         ("CONFIG SET appendfsync NO", "+OK"),
         ("CONFIG GET appendfsync", "[appendfsync no]"),
     ]);
-    create_tail(&mut client);
+    wake_tail(&mut client);
     client.expect(&[("SET a 2", "+OK")]);
     assert!(!is_synced(&cluster) && field(&cluster, "appendfsync_in_force") == "everysec");
     assert_eq!(metrics(&cluster, 0)["raftkv_commits_from_memory"], 1.0);
@@ -357,7 +384,7 @@ fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
 
     client.expect(&[("RAFT REMOVE raft-1", "+OK")]);
     sleep(Duration::from_secs(3));
-    create_tail(&mut client);
+    wake_tail(&mut client);
     client.expect(&[("SET a 2", "+OK")]);
     sleep(Duration::from_millis(500));
     assert!(!is_synced(&cluster));
@@ -409,7 +436,7 @@ fn a_node_with_a_full_disk_syncs_every_write() {
     assert!(is_synced(&cluster));
     cluster.machine(0).disk.borrow().set_full(false);
     await_condition("space", || field(&cluster, "appendfsync_in_force") == "everysec");
-    create_tail(&mut client);
+    wake_tail(&mut client);
     client.expect(&[("DEL b", ":1")]);
     assert!(!is_synced(&cluster));
 }
