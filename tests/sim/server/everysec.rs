@@ -20,11 +20,12 @@ const LOSS_MAX: Micros = SECOND + 50 * MS;
 /// However slow the disk is, the writes that a power cut loses were acknowledged within this time.
 const LOST_SPAN_MAX: Micros = 1300 * MS;
 /// The replies to these commands promise that all earlier writes are on disk.
-const CONFIRMING: [&str; 5] = [
+const CONFIRMING: [&str; 6] = [
     "WAITAOF 1 0 0",
     "ACL SETUSER somebody on",
     "LEASE GRANT 100",
     "CONFIG SET maxmemory 0",
+    "CONFIG SET appendfsync always",
     "QUEUES PROTECT delivered:jobs",
 ];
 
@@ -112,12 +113,6 @@ impl<'a> Run<'a> {
                 if !client.try_ask(line).await?.starts_with('-') {
                     self.confirmed = self.newest();
                 }
-            }
-            // As in Redis, the setting covers the next write, and its own reply promises no sync.
-            20 => {
-                client.try_ask("CONFIG SET appendfsync always").await?;
-                self.increment(client).await?;
-                self.confirmed = self.newest();
                 client.try_ask("CONFIG SET appendfsync everysec").await?;
             }
             1 => {

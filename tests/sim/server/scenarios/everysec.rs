@@ -369,6 +369,10 @@ fn config_set_changes_the_promise_of_one_node_at_once() {
     assert!(!is_synced(&cluster) && field(&cluster, "appendfsync_in_force") == "everysec");
     assert_eq!(metrics(&cluster, 0)["raftkv_commits_from_memory"], 1.0);
     cluster.await_log(0, "writes are synced once a second");
+    cluster.machine(0).disk.borrow().device().slow_syncs(50_000, u64::MAX);
+    client.expect(&[("CONFIG SET appendfsync always", "+OK")]);
+    assert!(is_synced(&cluster), "the reply follows the sync of earlier writes");
+    client.expect(&[("CONFIG SET appendfsync everysec", "+OK")]);
     assert_eq!(client.pipeline(&["CONFIG SET appendfsync always", "SET a 3"]), ["+OK", "+OK"]);
     assert!(is_synced(&cluster));
     cluster.await_log(0, "every write is synced");

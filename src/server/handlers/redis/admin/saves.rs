@@ -85,6 +85,8 @@ enum Awaited {
     /// The entry that the snapshot includes, and the number of the save of Redis's files.
     Snapshot(Index, u64),
     Log(AwaitedEntry),
+    /// The last entry that this node had when it was told to sync every write.
+    EarlierWrites(Index),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -168,6 +170,12 @@ impl Awaited {
                 None if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
                 None => return None,
             },
+            Awaited::EarlierWrites(index)
+                if node.may_show_unsynced() && node.synced_index() < index =>
+            {
+                return None;
+            }
+            Awaited::EarlierWrites(_) => put_simple(&mut reply, "OK"),
             Awaited::Log(entry) => return entry.reply(node, now),
         }
         Some(reply)
@@ -236,6 +244,13 @@ impl RedisHandler {
         }
     }
 
+    /// As in Redis, the reply to `CONFIG SET appendfsync always` follows the sync of earlier writes.
+    pub(crate) fn say_ok_after_sync(&mut self, context: &mut Context<'_>) -> Step {
+        context.node.want_sync();
+        let index = context.node.raft().log().durable_index();
+        self.wait_for(context, Awaited::EarlierWrites(index))
+    }
+
     fn wait_for(&mut self, context: &mut Context<'_>, awaited: Awaited) -> Step {
         let slot = self.slots.push(Pending::Disk);
         self.sequence.asked(RequestKind::Alone, None, 0);
@@ -246,10 +261,10 @@ impl RedisHandler {
 }
 
 impl Saves {
-    /// Whether a client is in `WAITAOF`.
+    /// Whether a client waits for the log, as in `WAITAOF`.
     #[inline]
     pub(crate) fn has_log_waiters(&self) -> bool {
-        self.waiters.values().any(|waiter| matches!(waiter.awaited, Awaited::Log(_)))
+        self.waiters.values().any(|waiter| !matches!(waiter.awaited, Awaited::Snapshot(..)))
     }
 
     /// Returns the connections that have got their replies.
