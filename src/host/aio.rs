@@ -73,11 +73,6 @@ pub(crate) fn start() -> Option<RawFd> {
     })
 }
 
-#[inline]
-pub(crate) fn is_started() -> bool {
-    QUEUE.with_borrow(Option::is_some)
-}
-
 /// Whether the queue is started, and the kernel has not refused the last request.
 pub(crate) fn is_accepted() -> bool {
     QUEUE.with_borrow(|queue| queue.as_ref().is_some_and(|queue| !queue.is_last_refused))
@@ -245,7 +240,7 @@ mod tests {
         let (path, file) = temporary("results");
         let read_only = Rc::new(File::open(&path).unwrap());
         for (offset, text) in [(0, b"one"), (3, b"two")] {
-            assert_eq!(is_started(), offset > 0);
+            assert_eq!(is_accepted(), offset > 0);
             assert_eq!(write(&file, offset, &aligned(text)).wait().unwrap(), 3);
             assert_eq!(sync(&file, SyncKind::Data).wait().unwrap(), 0);
             assert!(write(&read_only, 0, &aligned(b"no")).wait().is_err());

@@ -249,6 +249,12 @@ impl Node {
         self.syncing.in_flight.is_some() || self.syncing.waiting.is_some()
     }
 
+    /// Whether the batch in flight has unsynced entries, and whether the next one has.
+    #[inline]
+    pub(crate) fn unsynced_batches(&self) -> [bool; 2] {
+        [self.syncing.in_flight.is_some(), self.syncing.waiting.is_some()]
+    }
+
     /// Whether an answer may show an entry that this node has not synced. If a full disk refuses the
     /// turn, the log syncs its tail instead.
     #[inline]
@@ -390,6 +396,7 @@ impl Node {
 
     #[inline]
     pub(crate) fn note_sync_begun(&mut self) {
+        assert!(self.syncing.in_flight.is_none(), "one batch is in flight at a time");
         self.syncing.in_flight = self.syncing.waiting.take();
     }
 

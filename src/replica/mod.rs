@@ -330,7 +330,11 @@ impl<D: Disk> Replica<D> {
         match self.persist(must_end) {
             Ok(true) => self.end_persisting(&mut speak),
             Ok(false) => {}
-            Err(error) if error.is_full() => return Ok(self.refuse_turn()?),
+            Err(error) if error.is_full() => {
+                let output = self.refuse_turn()?;
+                self.assert_syncs_agree();
+                return Ok(output);
+            }
             Err(error) => return Err(error.into()),
         }
         self.read_to_apply()?;
@@ -343,12 +347,13 @@ impl<D: Disk> Replica<D> {
         if let Some(divergence) = self.node.divergence() {
             outgoing.doubt();
             // The next flush waits for the disk first.
-            if self.outstanding.is_none() && !self.wal.is_syncing() {
+            if self.outstanding.is_none() && !self.wal.is_syncing() && !self.node.has_unsynced() {
                 let TurnOutput { messages, answers } = self.start_over(divergence)?;
                 outgoing.messages.extend(messages);
                 outgoing.answers.extend(answers);
             }
         }
+        self.assert_syncs_agree();
         Ok(outgoing)
     }
 
@@ -410,7 +415,7 @@ impl<D: Disk> Replica<D> {
                  into its data directory? It is sent the log again"
             );
         }
-        self.node.persist_in_background(self.wal.has_queue());
+        self.node.persist_in_background(true);
         self.waits = self.node.may_wait(wanted);
         let (mut ready, mut messages) = self.node.begin_flush(self.waits);
         self.waits.own_disk &= self.node.raft().log().has_unwritten();

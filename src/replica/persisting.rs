@@ -40,11 +40,37 @@ impl<D: Disk> Replica<D> {
         self.wal.is_syncing().then_some(self.syncs_begun)
     }
 
+    /// Raft, the node, this replica and the log each keep their own account of what waits for the disk.
+    #[inline]
+    pub(super) fn assert_syncs_agree(&self) {
+        assert_eq!(
+            self.outstanding.is_some(),
+            self.node.raft().is_persisting(),
+            "an outstanding Ready"
+        );
+        let is_awaited = |it: &Outstanding| match it.stage {
+            PersistStage::New => false,
+            PersistStage::Syncing => self.wal.is_syncing(),
+            PersistStage::Refused => true,
+        };
+        assert!(self.outstanding.as_ref().is_none_or(is_awaited), "a Ready waits for no sync");
+        assert_eq!(
+            self.node.unsynced_batches(),
+            self.wal.checked_tail_batches(),
+            "unsynced batches"
+        );
+    }
+
     /// Returns whether the outstanding `Ready` outlasts this process at least. With `blocks`, it does.
     #[inline]
     pub(super) fn persist(&mut self, blocks: bool) -> Result<bool, WalError> {
         if blocks {
-            self.wal.sync()?;
+            let synced = self.wal.sync();
+            // A full disk may take the batch in flight, and refuse the next one.
+            if !self.wal.is_syncing() {
+                self.node.note_sync_ended();
+            }
+            synced?;
             self.node.note_synced();
             return Ok(true);
         }

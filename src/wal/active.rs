@@ -45,7 +45,7 @@ pub const ZEROS_BYTES_MAX: u64 = 256 << 10;
 /// A longer batch takes several writes, so that its sectors are no second copy of it in memory.
 const WRITE_SECTORS_MAX: usize = (3 << 20) / sector::SECTOR_BYTES;
 
-/// A queued write covers whole blocks of the file system, because Linux would wait for any other.
+/// A write covers whole blocks of the file system, because Linux would not queue any other.
 const BLOCK_SECTORS: u64 = 8;
 const BLOCK_BYTES: u64 = BLOCK_SECTORS * sector::SECTOR_BYTES as u64;
 
@@ -57,12 +57,8 @@ pub fn block_start(offset: u64) -> u64 {
 }
 
 /// The zeros that complete the block of a write with this end, in a file of `capacity` bytes.
-fn padding_bytes<D: Disk>(disk: &D, end: u64, capacity: u64) -> usize {
-    if disk.has_queue() {
-        (end.next_multiple_of(BLOCK_BYTES).min(capacity) - end) as usize
-    } else {
-        0
-    }
+fn padding_bytes(end: u64, capacity: u64) -> usize {
+    (end.next_multiple_of(BLOCK_BYTES).min(capacity) - end) as usize
 }
 
 /// The segment that receives batches.
@@ -89,7 +85,7 @@ impl<F> Active<F> {
         self.end + frame_bytes <= segment::room(self.header.capacity)
     }
 
-    /// Writes a batch, from the start of the sector or block that the log ends in. `image` is scratch
+    /// Writes a batch, from the start of the block that the log ends in. `image` is scratch
     /// space. It syncs nothing. Until [`Active::advance`], the next batch goes to the same place.
     pub fn write_batch<D: Disk<File = F>>(
         &mut self,
@@ -101,8 +97,9 @@ impl<F> Active<F> {
         const SECTOR_BYTES: u64 = sector::SECTOR_BYTES as u64;
         self.remains_end = self.remains_end.max(self.end + batch.len() as u64);
         let (header, before) = (self.header, self.recent.len());
-        let skipped = if disk.has_queue() { 0 } else { before - self.partial_bytes() };
-        let first = self.first_sector() - ((before - skipped) / sector::DATA_BYTES) as u64;
+        assert!(self.has_room_for(batch.len() as u64), "a batch lies within its segment");
+        assert_eq!(before as u64, self.end - block_start(self.end), "the last block is known");
+        let first = self.first_sector() - (before / sector::DATA_BYTES) as u64;
         let shared_bytes = (sector::DATA_BYTES - self.partial_bytes()).min(batch.len());
         let (shared, rest) = batch.split_at(shared_bytes);
         let next = self.first_sector() + 1;
@@ -112,23 +109,22 @@ impl<F> Active<F> {
             rest.split_at(rest.len().min((further - next) as usize * sector::DATA_BYTES));
         let sectors = image.begin(sector::encoded_bytes(rest) + 2 * BLOCK_BYTES as usize);
         let (start, mut offset) = (sectors.len(), first * SECTOR_BYTES);
-        if disk.has_queue() && first == FIRST_SECTOR {
+        if first == FIRST_SECTOR {
             sectors.extend(header.encode());
             sectors.extend(segment::encode_copy(header.number, hard_state));
             offset = 0;
         }
         self.recent.extend_from_slice(shared);
-        sector::encode(header.salt, first, &self.recent[skipped..], sectors);
+        sector::encode(header.salt, first, &self.recent, sectors);
         self.recent.truncate(before);
         sector::encode(header.salt, next, rest, sectors);
         let end = offset + (sectors.len() - start) as u64;
-        sectors.resize(sectors.len() + padding_bytes(disk, end, header.capacity), 0);
+        sectors.resize(sectors.len() + padding_bytes(end, header.capacity), 0);
         self.write(disk, offset, image.bytes())?;
         let parts = parts.chunks(WRITE_SECTORS_MAX * sector::DATA_BYTES);
         for (number, part) in (further..).step_by(WRITE_SECTORS_MAX).zip(parts) {
             let bytes = sector::encoded_bytes(part);
-            let padding =
-                padding_bytes(disk, number * SECTOR_BYTES + bytes as u64, header.capacity);
+            let padding = padding_bytes(number * SECTOR_BYTES + bytes as u64, header.capacity);
             let sectors = image.begin(bytes + padding);
             sector::encode(header.salt, number, part, sectors);
             sectors.resize(sectors.len() + padding, 0);
@@ -275,7 +271,7 @@ pub fn create_segment<D: Disk>(
         }
     }
     let made = or_remove(disk, UNFINISHED_SEGMENT, |disk| {
-        let file = create_prepared(disk, UNFINISHED_SEGMENT, capacity, &front(disk, &header))?;
+        let file = create_prepared(disk, UNFINISHED_SEGMENT, capacity, &front(&header))?;
         name_segment(disk, UNFINISHED_SEGMENT, header, file)
     });
     let error = match made {
@@ -286,7 +282,7 @@ pub fn create_segment<D: Disk>(
         Some(capacity) if segment::room(capacity) >= frame_bytes => {
             let name = reserve_name(capacity);
             let header = SegmentHeader::new(number, capacity, config, start);
-            let file = prepare_reserve(disk, &name, capacity, &front(disk, &header))?;
+            let file = prepare_reserve(disk, &name, capacity, &front(&header))?;
             rename(disk, &name, &header.file_name())?;
             *reserve = None;
             sync_new_name(disk, &header.file_name())?;
@@ -297,9 +293,9 @@ pub fn create_segment<D: Disk>(
 }
 
 /// The first write of a segment.
-fn front<D: Disk>(disk: &D, header: &SegmentHeader) -> Vec<u8> {
+fn front(header: &SegmentHeader) -> Vec<u8> {
     let mut front = header.front();
-    front.resize(front.len() + padding_bytes(disk, BATCHES_OFFSET, header.capacity), 0);
+    front.resize(front.len() + padding_bytes(BATCHES_OFFSET, header.capacity), 0);
     front
 }
 
@@ -324,7 +320,7 @@ fn from_spare<D: Disk>(
 ) -> Result<Active<SharedFile<D>>, WalError> {
     let opened = disk.open(&spare.name, spare.capacity);
     let mut file = opened.map_err(|e| WalError::io("open", disk.path(&spare.name), e))?;
-    write_front(disk, &mut file, &spare.name, &front(disk, &header))?;
+    write_front(disk, &mut file, &spare.name, &front(&header))?;
     name_segment(disk, &spare.name, header, file)
 }
 

@@ -16,11 +16,10 @@ use super::direct::OpenFile;
 use super::identity::FILE as IDENTITY_NAME;
 use super::{Aligned, WalError};
 use crate::host::aio::{self, SyncKind};
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -47,6 +46,19 @@ pub enum DiskRequest<'a, F> {
     /// Also syncs the file's times, for which a file system commits its journal.
     SyncAll(&'a mut F),
     SyncDir,
+}
+
+impl<F> DiskRequest<'_, F> {
+    /// Makes the blocking call.
+    pub fn carry_out<D: Disk<File = F> + ?Sized>(self, disk: &mut D) -> io::Result<()> {
+        match self {
+            DiskRequest::Write { file, offset, bytes } => {
+                disk.write_at(file, offset, bytes.bytes())
+            }
+            DiskRequest::SyncData(file) | DiskRequest::SyncAll(file) => disk.sync_data(file),
+            DiskRequest::SyncDir => disk.sync_dir(),
+        }
+    }
 }
 
 /// A submitted request. Its result is taken once.
@@ -103,10 +115,6 @@ pub trait Disk {
     /// each sector of 512 bytes holds either its old or its new content, never a mixture.
     fn write_at(&mut self, file: &mut Self::File, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Asks the disk to start writing these bytes, without waiting for it, so that a later sync has less
-    /// to do. This makes nothing durable. A disk that ignores it is only slower.
-    fn start_writing(&mut self, _file: &mut Self::File, _offset: u64, _bytes: usize) {}
-
     fn sync_data(&mut self, file: &mut Self::File) -> io::Result<()>;
 
     /// Replaces `to` if it exists.
@@ -128,19 +136,9 @@ pub trait Disk {
 
     fn sync_dir(&mut self) -> io::Result<()>;
 
-    /// Whether [`Disk::submit`] may return before its request is complete.
-    fn has_queue(&self) -> bool {
-        false
-    }
-
+    /// A disk without a queue makes the blocking call, and the request is complete at once.
     fn submit(&mut self, request: DiskRequest<'_, Self::File>) -> Box<dyn InFlight> {
-        Box::new(Some(match request {
-            DiskRequest::Write { file, offset, bytes } => {
-                self.write_at(file, offset, bytes.bytes())
-            }
-            DiskRequest::SyncData(file) | DiskRequest::SyncAll(file) => self.sync_data(file),
-            DiskRequest::SyncDir => self.sync_dir(),
-        }))
+        Box::new(Some(request.carry_out(self)))
     }
 
     /// Free room in bytes; `None` if it is unknown.
@@ -283,12 +281,6 @@ impl Disk for FileDisk {
         file.write_at(&mut self.memory, offset, bytes)
     }
 
-    fn start_writing(&mut self, file: &mut OpenFile, offset: u64, bytes: usize) {
-        // The kernel starts writing pages that it is told nobody will need. No other hint does that
-        // without waiting. If the kernel ignores it, the sync has more to do.
-        let _ = fadvise(&file.file, offset, NonZeroU64::new(bytes as u64), Advice::DontNeed);
-    }
-
     fn sync_data(&mut self, file: &mut OpenFile) -> io::Result<()> {
         file.file.sync_data()
     }
@@ -323,11 +315,6 @@ impl Disk for FileDisk {
 
     fn sync_dir(&mut self) -> io::Result<()> {
         self.handle.sync_all()
-    }
-
-    #[inline]
-    fn has_queue(&self) -> bool {
-        aio::is_started()
     }
 
     fn submit(&mut self, request: DiskRequest<'_, OpenFile>) -> Box<dyn InFlight> {

@@ -51,9 +51,10 @@ impl<D: Disk> Wal<D> {
     pub(crate) fn begin_sync(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         assert!(!self.disk.is_busy(DiskQueue::Log), "one batch is in flight at a time");
+        assert!(self.flight.is_none(), "a flight ends with its last step");
         // Compaction takes the log before a new base for void at once.
         let is_plain = self.batch.bytes.len() <= QUEUED_BATCH_BYTES_MAX && !self.batch.has_base;
-        if !self.disk.has_queue() || !is_plain || !self.has_batch() {
+        if !is_plain || !self.has_batch() {
             return self.sync();
         }
         let kept = self.batch.first_index.checked_sub(1).unwrap_or(Index::MAX);
@@ -89,6 +90,26 @@ impl<D: Disk> Wal<D> {
     #[inline]
     pub(crate) fn is_syncing(&self) -> bool {
         self.flight.is_some()
+    }
+
+    /// Which batches have frames in the tail: the one in flight, and the next one.
+    ///
+    /// # Panics
+    ///
+    /// If the flight, its job and the tail disagree.
+    #[inline]
+    pub(crate) fn checked_tail_batches(&self) -> [bool; 2] {
+        let [in_flight, next] = self.tail.batches();
+        let has_job = self.disk.is_busy(DiskQueue::Log);
+        assert!(has_job || !self.is_syncing(), "a batch in flight has steps left");
+        assert!(
+            !has_job || self.is_syncing() || self.tail.is_batch_refused(),
+            "only a full disk leaves steps without a flight"
+        );
+        assert!(!in_flight || self.is_syncing(), "the frames of a flight end with it");
+        assert!(!next || self.batch.has_records(), "frames are a copy of the batch");
+        assert!(self.has_tail() || !(in_flight || next), "the next start learns of frames");
+        [in_flight, next]
     }
 
     /// Whether anything was appended since the last sync began.

@@ -47,10 +47,6 @@ impl InFlight for LateRequest {
 impl Disk for LateDisk {
     type File = OpenFile;
 
-    fn has_queue(&self) -> bool {
-        true
-    }
-
     fn submit(&mut self, request: DiskRequest<'_, OpenFile>) -> Box<dyn InFlight> {
         let mut write = None;
         if let DiskRequest::Write { file, offset, bytes } = request {

@@ -1,9 +1,9 @@
 //! Lets the log go on while its disk works.
 //!
-//! The log makes the same calls with and without a queue. Within [`Jobs::record`], its writes, syncs and
-//! renames only become the steps of a job. Each queue does its steps one after another, so a crash finds
-//! no state that blocking calls could not have left. Queues concern different files, and do not wait for
-//! each other. All other calls take effect at once.
+//! Within [`Jobs::record`], the log's writes, syncs and renames only become the steps of a job. Each
+//! queue does its steps one after another, so a crash finds no state that blocking calls could not have
+//! left. Queues concern different files, and do not wait for each other. All other calls take effect at
+//! once. Without the kernel's AIO the steps are the same, and each is complete when it is submitted.
 
 use super::discarded::Discarded;
 use super::disk::{Disk, DiskRequest, InFlight};
@@ -89,9 +89,10 @@ impl<D: Disk> Jobs<D> {
         self.disk
     }
 
-    /// Until [`Jobs::stop_recording`], calls become steps of this queue, if the disk has a queue.
+    /// Until [`Jobs::stop_recording`], calls become steps of this queue.
     pub fn start_recording(&mut self, queue: DiskQueue) {
-        self.recording = self.disk.has_queue().then_some(queue);
+        assert!(self.recording.is_none(), "one job is recorded at a time");
+        self.recording = Some(queue);
     }
 
     pub fn stop_recording(&mut self) {
@@ -170,6 +171,7 @@ impl<D: Disk> Jobs<D> {
     }
 
     fn advance(&mut self, queue: DiskQueue, waits: bool) -> Result<bool, StepError> {
+        assert!(self.recording != Some(queue), "a job begins when all of it is recorded");
         let job = &mut self.queues[queue as usize];
         while let Some(step) = job.steps.get(job.at) {
             let request = job.in_flight.get_or_insert_with(|| step.submit(&mut self.disk));
@@ -257,13 +259,6 @@ impl<D: Disk> Disk for Jobs<D> {
         }
     }
 
-    /// The hint can block on a slow device, and a queued sync needs none.
-    fn start_writing(&mut self, file: &mut Self::File, offset: u64, bytes: usize) {
-        if !self.disk.has_queue() {
-            self.disk.start_writing(&mut file.borrow_mut(), offset, bytes);
-        }
-    }
-
     /// A crash should not bring back the name of a file that is partly freed, because a start would
     /// report its damage. But the sync of the directory may need that very space.
     fn free_some(&mut self) -> io::Result<()> {
@@ -282,11 +277,6 @@ impl<D: Disk> Disk for Jobs<D> {
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.disk.remove(name)
-    }
-
-    #[inline]
-    fn has_queue(&self) -> bool {
-        self.disk.has_queue()
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -315,12 +305,6 @@ impl<D: Disk> Disk for Jobs<D> {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Whether syncs can be in flight while the log's owner goes on.
-    #[inline]
-    pub(crate) fn has_queue(&self) -> bool {
-        self.disk.has_queue()
-    }
-
     /// Begins to make the present names durable.
     pub(super) fn sync_dir_soon(&mut self) -> Result<(), WalError> {
         let job = &mut self.disk.queues[DiskQueue::Directory as usize];

@@ -403,6 +403,10 @@ impl<D: Disk> Wal<D> {
     }
 
     fn write_batch(&mut self) -> Result<(), WalError> {
+        assert!(
+            self.flight.is_none(),
+            "a batch is written only after the sync of the one before it"
+        );
         let LogEnd { next_sequence: sequence, previous_crc, .. } = self.standing;
         let hard_state = self.shape.hard_state();
         let salt = self.active.header.salt;

@@ -108,17 +108,29 @@ impl<F> Tail<F> {
     }
 
     pub fn note_synced(&mut self) {
+        assert!(self.flight_end.is_none(), "batches become durable in their order");
         self.end = None;
         self.is_batch_refused = false;
     }
 
     pub fn note_submitted(&mut self) {
+        assert!(self.flight_end.is_none(), "one batch is in flight at a time");
         self.flight_end = self.end.take();
     }
 
     pub fn note_completed(&mut self) {
         self.flight_end = None;
         self.is_batch_refused = false;
+    }
+
+    /// Whether there are frames of the batch in flight, and of the next one.
+    #[inline]
+    pub fn batches(&self) -> [bool; 2] {
+        [self.flight_end.is_some(), self.end.is_some()]
+    }
+
+    pub fn is_batch_refused(&self) -> bool {
+        self.is_batch_refused
     }
 
     fn has_unsynced(&self) -> bool {
@@ -133,6 +145,7 @@ impl<F> Tail<F> {
         version: u8,
         payload: &[u8],
     ) -> Result<TailEnd, WalError> {
+        assert!(self.is_ready && !self.is_idle, "a start would miss the loss of this frame");
         let frame = &mut self.frame;
         put_u32(frame, 0);
         put_u8(frame, version);
@@ -191,7 +204,6 @@ impl<D: Disk> Wal<D> {
         if self.tail.end.map_or(BATCH_HEADER_BYTES, |end| end.batch_bytes) == batch.bytes.len() {
             return Ok(true);
         }
-        let may_overlap = may_overlap && self.has_queue();
         // A start needs all of the batch in flight to go on behind it.
         let follows_tail = self.flight.as_ref().is_none_or(|flight| {
             may_overlap

@@ -408,12 +408,10 @@ pub fn is_segment(name: &str) -> bool {
 impl Disk for SimDisk {
     type File = usize;
 
-    fn has_queue(&self) -> bool {
-        self.state.borrow().has_queue
-    }
-
     fn submit(&mut self, request: DiskRequest<'_, usize>) -> Box<dyn InFlight> {
-        assert!(self.has_queue(), "a request for a disk without a queue");
+        if !self.state.borrow().has_queue {
+            return Box::new(Some(request.carry_out(self)));
+        }
         if let Some((failure, of)) = self.fired() {
             assert_eq!(failure, Failure::Crash, "a failed {of:?} ends the process");
         }

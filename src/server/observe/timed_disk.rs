@@ -245,10 +245,6 @@ impl<D: Disk> Disk for TimedDisk<D> {
         result
     }
 
-    fn start_writing(&mut self, file: &mut Self::File, offset: u64, bytes: usize) {
-        self.worked(|disk| disk.start_writing(&mut file.file, offset, bytes));
-    }
-
     fn sync_data(&mut self, file: &mut Self::File) -> io::Result<()> {
         self.timed(file.kind, |disk| disk.sync_data(&mut file.file))
     }
@@ -271,11 +267,6 @@ impl<D: Disk> Disk for TimedDisk<D> {
 
     fn sync_dir(&mut self) -> io::Result<()> {
         self.timed(SyncOf::Directory, Disk::sync_dir)
-    }
-
-    #[inline]
-    fn has_queue(&self) -> bool {
-        self.disk.has_queue()
     }
 
     fn submit(&mut self, request: DiskRequest<'_, Self::File>) -> Box<dyn InFlight> {

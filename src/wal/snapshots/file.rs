@@ -366,6 +366,7 @@ impl<F> SnapshotWriter<F> {
         D: Disk,
         Jobs<D>: Disk<File = F>,
     {
+        assert!(self.sealed.is_none(), "a sealed snapshot does not change");
         self.crc = crc32c::crc32c_append(self.crc, bytes);
         self.payload_bytes += bytes.len() as u64;
         let first = self.blocks;
@@ -387,9 +388,7 @@ impl<F> SnapshotWriter<F> {
             disk.record(self.queue, |disk| self.sync(disk))?;
             self.poll(disk, false)?;
         }
-        self.write(disk, offset, &frames)?;
-        disk.start_writing(&mut self.file, offset, frames.len());
-        Ok(())
+        self.write(disk, offset, &frames)
     }
 
     /// Writes the last block and the header, and begins to give the file its name.
