@@ -764,6 +764,12 @@ impl Machine {
         &self.queues
     }
 
+    /// Whether the reply to a pop has not been settled yet.
+    #[cfg(feature = "simulation")]
+    pub fn has_open_deliveries(&self) -> bool {
+        !self.queues.deliveries().is_empty()
+    }
+
     /// For readers that keep an old version of the keys.
     #[cfg(feature = "server")]
     pub(super) fn store_to_read(&mut self) -> &mut Store {

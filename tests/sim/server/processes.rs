@@ -65,6 +65,15 @@ impl Cluster {
         &self.0.nodes[node].machine
     }
 
+    /// `None`: the node does not run.
+    pub fn inspect<T>(
+        &self,
+        node: usize,
+        look: impl FnOnce(&raftkv::node::Node) -> T,
+    ) -> Option<T> {
+        self.0.inspect(node, look)
+    }
+
     pub fn turns(&self, node: usize) -> u64 {
         self.0.nodes[node].turns.get()
     }

@@ -223,8 +223,9 @@ fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
         assert_eq!(reader.hear(), "[[s [[1-0 [f v]]]]]");
     }
     cluster.await_same_applied();
+    let is_open = || cluster.inspect(leader, |node| node.machine().has_open_deliveries());
+    await_condition("all replies are settled", || is_open() == Some(false));
     // The replies of one turn are settled together.
-    sleep(Duration::from_millis(100));
     let settlements = entries() - (before + 2 + 3 + 1);
     assert!((1..3 + 1).contains(&settlements), "{settlements}");
     assert_eq!(number(&cluster, follower, "blocked_clients"), WAITERS - 3 + 2);
