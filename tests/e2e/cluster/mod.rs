@@ -3,7 +3,7 @@
 mod addresses;
 mod basics;
 mod costs;
-mod everysec;
+pub mod everysec;
 mod forged;
 mod kubernetes;
 mod lease_reads;

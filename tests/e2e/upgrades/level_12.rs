@@ -3,8 +3,10 @@
 
 use super::packed::{pack, unpack};
 use super::{RELEASE_6CDF30F8, Version};
+use crate::cluster::everysec::is_tail_idle;
 use crate::cluster::slow_disk::one_node;
 use crate::cluster::slow_disk::shim::Fault;
+use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits, run};
 use crate::support::resp::Resp;
 use std::fs;
@@ -12,6 +14,9 @@ use std::path::Path;
 
 const FIXTURE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-12/killed");
+/// The same node after a further start with `everysec`. Version 0.9.0 has marked its tail as idle.
+const IDLE_FIXTURE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-12/idle");
 
 fn started(cluster: &mut Cluster, version: Version) -> Resp {
     version.start(cluster, 0);
@@ -44,6 +49,28 @@ fn a_restore_from_the_directory_of_a_killed_node_has_both_files_of_its_tail() {
     let mut client = started(&mut cluster, Version::Current);
     cltraft_exits(&cluster, &["restore", directory.to_str().expect("text")], 0);
     check_keys(&mut client);
+}
+
+#[test]
+fn a_node_that_was_killed_with_an_idle_tail_knows_that_nothing_is_lost() {
+    for (fixture, is_unclean) in [(IDLE_FIXTURE, 0.0), (FIXTURE, 1.0)] {
+        let mut cluster = Cluster::stopped(1, &STEADY);
+        unpack(fixture.as_ref(), &cluster.data_dir(0));
+        check_keys(&mut started(&mut cluster, Version::Current));
+        assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], is_unclean);
+    }
+}
+
+#[test]
+#[ignore = "writes the fixture of the idle tail"]
+fn idle_tail_written_anew() {
+    assert!(!Path::new(IDLE_FIXTURE).exists(), "what was stored never changes");
+    let mut cluster = Cluster::stopped(1, &["--appendfsync", "everysec"]);
+    unpack(FIXTURE.as_ref(), &cluster.data_dir(0));
+    check_keys(&mut started(&mut cluster, Version::Current));
+    await_condition("the tail is idle", || is_tail_idle(&cluster, 0) == Some(true));
+    cluster.kill(0);
+    pack(&cluster.data_dir(0), IDLE_FIXTURE.as_ref());
 }
 
 fn packed(directory: &Path) -> Vec<u8> {
