@@ -225,7 +225,7 @@ impl<S: Read + Write> TlsStream<S> {
         self.sealed.held() + SESSION_BYTES
     }
 
-    /// After a read that has not filled its place: whether the next one would find nothing.
+    /// After a read that has not filled its place: whether that read has emptied the socket.
     pub fn is_drained(&self) -> bool {
         self.socket.is_drained && !self.has_ended
     }
@@ -273,6 +273,9 @@ impl<S: Read + Write> TlsStream<S> {
 impl<S: Read + Write> Read for TlsStream<S> {
     /// 0 bytes: the other side has said that it sends no more.
     fn read(&mut self, place: &mut [u8]) -> io::Result<usize> {
+        // rustls may serve this read from the rest of a record. That says nothing about the socket, to
+        // which bytes may have come since an earlier read.
+        self.socket.is_drained = false;
         loop {
             match self.session.reader().read(place) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.receive()?,

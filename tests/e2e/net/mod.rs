@@ -1,5 +1,6 @@
 //! The network layer on real sockets.
 
+mod arrivals;
 mod connections;
 mod dial;
 mod dns;

@@ -2,6 +2,7 @@
 
 mod older_clients;
 mod renewal;
+mod transports;
 mod unusual;
 
 use crate::support::certificates::Certificates;
