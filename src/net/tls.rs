@@ -81,6 +81,15 @@ impl Net {
         self.connections.iter().filter(|(_, connection)| connection.tls().is_some()).count()
     }
 
+    /// Clients that `--tls-clients required` would refuse.
+    pub(crate) fn unencrypted_clients(&self) -> usize {
+        let is_counted = |it: &Connection| {
+            let is_client = it.is_open() && it.peer.is_none() && !it.is_http_only;
+            is_client && it.entrance == Entrance::Tcp && it.tls().is_none() && !it.may_speak_tls
+        };
+        self.connections.iter().filter(|(_, connection)| is_counted(connection)).count()
+    }
+
     /// Whether the other side has shown the certificate of the node with this name.
     pub fn judge_node(&self, conn: ConnId, name: &str) -> Result<(), String> {
         let stream = self.tls_of(conn).ok_or("it does not speak TLS")?;

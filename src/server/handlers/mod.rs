@@ -174,10 +174,7 @@ impl Handler {
                 }
                 *self = Handler::Redis(Box::new(context.new_redis_client()));
             }
-            Sniffed::Http if context.encryption.is_err() => {
-                put_error(Status::UpgradeRequired, context.out);
-                return Err(Pause::CloseAfterFlush);
-            }
+            Sniffed::Http if context.encryption.is_err() => return context.receive_only_probe(),
             // It does not count as a client, so probes are answered however many there are.
             Sniffed::Http => *self = Handler::Http,
             Sniffed::Http2 if context.shared.etcd.is_closed => return Err(Pause::CloseAfterFlush),

@@ -124,6 +124,7 @@ impl View<'_> {
             ("connected_clients", &self.net.clients()),
             ("cluster_connections", &self.peers.peers_connected()),
             ("encrypted_connections", &self.net.encrypted()),
+            ("unencrypted_clients", &self.net.unencrypted_clients()),
             ("maxclients", &self.config.connections_max),
             ("blocked_clients", &self.handlers.redis.blocking.blocked_clients()),
             ("total_blocking_keys", &self.node.wait_queues().keys()),

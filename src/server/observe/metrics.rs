@@ -180,6 +180,8 @@ fn put_connections(view: &View<'_>, out: &mut Exposition) {
     let net = view.net;
     let help = "Open connections with TLS, those to peers included.";
     out.gauge("raftkv_encrypted_connections", help, net.encrypted());
+    let help = "Clients without TLS, except those of the Unix socket and of the port for HTTP.";
+    out.gauge("raftkv_unencrypted_clients", help, net.unencrypted_clients());
     let help = "Answers that clients have not read.";
     out.gauge("raftkv_unread_bytes", help, view.admission.backlog.bytes());
     let help = "Clients that were closed because all together had too many answers unread.";

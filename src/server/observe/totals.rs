@@ -63,6 +63,7 @@ impl View<'_> {
             ("tracking_total_items", redis.tracking().items()),
             ("tracking_total_keys", redis.tracking().keys()),
             ("tracking_total_prefixes", redis.tracking().prefixes.count()),
+            ("unencrypted_clients", self.net.unencrypted_clients()),
             ("watching_clients", watching),
         ] {
             gauges.add(CounterKind::Field, name, &[*value as u64]);

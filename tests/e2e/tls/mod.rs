@@ -8,6 +8,7 @@ mod unusual;
 use crate::support::certificates::Certificates;
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::resp::Resp;
 use raftkv::client::{Client, ClientConfig};
 use raftkv::net::tls::TlsStream;
 use std::io::{Read, Write};
@@ -98,7 +99,14 @@ fn clients_that_have_to_speak_tls_hear_it_in_every_language() {
     start(&mut cluster, 0, &certificates, "required", "required");
     cluster.await_log(0, "leads term");
     assert!(cluster.nc(0, "GET a\n").contains("ERR clients have to speak TLS here"));
-    assert!(cluster.nc(0, "GET / HTTP/1.1\n\n").contains("426 Upgrade Required"));
+    for path in ["/", "/metrics", "/keys.json"] {
+        let answer = cluster.nc(0, &format!("GET {path} HTTP/1.0\n\n"));
+        assert!(answer.contains("426 Upgrade Required"), "{path}: {answer}");
+    }
+    // A balancer's check passes, and opens no way for a second request.
+    let checks = "GET /readyz?close-clients HTTP/1.1\nHost: a\n\nGET /keys.json HTTP/1.0\n\n";
+    await_condition("the check passes", || cluster.nc(0, checks).starts_with("HTTP/1.1 200 "));
+    assert_eq!(cluster.nc(0, checks).matches("HTTP/1.1 ").count(), 1);
     let mut plain = cluster.client_of(0, Duration::from_millis(500));
     let refused = plain.get(b"a").expect_err("it is refused").to_string();
     assert!(refused.contains("clients have to speak TLS here"), "{refused}");
@@ -116,6 +124,26 @@ fn clients_that_have_to_speak_tls_hear_it_in_every_language() {
     assert_eq!(cltraft(&["get", "a"]).1, "1\n");
     let bench = ["bench", "--duration", "300ms", "--warmup", "0s", "--clients", "4"];
     assert_eq!(cltraft(&bench).0, Some(0));
+}
+
+#[test]
+fn info_counts_the_clients_without_tls() {
+    let certificates = Certificates::new();
+    let mut cluster = Cluster::stopped(3, &STEADY);
+    ALL.iter().for_each(|node| start(&mut cluster, *node, &certificates, "optional", "optional"));
+    cluster.await_voters(&ALL);
+    let await_count = |count: usize| {
+        await_condition(&format!("{count} clients without TLS"), || {
+            let info = ask(&cluster, &certificates, None, "INFO clients\n");
+            info.contains(&format!("\nunencrypted_clients:{count}\r"))
+        });
+    };
+    await_count(0);
+    let mut plain = Resp::connect(&cluster, 0);
+    plain.expect(&[("PING", "+PONG")]);
+    await_count(1);
+    drop(plain);
+    await_count(0);
 }
 
 /// They look at the files every 10 s.

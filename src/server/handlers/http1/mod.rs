@@ -56,6 +56,26 @@ impl Context<'_> {
         if is_open || is_allowed() { Ok(()) } else { self.await_users() }
     }
 
+    /// Ends a connection that lacks the demanded TLS, after one answer. A probe has no secret and gets no
+    /// data, so a balancer's plain check goes on working when its nodes begin to demand TLS.
+    pub fn receive_only_probe(&mut self) -> Step {
+        match http1::next_request(self.unread) {
+            HttpStep::NeedMore { .. } if !self.unread.starts_with(b"POST") => {
+                return Err(Pause::NeedMore);
+            }
+            HttpStep::Request { mut request, .. }
+                if request.is_probe() && request.body.is_none() =>
+            {
+                self.shared.counts.http_requests += 1;
+                request.connection = AfterAnswer::Close;
+                let response = self.answer_http(&request);
+                self.out.extend_from_slice(&response);
+            }
+            _ => put_error(Status::UpgradeRequired, self.out),
+        }
+        Err(Pause::CloseAfterFlush)
+    }
+
     /// Takes in the next request. Only a denial waits, and no request takes anything of what other
     /// clients may ask: a probe is answered whatever they do.
     pub fn receive_http(&mut self) -> Step {
