@@ -175,11 +175,12 @@ fn apply_manifests(server: &ApiServer) {
 }
 
 fn install_and_upgrade_chart(server: &ApiServer) {
-    let upgrade =
-        "helm -n store upgrade raft kubernetes/chart --reuse-values --force-conflicts --set";
+    let upgrade = "helm -n store upgrade raft kubernetes/chart --reuse-values --server-side=true \
+        --force-conflicts --set";
+    // Helm 3 installs on the client's side, and Helm 4 keeps that method unless it is told otherwise.
     server.run(
         "helm install raft kubernetes/chart --namespace store --create-namespace \
-         --set clusterSecret.enabled=true",
+         --server-side=false --set clusterSecret.enabled=true",
     );
     assert_eq!(server.field("statefulset/raft", ".spec.replicas"), "3");
     let secret = server.field("secret/raft-cluster", ".data.secret");

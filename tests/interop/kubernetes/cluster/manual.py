@@ -204,7 +204,7 @@ class Manual:
 
     def password_follows_its_secret(self) -> Iterator[None]:
         yield
-        upgrade = "helm upgrade raft kubernetes/chart --reuse-values --force-conflicts --set"
+        upgrade = "helm upgrade raft kubernetes/chart --reuse-values --server-side=true --force-conflicts --set"
         assert "would keep its password" in self.run(f"{upgrade} auth.enabled=false 2>&1 || true")
         before = self.pod_ids()
         self.run(f"{upgrade} auth.password=another-password-that-is-long")
