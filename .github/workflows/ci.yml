@@ -17,7 +17,8 @@ jobs:
   stage:
     name: ${{ matrix.stage }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    # .ci/run limits each stage. This only has to exceed the longest sum of those limits.
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -41,9 +42,11 @@ jobs:
   # The test connects to the containers' addresses, so it runs beside Docker Engine.
   docker:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
+      # The size of the programs depends on the compiler.
+      - run: rustup toolchain install 1.95 && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -52,7 +55,7 @@ jobs:
   # All other jobs run on x86-64, and a release has both architectures.
   arm64:
     runs-on: ubuntu-24.04-arm
-    timeout-minutes: 30
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 && rustup default 1.95
