@@ -110,6 +110,7 @@ pub fn contents(client: &mut Resp, has_field_expiry: bool) -> Vec<String> {
                         succeed(client, &format!("HMGET {key} {names}"))
                     )
                 }
+                "+ReJSON-RL" => succeed(client, &format!("JSON.GET {key}")),
                 _ => stream(client, &key),
             };
             let expiry = succeed(client, &format!("PEXPIRETIME {key}"));

@@ -3,8 +3,8 @@
 
 use super::packed::{pack, unpack};
 use super::{
-    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, RELEASES, Release, Version,
-    etcd_call,
+    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, RELEASES, Release,
+    Version, etcd_call,
 };
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
@@ -26,7 +26,7 @@ for_each_release!(
     a_backup_of_the_previous_release_is_restored,
 );
 
-fn kept(release: Release, name: &str) -> PathBuf {
+pub(super) fn kept(release: Release, name: &str) -> PathBuf {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures");
     fixtures.join(release.commit).join(name)
 }
@@ -206,8 +206,8 @@ fn write_level_9(release: Release, cluster: &Cluster, n: u8) {
     await_condition("the client to wait", || client.ask("INFO").contains("blocked_clients:1\r"));
     let lines = "PUBLISH news plain; EVAL return(redis.call('publish','news','scripted')) 0; \
         SETRANGE rope@ 9000 end; MULTI; SETBIT rope@ 1 1; GETRANGE rope@ 0 0; EXEC; \
-        QUEUES PROTECT rq; RPUSH rq:queue:@ a b; LPOP rq:queue:@; ZADD rq:wip:@ 1 a; QUEUES UNPARK *; \
-        RPUSH awaited@ a b";
+        QUEUES PROTECT rq; RPUSH rq:queue:@ a b; LPOP rq:queue:@; ZADD rq:wip:@ 1 a; \
+        HSET rq:job:a status started; QUEUES UNPARK *; RPUSH awaited@ a b";
     for line in lines.split("; ") {
         succeed(&mut client, &line.replace('@', &n.to_string()));
     }
@@ -303,6 +303,43 @@ fn check_level_11(release: Release, cluster: &Cluster, numbers: &[u8]) {
     }
 }
 
+/// Writes indexes of hashes and of documents, one that is dropped, and a document that a filter changes.
+fn write_level_12(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_12 {
+        return;
+    }
+    let mut client = Resp::connect(cluster, 0);
+    let lines = r#"FT.CREATE books# PREFIX 1 book#: SCHEMA title TEXT year NUMERIC SORTABLE
+        FT.CREATE carts# ON JSON PREFIX 1 cart#: SCHEMA $.user AS user TAG SORTABLE
+        FT.CREATE dropped# PREFIX 1 dropped#: SCHEMA a TAG
+        HSET dropped#:1 a b
+        FT.DROPINDEX dropped# DD
+        HSET book#:1 title Rivers year 1999
+        JSON.SET cart#:1 $ {"user":"ann","items":[{"n":1,"tags":["a","b"]},{"n":2.5,"tags":["c"]}]}
+        JSON.NUMINCRBY cart#:1 $..n 1
+        JSON.SET cart#:1 $.items[?(@.tags[*]!="a")].n 0"#;
+    for line in lines.lines() {
+        succeed(&mut client, &line.trim().replace('#', &n.to_string()));
+    }
+}
+
+fn check_level_12(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_12 {
+        return;
+    }
+    for n in numbers {
+        let mut client = Resp::connect(cluster, 0);
+        client.expect(&[
+            (&format!("FT.SEARCH books{n} river NOCONTENT"), &format!("[:1 book{n}:1]")),
+            (&format!("FT.SEARCH carts{n} @user:{{ann}} NOCONTENT"), &format!("[:1 cart{n}:1]")),
+            (&format!("EXISTS dropped{n}:1"), ":0"),
+            // At level 12, several matches of a filter count as no value.
+            (&format!("JSON.GET cart{n}:1 $..n"), "[0,0]"),
+        ]);
+        assert!(!client.ask("FT._LIST").contains("dropped"));
+    }
+}
+
 /// A restore of a backup leaves the settings alone.
 fn check_settings(release: Release, cluster: &Cluster) {
     for [name, value] in SETTINGS.iter().filter(|_| release.level >= LEVEL_10) {
@@ -328,6 +365,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_12(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_settings(release, &cluster);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
@@ -356,6 +394,7 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_12(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_settings(release, &cluster);
     if release.level >= LEVEL_11 {
         client.expect(&[("GET unsynced", "kept")]);
@@ -380,6 +419,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     check_level_9(release, &cluster, &[IN_SNAPSHOT]);
     check_level_10(release, &cluster, &[IN_SNAPSHOT]);
     check_level_11(release, &cluster, &[IN_SNAPSHOT]);
+    check_level_12(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -419,6 +459,7 @@ fn write_fixtures(release: Release) {
     write_level_9(release, &cluster, IN_SNAPSHOT);
     write_level_10(release, &cluster, IN_SNAPSHOT);
     write_level_11(release, &cluster, IN_SNAPSHOT);
+    write_level_12(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -440,6 +481,7 @@ fn write_fixtures(release: Release) {
     write_level_9(release, &cluster, IN_LOG);
     write_level_10(release, &cluster, IN_LOG);
     write_level_11(release, &cluster, IN_LOG);
+    write_level_12(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");

@@ -18,6 +18,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_54a2f5e4, RELEASE_54A2F5E4, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_c4fad7ad, RELEASE_C4FAD7AD, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_6cdf30f8, RELEASE_6CDF30F8, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_9b733330, RELEASE_9B733330, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -32,6 +33,7 @@ macro_rules! for_each_release {
     };
 }
 
+mod archives;
 mod documents;
 mod folders;
 mod level_11;
@@ -60,6 +62,7 @@ const LEVEL_8: FeatureLevel = 8;
 const LEVEL_9: FeatureLevel = 9;
 const LEVEL_10: FeatureLevel = 10;
 const LEVEL_11: FeatureLevel = 11;
+const LEVEL_12: FeatureLevel = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -76,7 +79,8 @@ const RELEASE_2287239B: Release = Release { commit: "2287239b", level: LEVEL_8 }
 const RELEASE_54A2F5E4: Release = Release { commit: "54a2f5e4", level: LEVEL_9 };
 const RELEASE_C4FAD7AD: Release = Release { commit: "c4fad7ad", level: LEVEL_10 };
 const RELEASE_6CDF30F8: Release = Release { commit: "6cdf30f8", level: LEVEL_11 };
-const RELEASES: [Release; 8] = [
+const RELEASE_9B733330: Release = Release { commit: "9b733330", level: LEVEL_12 };
+const RELEASES: [Release; 9] = [
     RELEASE_CC96E85,
     RELEASE_3D80ABB,
     RELEASE_5B691A0,
@@ -85,6 +89,7 @@ const RELEASES: [Release; 8] = [
     RELEASE_54A2F5E4,
     RELEASE_C4FAD7AD,
     RELEASE_6CDF30F8,
+    RELEASE_9B733330,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

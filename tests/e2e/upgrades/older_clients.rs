@@ -107,6 +107,12 @@ fn release_6cdf30f8_archives_a_cluster_of_the_newest_level() {
     archives_the_newest_level(older, restorers);
 }
 
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn release_9b733330_archives_a_cluster_of_the_newest_level() {
+    archives_the_newest_level(Version::Released(super::RELEASE_9B733330), &[Version::Current]);
+}
+
 fn archives_the_newest_level(older: Version, restorers: &[Version]) {
     let source = started();
     let succeeds = |version: Version, cluster: &Cluster, words: &[&str]| {

@@ -280,7 +280,7 @@ def unused_names(session: Session, lines: list[str]) -> list[str]:
     helps = "srvraft --help; cltraft --help; cltraft --help | grep -Eo '^  [a-z-]+' | xargs -n 1 cltraft help"
     names = set(re.findall(r"^  (--[a-z-]+)", session.shell(helps)[1], re.MULTILINE))
     names |= {command[0] for command in session.ask_redis(["COMMAND"])}
-    return sorted(names - set(re.findall(r"[\w-]+", " ".join(filter(is_request, lines)).lower())))
+    return sorted(names - set(re.findall(r"(?:json\.|ft\.)?[\w-]+", " ".join(filter(is_request, lines)).lower())))
 
 
 def record(session: Session, file: Path) -> list[str]:

@@ -43,7 +43,10 @@ const CASES: &str = "\
     SET a @ => bitop not b a
     SET a 1 => setrange a % x
     SET a @ => copy a b; setbit a 1 0; setbit a 2 0; bitfield a set u8 0 1
-    SET a @; pfadd p[ m#] => copy a b; pfmerge q p";
+    SET a @; pfadd p[ m#] => copy a b; pfmerge q p
+    json.set j $ {\"a\":\"@\"} => copy j b
+    json.set j $ {\"a\":\"@\",\"b\":1} => json.set j $.b 22
+    json.set j $ {\"a\":1,\"b\":2} => json.set j $.* \"@\"";
 
 fn expand(line: &str, padding: usize) -> String {
     let line = match line.split(['[', ']']).collect::<Vec<_>>()[..] {

@@ -13,7 +13,7 @@ mod recorder;
 use super::{load, snapshot};
 use crate::kv::{
     Budget, ChangeRef, CollectionEffect, EventClass, FeatureLevel, History, LEVEL_8, LEVEL_9,
-    LEVEL_10, LEVEL_11, Machine, ReadOp,
+    LEVEL_10, LEVEL_11, LEVEL_12, Machine, ReadOp,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32, put_u64};
@@ -23,8 +23,13 @@ use xxhash_rust::xxh3::xxh3_64;
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/kv/pinned");
 
 /// The commit of each release that has recordings, and its feature level.
-const RELEASES: [(&str, FeatureLevel); 4] =
-    [("2287239b", LEVEL_8), ("54a2f5e4", LEVEL_9), ("c4fad7ad", LEVEL_10), ("6cdf30f8", LEVEL_11)];
+const RELEASES: [(&str, FeatureLevel); 5] = [
+    ("2287239b", LEVEL_8),
+    ("54a2f5e4", LEVEL_9),
+    ("c4fad7ad", LEVEL_10),
+    ("6cdf30f8", LEVEL_11),
+    ("9b733330", LEVEL_12),
+];
 /// New recordings are those of the newest release.
 const RECORDED_LEVEL: FeatureLevel = RELEASES[RELEASES.len() - 1].1;
 

@@ -3,10 +3,12 @@
 use super::super::*;
 use super::{DIRECTORY, ENTRY, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe};
 use crate::kv::collections::Type;
+use crate::kv::search::Definition;
 use crate::kv::{
     AddPolicy, Candidate, ClusterSetting, Envelope, Eviction, Function, FunctionsChange, HeldPop,
-    Holder, LEVEL_8, LEVEL_10, Library, Load, LoadStep, Override, Protected, QueuesChange, Range,
-    ReadOp, RemoveDue, SettingChange, Stamp, TimeShift, UsersChange,
+    Holder, IndexChange, LEVEL_8, LEVEL_10, Library, Load, LoadStep, Override, Protected,
+    QueuesChange, Range, ReadOp, RemoveDue, SavedIndex, SettingChange, Stamp, TimeShift,
+    UsersChange,
 };
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
 use crate::util::resp::Version;
@@ -54,6 +56,8 @@ pub fn record() -> Vec<u8> {
         Recorder::skipped_revisions,
         Recorder::moves_to_deleted_lists,
         Recorder::rules_for_databases,
+        Recorder::filters,
+        Recorder::indexes,
     ] {
         recorder.step(RESET, &[]);
         part(&mut recorder);
@@ -362,6 +366,49 @@ impl Recorder {
         for rules in ["on nopass db=1,2 +get", "(resetdbs +set)", "alldbs clearselectors"] {
             let change = UsersChange::Set { name: "app", rules: rules.as_bytes() };
             self.propose(Command::Users(change).to_bytes());
+            self.inspect();
+        }
+    }
+
+    /// Each operator of a filter, with none, one and several matches on either side.
+    fn filters(&mut self) {
+        let set =
+            r#"json.set j $ {"n":[1,2],"i":[{"t":[]},{"t":[1]},{"t":[1,2]},{"t":["a",3]},{}]}"#;
+        let conditions = ["==", "!=", "<", "<=", ">", ">="].into_iter().flat_map(|operator| {
+            [("@.t[*]", "1"), ("2", "@.t[*]"), ("@.t[0]", "$.n[*]"), ("@.t[*]", "$.n[*]")]
+                .map(|(left, right)| format!("{left}{operator}{right}"))
+        });
+        let others = ["@.t[*]", "@..*", r#"@.t[*]=~"a""#, "@.t[-3]", "@.t[*]==1&&@.t[*]==2"];
+        for condition in conditions.chain(others.map(String::from)) {
+            self.propose(single(0, set));
+            for write in ["json.set j #.seen true", "json.get j #", "json.del j #"] {
+                self.propose(single(0, &write.replace('#', &format!("$.i[?({condition})]"))));
+            }
+        }
+        self.inspect();
+    }
+
+    fn indexes(&mut self) {
+        let saved = |line: &str| {
+            let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+            SavedIndex::of(&Definition::parse(&words).expect("it is a definition"))
+        };
+        let first_deletion = self.machine.applied();
+        for change in [
+            IndexChange::Create(saved("a PREFIX 1 h SCHEMA t TEXT SORTABLE n NUMERIC")),
+            IndexChange::Create(saved("a SCHEMA g TAG")),
+            IndexChange::Replace(saved("a SCHEMA g TAG")),
+            IndexChange::Create(saved("b ON JSON SCHEMA $.t AS t TEXT SORTABLE")),
+            IndexChange::Create(saved("c SCHEMA g GEO")),
+            IndexChange::Drop(b"a".to_vec()),
+            IndexChange::Drop(b"a".to_vec()),
+            IndexChange::DropEmptied { name: b"b".to_vec(), first_deletion },
+        ] {
+            self.step(ENTRY, &change.to_bytes());
+            self.inspect();
+        }
+        for flush in [single(2, "FLUSHDB"), single(0, "swapdb 0 2"), single(0, "FLUSHDB")] {
+            self.propose(flush);
             self.inspect();
         }
     }
