@@ -7,7 +7,7 @@
 //! power cut. A committed entry is safe once this node has synced it. So it syncs before anything
 //! learns of the entry that would outlast a power cut of all voters:
 //!
-//! - A turn that changes the members syncs before it sends entries.
+//! - A turn that changes the members syncs before it sends entries (`raft/outbox.rs`).
 //! - A snapshot gets its name, and the log is read for an archive, only after a sync.
 //! - An unsynced entry stays in memory, because the log on disk lacks it.
 //!
@@ -140,7 +140,8 @@ pub(crate) enum TailDemand {
 
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
-    /// `None` in a program that drives a node through the released functions, which know no notices.
+    /// `None` until the server sets it. A caller that never does may be unable to encode notices, so
+    /// its node sends none about stretches.
     setting: Option<AppendFsync>,
     in_flight: Option<Unsynced>,
     /// The entries after those.
@@ -324,24 +325,6 @@ impl Node {
     #[inline]
     pub(crate) fn may_overlap_syncs(&self) -> bool {
         self.has(Feature::OverlappingSyncs)
-    }
-
-    /// Whether turns may go on while a `Ready` is outstanding.
-    #[inline]
-    pub(crate) fn persist_in_background(&mut self, is_in_background: bool) {
-        self.raft.persist_in_background(is_in_background);
-    }
-
-    /// Entries and the commit index must not reach a node that is no voter while all voters could forget
-    /// them. Such a node is new, or has just been removed by the sole member.
-    #[inline]
-    pub(super) fn defer_early_messages(&self, ready: &mut Ready) {
-        if (self.has_unsynced() && !self.raft.membership_is_committed())
-            || self.sync_policy() == SyncPolicy::EverySecond
-        {
-            let is_voter = |id| self.raft.membership().is_voter(id);
-            ready.messages.extend(ready.early.extract_if(.., |(to, _)| !is_voter(*to)));
-        }
     }
 
     /// Whether this turn, whose entries have so many `bytes`, may end without a sync.

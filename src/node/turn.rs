@@ -80,13 +80,12 @@ impl Node {
             self.serve_listed_pops();
         }
         self.raft.want_stretch(self.own_sync_policy() == SyncPolicy::EverySecond);
-        let is_persisting = self.raft.is_persisting();
-        let mut ready =
-            if is_persisting { self.raft.take_early(waits) } else { self.raft.take_ready(waits) };
-        self.defer_early_messages(&mut ready);
-        if is_persisting {
-            self.raft.send_later(&mut ready.messages);
-        }
+        self.raft.set_has_unsynced(self.has_unsynced());
+        let mut ready = if self.raft.is_persisting() {
+            self.raft.take_early(waits)
+        } else {
+            self.raft.take_ready(waits)
+        };
         let mut early = std::mem::take(&mut self.messages);
         let appends = std::mem::take(&mut ready.early);
         early.extend(appends.into_iter().map(|(to, message)| (to, NodeMessage::Raft(message))));

@@ -167,7 +167,7 @@ impl Raft {
             leadership.progress.values_mut().for_each(|peer| peer.owes_message = true);
             let to = handover.to;
             leadership.lease.give_up();
-            self.send_despite_disk(to, Message::TimeoutNow { term });
+            self.send(to, Message::TimeoutNow { term });
         }
     }
 
@@ -213,7 +213,7 @@ impl Raft {
     /// A leader that is no voter steps down, and tells a successor to begin an election at once.
     pub(super) fn leave_office(&mut self) {
         if let Some(successor) = self.best_successor(&[]) {
-            self.send_despite_disk(successor, Message::TimeoutNow { term: self.hard_state.term });
+            self.send(successor, Message::TimeoutNow { term: self.hard_state.term });
         }
         self.become_follower(self.hard_state.term, None);
     }

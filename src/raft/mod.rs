@@ -27,7 +27,8 @@
 //! 5. It sends [`Ready::messages`]. [`Raft::commit_index`] says how far to apply, and
 //!    [`Raft::take_reads`] which reads may be answered.
 //!
-//! Step 3 may take several turns (`persistence.rs`).
+//! Step 3 usually takes several turns (`persistence.rs`). Those turns call [`Raft::take_early`] in place
+//! of step 1. `outbox.rs` decides which messages are early.
 //!
 //! # What is deliberately missing
 //!
@@ -47,6 +48,7 @@ mod message;
 mod notice;
 #[cfg(test)]
 mod notice_tests;
+mod outbox;
 pub mod payload;
 mod persistence;
 #[cfg(test)]
@@ -92,6 +94,7 @@ use follower_commit::Announced;
 use granted_leases::HeldLease;
 use log_ends::LogEnds;
 use membership::Memberships;
+use outbox::Outbox;
 use persistence::Persistence;
 use read_lease::Promises;
 use replication::Append;
@@ -159,8 +162,7 @@ pub struct Raft {
     snapshot_chunks: Vec<SnapshotChunk>,
     snapshot_reads: Vec<SnapshotRead>,
     log_reads: Vec<LogRead>,
-    early_messages: Vec<(NodeId, Message)>,
-    messages: Vec<(NodeId, Message)>,
+    outbox: Outbox,
     notices: Vec<(NodeId, Term, Notice)>,
     confirmed_reads: Vec<ConfirmedRead>,
     aborted_reads: Vec<ReadId>,
@@ -223,8 +225,7 @@ impl Raft {
             snapshot_chunks: Vec::new(),
             snapshot_reads: Vec::new(),
             log_reads: Vec::new(),
-            early_messages: Vec::new(),
-            messages: Vec::new(),
+            outbox: Outbox::default(),
             notices: Vec::new(),
             confirmed_reads: Vec::new(),
             aborted_reads: Vec::new(),
@@ -413,10 +414,6 @@ impl Raft {
                 Ok(())
             }
         }
-    }
-
-    fn send(&mut self, to: NodeId, message: Message) {
-        self.messages.push((to, message));
     }
 
     pub fn id(&self) -> NodeId {

@@ -1,36 +1,65 @@
 //! What this node's disk has, and what Raft may do while it waits for more.
 //!
-//! One [`Ready`](super::Ready) is outstanding at a time. With a disk that works in the background, that
-//! lasts for several turns. Meanwhile a leader goes on sending, and the others' disks commit. A follower
-//! answers heartbeats and read rounds with what its disk has already, so that no read waits for a sync.
+//! One [`Ready`] is outstanding at a time, usually for several turns. Meanwhile the node takes every
+//! input, so its term, its vote and its log may have changed when the disk reports. `outbox.rs` decides
+//! which messages leave in that time.
 
 use super::log::Position;
-use super::{AppendOutcome, HardState, Index, Message, NodeId, Raft, Round, Term};
+use super::{HardState, Raft, Ready};
 
 /// A leader's disk may lag far behind. It catches up in parts of this size, which bounds their copies.
 pub(super) const LEADER_WRITE_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct Persistence {
-    pub is_in_background: bool,
     /// What the outstanding `Ready` will have made durable: the term, and the end of the log.
-    pub outstanding: Option<(HardState, Position)>,
-    pub hard_state: HardState,
-    /// The newest read round that this follower has answered early.
-    answered: (Term, Round),
+    outstanding: Option<(HardState, Position)>,
+    hard_state: HardState,
+    /// Some entries count as durable, but are only in the page cache (`stretch.rs`).
+    pub has_unsynced: bool,
 }
 
 impl Persistence {
     pub fn new(hard_state: HardState) -> Self {
-        Persistence { is_in_background: false, outstanding: None, hard_state, answered: (0, 0) }
+        Persistence { outstanding: None, hard_state, has_unsynced: false }
     }
 }
 
 impl Raft {
-    /// Whether the caller takes further turns while a `Ready` is outstanding.
+    /// The caller is about to write `ready`.
     #[inline]
-    pub(crate) fn persist_in_background(&mut self, is_in_background: bool) {
-        self.persistence.is_in_background = is_in_background;
+    pub(super) fn begin_persisting(&mut self, ready: &Ready) {
+        let (durable, next) = (self.persistence.hard_state, self.hard_state);
+        let last = self.log.last_written();
+        assert!(!self.is_persisting(), "one Ready is outstanding at a time");
+        assert!(ready.hard_state.unwrap_or(durable) == next, "a new term or vote is written");
+        assert!(durable.term <= next.term, "the term on disk never falls");
+        assert!(
+            durable.term < next.term || durable.voted_for.is_none() || durable == next,
+            "a vote on disk stands for its whole term"
+        );
+        assert!(self.log.durable_index() <= last.index, "only what was written is durable");
+        if let Some((first, newest)) = ready.entries.first().zip(ready.entries.last()) {
+            assert!(self.log.durable_index() < first.index, "no write cuts off a durable entry");
+            assert!(newest.index == last.index, "the Ready has all entries that count as written");
+        }
+        self.persistence.outstanding = Some((next, last));
+    }
+
+    /// The outstanding `Ready` is on disk.
+    #[inline]
+    pub(super) fn end_persisting(&mut self) {
+        let (hard_state, last) =
+            self.persistence.outstanding.take().expect("a Ready is outstanding");
+        assert!(hard_state.term <= self.hard_state.term, "the disk is never ahead of memory");
+        self.persistence.hard_state = hard_state;
+        self.log.mark_durable(last);
+    }
+
+    /// A caller that skips syncs reports this before it takes the work of a turn.
+    #[inline]
+    pub(crate) fn set_has_unsynced(&mut self, has_unsynced: bool) {
+        self.persistence.has_unsynced = has_unsynced;
     }
 
     /// Whether a `Ready` is outstanding.
@@ -40,6 +69,7 @@ impl Raft {
     }
 
     /// The term and the vote that the disk has for certain.
+    #[inline]
     pub fn durable_hard_state(&self) -> HardState {
         self.persistence.hard_state
     }
@@ -47,7 +77,7 @@ impl Raft {
     /// The bytes of entries that wait in memory behind a slow disk.
     #[inline]
     pub(crate) fn disk_backlog_bytes(&self) -> usize {
-        if self.persistence.is_in_background { self.log.unwritten_bytes() } else { 0 }
+        self.log.unwritten_bytes()
     }
 
     /// At the leader: whether the other voters commit what this disk lacks. Then they can also elect a
@@ -60,70 +90,8 @@ impl Raft {
     /// Nobody has heard of this node's vote yet, so the time says nothing about the election.
     #[inline]
     pub(super) fn awaits_own_vote(&self) -> bool {
-        self.persistence.is_in_background
-            && self.persistence.hard_state != self.hard_state
+        self.persistence.hard_state != self.hard_state
             && self.hard_state.voted_for.is_some()
             && self.leader().is_none()
     }
-
-    /// Sends a message of a leader that promises nothing about its log.
-    pub(super) fn send_despite_disk(&mut self, to: NodeId, message: Message) {
-        if self.persistence.is_in_background {
-            self.early_messages.push((to, message));
-        } else {
-            self.send(to, message);
-        }
-    }
-
-    /// These messages leave after the next `Ready` is persisted.
-    pub(crate) fn send_later(&mut self, messages: &mut Vec<(NodeId, Message)>) {
-        self.messages.append(messages);
-    }
-
-    /// The log matches the leader's up to `match_index`.
-    pub(super) fn acknowledge(
-        &mut self,
-        leader: NodeId,
-        round: Round,
-        match_index: Index,
-        is_heartbeat: bool,
-    ) {
-        let term = self.hard_state.term;
-        let reply = |match_index| Message::AppendReply {
-            term,
-            round,
-            outcome: AppendOutcome::Accepted { match_index },
-        };
-        let Persistence { is_in_background, outstanding, hard_state, answered } =
-            &mut self.persistence;
-        // Within a stretch, this turn's own acknowledgement leaves without a sync.
-        let waits = *is_in_background
-            && (outstanding.is_some() || (self.log.has_unwritten() && !self.stretches.is_open()));
-        if !waits {
-            return self.send(leader, reply(match_index));
-        }
-        if hard_state.term == term && (is_heartbeat || (term, round) > *answered) {
-            *answered = (term, round).max(*answered);
-            let durable_index = self.log.durable_index();
-            self.early_messages.push((leader, reply(match_index.min(durable_index))));
-            if match_index <= durable_index {
-                return;
-            }
-        }
-        // A long sync must not gather a reply for every heartbeat.
-        self.messages
-            .pop_if(|(to, earlier)| *to == leader && is_covered(earlier, &reply(match_index)));
-        self.send(leader, reply(match_index));
-    }
-}
-
-/// Whether the `later` acknowledgement says all that the `earlier` message does.
-fn is_covered(earlier: &Message, later: &Message) -> bool {
-    let said = |message: &Message| match *message {
-        Message::AppendReply { term, round, outcome: AppendOutcome::Accepted { match_index } } => {
-            Some((term, round, match_index))
-        }
-        _ => None,
-    };
-    said(earlier).zip(said(later)).is_some_and(|(a, b)| a.0 == b.0 && a.1 <= b.1 && a.2 <= b.2)
 }

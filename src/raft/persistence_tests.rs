@@ -1,15 +1,9 @@
-//! One test for each rule of `persistence.rs`. Node 0 leads.
+//! One test for each rule of `persistence.rs` and `outbox.rs`. Node 0 leads.
 
 use super::notice_tests::Cluster;
 use super::*;
 
 const ALL: [usize; 3] = [0, 1, 2];
-
-fn cluster() -> Cluster {
-    let mut it = Cluster::new(3);
-    it.nodes.iter_mut().for_each(|node| node.persist_in_background(true));
-    it
-}
 
 /// The round and the index of each acknowledgement.
 fn acknowledged(messages: &[(NodeId, Message)]) -> Vec<(Round, Index)> {
@@ -24,7 +18,7 @@ fn acknowledged(messages: &[(NodeId, Message)]) -> Vec<(Round, Index)> {
 
 #[test]
 fn a_follower_answers_rounds_with_what_its_disk_has_and_the_rest_once() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     let index = it.nodes[0].propose(Payload::Noop).unwrap().index;
     it.send(0, 1);
     let syncing = it.nodes[1].take_ready(Waits::default());
@@ -45,7 +39,7 @@ fn a_follower_answers_rounds_with_what_its_disk_has_and_the_rest_once() {
 
 #[test]
 fn a_follower_answers_nothing_in_a_term_that_its_disk_lacks() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     it.nodes[1].take_ready(Waits::default());
     let (term, last) = (it.nodes[1].term() + 1, it.nodes[1].log().last());
     let heartbeat = Message::AppendEntries {
@@ -62,7 +56,7 @@ fn a_follower_answers_nothing_in_a_term_that_its_disk_lacks() {
 
 #[test]
 fn a_leader_hands_over_while_its_disk_hangs() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     it.settle(&ALL);
     it.nodes[0].take_ready(Waits::default());
     it.nodes[0].hand_over(Some(1)).unwrap();
@@ -72,7 +66,7 @@ fn a_leader_hands_over_while_its_disk_hangs() {
 
 #[test]
 fn a_candidate_does_not_time_out_before_its_disk_has_its_vote() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     let node = &mut it.nodes[1];
     node.campaign(true);
     node.take_ready(Waits::default());
@@ -85,7 +79,7 @@ fn a_candidate_does_not_time_out_before_its_disk_has_its_vote() {
 
 #[test]
 fn a_lagging_leader_writes_its_backlog_in_parts() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     let (leader, bytes) = (&mut it.nodes[0], persistence::LEADER_WRITE_BYTES_MAX / 3);
     for _ in 0..5 {
         leader.propose(Payload::Command(vec![0; bytes].into())).unwrap();
@@ -101,7 +95,7 @@ fn a_lagging_leader_writes_its_backlog_in_parts() {
 
 #[test]
 fn a_damaged_node_becomes_whole_although_commits_stay_ahead_of_its_disk() {
-    let mut it = cluster();
+    let mut it = Cluster::new(3);
     it.settle(&ALL);
     let term = it.nodes[1].term();
     it.nodes[1].lost_in_term = term;

@@ -21,7 +21,7 @@ pub struct Waits {
 /// The work of one turn of the loop. The caller handles the fields from top to bottom.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ready {
-    /// May leave at once, like a leader's AppendEntries.
+    /// May leave at once, like a leader's AppendEntries. `outbox.rs` says which do, and why.
     pub early: Vec<(NodeId, Message)>,
     /// Write it, if there is one.
     pub hard_state: Option<HardState>,
@@ -59,11 +59,11 @@ impl Raft {
         };
         let needs_disk = self.hard_state_unwritten
             || !waits.own_disk && self.log.has_unwritten()
-            || !self.messages.is_empty()
+            || self.outbox.has_after_sync()
             || !self.snapshot_chunks.is_empty();
         owes_append
             || needs_disk && !self.is_persisting()
-            || !self.early_messages.is_empty()
+            || self.outbox.has_early()
             || !self.notices.is_empty()
             || !self.confirmed_reads.is_empty()
             || !self.aborted_reads.is_empty()
@@ -72,7 +72,6 @@ impl Raft {
     /// Takes the work of this turn, without what is deferred. A later call returns that. The caller must
     /// do the work, and call `persisted`, before the next call.
     pub fn take_ready(&mut self, waits: Waits) -> Ready {
-        assert!(!self.is_persisting(), "one Ready is outstanding at a time");
         let early = self.take_early(waits);
         let entries = if waits.own_disk {
             Vec::new()
@@ -82,44 +81,34 @@ impl Raft {
             self.log.take_unwritten()
         };
         let hard_state = std::mem::take(&mut self.hard_state_unwritten).then_some(self.hard_state);
-        self.persistence.outstanding = Some((self.hard_state, self.log.last_written()));
-        Ready {
+        let ready = Ready {
             hard_state,
             entries,
             snapshot_chunks: std::mem::take(&mut self.snapshot_chunks),
-            messages: std::mem::take(&mut self.messages),
+            messages: self.outbox.take_after_sync(),
             ..early
-        }
+        };
+        self.begin_persisting(&ready);
+        ready
     }
 
     /// The part of [`Raft::take_ready`] that needs no write. A `Ready` may be outstanding meanwhile.
     #[inline]
-    pub(crate) fn take_early(&mut self, waits: Waits) -> Ready {
+    pub fn take_early(&mut self, waits: Waits) -> Ready {
         self.begin_read_round(waits);
         self.fill_appends(waits.sending);
         Ready {
-            early: std::mem::take(&mut self.early_messages),
+            early: self.outbox.take_early(),
             snapshot_reads: std::mem::take(&mut self.snapshot_reads),
             log_reads: std::mem::take(&mut self.log_reads),
             ..Ready::default()
         }
     }
 
-    /// Drops all outgoing messages and the received chunks of snapshots, as a network might lose them.
-    /// Used when a turn cannot be completed.
-    pub fn drop_messages(&mut self) {
-        self.snapshot_chunks.clear();
-        self.messages.clear();
-        self.early_messages.clear();
-        self.notices.clear();
-    }
-
     /// All of the outstanding `Ready` is on disk.
     pub fn persisted(&mut self) {
-        let (hard_state, last) =
-            self.persistence.outstanding.take().expect("a Ready is outstanding");
-        self.persistence.hard_state = hard_state;
-        self.log.mark_durable(last);
+        self.end_persisting();
+        let hard_state = self.durable_hard_state();
         self.note_stretches_persisted(hard_state == self.hard_state);
         if hard_state == self.hard_state {
             self.report_log_end();

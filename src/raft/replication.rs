@@ -151,7 +151,7 @@ impl Raft {
         };
         progress.sent_all(&entries);
         let message = self.append_message(prev_log_index, entries);
-        self.early_messages.push((to, message));
+        self.send(to, message);
         has_entries
     }
 

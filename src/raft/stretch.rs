@@ -136,6 +136,11 @@ impl Stretches {
         self.is_open
     }
 
+    #[inline]
+    pub fn is_wanted(&self) -> bool {
+        self.is_wanted
+    }
+
     pub fn has_runs(&self) -> bool {
         !self.runs.is_empty()
     }

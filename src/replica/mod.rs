@@ -415,7 +415,6 @@ impl<D: Disk> Replica<D> {
                  into its data directory? It is sent the log again"
             );
         }
-        self.node.persist_in_background(true);
         self.waits = self.node.may_wait(wanted);
         let (mut ready, mut messages) = self.node.begin_flush(self.waits);
         self.waits.own_disk &= self.node.raft().log().has_unwritten();

@@ -94,7 +94,6 @@ fn node(id: NodeId, voters: u64) -> Node {
         ..testing::config(raft)
     };
     let mut node = Node::new(config, Restored::default(), Machine::default());
-    node.persist_in_background(true);
     for id in (1..=voters).filter(|other| *other != id) {
         let (name, address) = (format!("raft-{id}"), String::new());
         let (standing, version) = (Standing::Member { cluster_id: 0 }, VERSION_MAX);

@@ -38,17 +38,20 @@
 //! - `cut 1->2`, `partition 1 | 2 3`, `heal`: cuts one direction; cuts both directions between two
 //!   groups; ends all cuts.
 //! - `hold 1`, `persist 1`, `release 1`: makes a disk slow; lets it finish one write; makes it fast
-//!   again.
+//!   again. The node goes on meanwhile, as a server does.
+//! - `compact 1`: replaces the committed entries of node 1 by a snapshot.
+//! - `resend 1->2 3`: the leader sends its entries from index 3 on, which Raft allows at any time.
 //! - `crash 1`, `restart 1`: ends and starts a node; what a slow disk was writing is lost.
 //! - `connected 1 2`, `unreachable 1 2`, `ended 1 2`: tells node 1 about its connection to node 2, or
 //!   that the process of node 2 has ended.
-//! - `log 1`, `status`: prints a log; prints all nodes.
+//! - `log 1`, `durable 1`, `status`: prints a log; prints what a node counts as durable; prints all
+//!   nodes.
 
 use crate::support::common::checker::Checker;
 use crate::support::common::cluster::{Cluster, Envelope, Server};
-use crate::support::common::core::{HEARTBEAT_TICKS, command};
+use crate::support::common::core::{HEARTBEAT_TICKS, append, command};
 use crate::support::common::{text, trace};
-use raftkv::raft::{Entry, HardState, NodeId, Term};
+use raftkv::raft::{Entry, HardState, Index, NodeId, Term};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -129,6 +132,9 @@ impl Script {
             "hold" => self.cluster.server_mut(number(rest)).disk_is_slow = true,
             "persist" => self.persist(number(rest)),
             "release" => self.release(number(rest)),
+            "compact" => self.watch(number(rest), |c, id| c.server_mut(id).compact()),
+            "resend" => self.resend(Link::parse(args[0]), number(args[1])),
+            "durable" => self.durable(number(rest)),
             "crash" => self.crash(number(rest)),
             "restart" => self.restart(number(rest)),
             "log" => self.log(number(rest)),
@@ -347,6 +353,15 @@ impl Script {
         }
     }
 
+    fn resend(&mut self, Link { from, to }: Link, first: Index) {
+        let raft = self.cluster.raft(from);
+        assert!(raft.is_leader(), "server {from} leads");
+        let prev = (first - 1, raft.log().term_at(first - 1).expect("an entry of the log"));
+        let entries = raft.log().iter_from(first).cloned().collect();
+        let message = append(raft.term(), prev, raft.commit_index(), entries);
+        self.deliver_one(Envelope { from, to, message });
+    }
+
     fn cut(&mut self, link: Link) {
         self.cluster.cut(link.from, link.to);
     }
@@ -388,12 +403,20 @@ impl Script {
         let server = self.cluster.server(id);
         let raft = server.raft();
         let mut line = format!("{id}@{}:", raft.term());
-        for entry in raft.log().iter_from(1) {
+        for entry in server.entries_from(1) {
             let bar = if entry.index == raft.commit_index() + 1 { " |" } else { "" };
             let star = if server.disk.holds(entry) { "" } else { "*" };
             write!(line, "{bar} {}{star}", text::entry(entry)).expect("strings take it all");
         }
         self.out.push(line);
+    }
+
+    fn durable(&mut self, id: NodeId) {
+        let raft = self.cluster.raft(id);
+        let HardState { term, voted_for } = raft.durable_hard_state();
+        let vote = voted_for.map_or("none".into(), |id| id.to_string());
+        let index = raft.log().durable_index();
+        self.out.push(format!("{id} counts as durable: term={term} vote={vote} index={index}"));
     }
 
     fn status(&mut self) {

@@ -161,7 +161,7 @@ impl<'a> Walk<'a> {
         Some(to)
     }
 
-    /// Half a turn of some node: asks the core, or finishes the write.
+    /// Half a turn of some node: asks the core, also during a write, or finishes the write.
     fn turn(&mut self) -> Option<NodeId> {
         let has_half_a_turn = |id: &NodeId| {
             let server = self.cluster.server(*id);
@@ -170,11 +170,12 @@ impl<'a> Walk<'a> {
         };
         let ids: Vec<NodeId> = self.cluster.up().into_iter().filter(has_half_a_turn).collect();
         let id = self.any(&ids)?;
-        if self.cluster.server(id).is_writing() {
+        let has_work = self.cluster.raft(id).has_ready(Waits::default());
+        if self.cluster.server(id).is_writing() && (!has_work || self.rng.bool()) {
             self.tell(|| format!("{id} has written"));
             self.cluster.finish_turn(id);
         } else {
-            self.tell(|| format!("{id} writes"));
+            self.tell(|| format!("{id} takes its work"));
             let was_leader = self.cluster.raft(id).is_leader();
             self.cluster.begin_turn(id);
             assert_eq!(self.cluster.raft(id).is_leader(), was_leader, "asking changes no role");

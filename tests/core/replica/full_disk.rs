@@ -3,7 +3,7 @@
 
 use super::small_disk::SmallDisk;
 use super::*;
-use crate::support::common::core::{append, entry};
+use crate::support::common::core::{accepted, append, entry};
 use crate::support::mem_disk::MemDisk;
 use raftkv::kv::Outcome;
 use raftkv::node::{DiskSpace, PeerMessage, Ticket};
@@ -175,7 +175,8 @@ fn a_full_follower_acknowledges_nothing_and_passes_requests_on() {
     hear(&mut replica, append(1, (0, 0), 0, large_entries(1)));
     let outgoing = turn(&mut replica);
     assert!(replica.storage().space == DiskSpace::Full);
-    assert_eq!(outgoing, Outgoing::default(), "nothing is on its disk");
+    let messages = vec![(2, PeerMessage::Raft(accepted(1, 0)))];
+    assert_eq!(outgoing, Outgoing { messages, answers: Vec::new() }, "nothing is on its disk");
 
     const TICKET: Ticket = 9;
     replica.inputs().request(TICKET, put("k", b"v"), Routing::Forward { client: 1, after: 0 });

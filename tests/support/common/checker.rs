@@ -82,7 +82,7 @@ impl Checker {
         let first = *self.leaders.entry(term).or_insert(id);
         assert_eq!(first, id, "two leaders of term {term}");
         for (entry, _) in self.committed.iter().filter(|(_, known_in)| *known_in <= term) {
-            let held = raft.log().get(entry.index);
+            let held = cluster.server(id).entry(entry.index);
             assert_eq!(held, Some(entry), "leader {id} of term {term} lacks a committed entry");
         }
     }
@@ -90,12 +90,12 @@ impl Checker {
     /// "Log Matching: if two logs contain an entry with the same index and term, then the logs are
     /// identical in all entries up through the given index."
     fn check_log_matching(&mut self, cluster: &Cluster, id: NodeId) {
-        let log = cluster.raft(id).log();
+        let server = cluster.server(id);
         let seen = self.seen.entry(id).or_default();
-        let terms: Vec<Term> = log.iter_from(1).map(|entry| entry.term).collect();
+        let terms: Vec<Term> = server.entries_from(1).map(|entry| entry.term).collect();
         let same = seen.terms.iter().zip(&terms).take_while(|(old, new)| old == new).count();
-        for entry in log.iter_from(same as Index + 1) {
-            let before = log.term_at(entry.index - 1).expect("the log has no gaps");
+        for entry in server.entries_from(same as Index + 1) {
+            let before = entry.index.checked_sub(2).map_or(0, |place| terms[place as usize]);
             let new = (entry.clone(), before);
             let known = self.entries.entry((entry.index, entry.term)).or_insert(new);
             assert_eq!(known, &(entry.clone(), before), "logs differ behind a match, server {id}");
@@ -110,7 +110,7 @@ impl Checker {
         let seen = self.seen.entry(id).or_default();
         assert!(raft.commit_index() >= seen.commit_index, "server {id} takes a commit back");
         for index in seen.commit_index + 1..=raft.commit_index() {
-            let entry = raft.log().get(index).expect("what is committed is in the log");
+            let entry = cluster.server(id).entry(index).expect("what is committed is in the log");
             if let Some((known, _)) = self.committed.get(index as usize - 1) {
                 assert_eq!(entry, known, "server {id} commits something else");
             } else {

@@ -1,14 +1,14 @@
 //! A cluster of Raft cores in memory. The caller decides everything: when a disk finishes, what it
 //! loses, and when the network delivers a message.
 
-use super::core::from_disk;
 use super::core::{command, config};
 use raftkv::raft::Waits;
 use raftkv::raft::{
-    ConfirmedRead, Entry, HardState, Message, NodeId, Position, ProposeError, Raft, RaftConfig,
-    ReadId, Ready,
+    ConfirmedRead, Entry, HardState, Index, Message, NodeId, Position, ProposeError, Raft,
+    RaftConfig, ReadId, Ready, Restored, SnapshotChunk, SnapshotRead,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// Turns that a server may need in a row before it waits. A core that needs more spins.
 const TURNS_MAX: usize = 10;
@@ -17,7 +17,9 @@ const TURNS_MAX: usize = 10;
 #[derive(Debug, Clone, Default)]
 pub struct Disk {
     pub hard_state: HardState,
+    /// From index 1 on. Those up to `snapshot` stand for the state in it.
     pub entries: Vec<Entry>,
+    pub snapshot: Option<Position>,
 }
 
 impl Disk {
@@ -76,10 +78,12 @@ impl Server {
     }
 
     fn start(&mut self) {
-        let Disk { hard_state, entries } = self.disk.clone();
+        let Disk { hard_state, mut entries, snapshot } = self.disk.clone();
+        let base = snapshot.unwrap_or_default();
+        entries.drain(..base.index as usize);
+        let restored = Restored { hard_state, snapshot, base, entries, ..Restored::default() };
         let seed = self.config.seed.wrapping_add(self.starts << 32);
-        self.core =
-            Some(from_disk(RaftConfig { seed, ..self.config.clone() }, hard_state, entries));
+        self.core = Some(Raft::restore(RaftConfig { seed, ..self.config.clone() }, restored));
         self.starts += 1;
     }
 
@@ -105,6 +109,48 @@ impl Server {
         self.core.as_mut().expect("the server is up")
     }
 
+    /// The entries from `first` on, with those that a snapshot has replaced.
+    pub fn entries_from(&self, first: Index) -> impl Iterator<Item = &Entry> {
+        let log = self.raft().log();
+        let replaced = &self.disk.entries[..log.before().index as usize];
+        let kept = log.iter_from(first.max(log.before().index + 1));
+        replaced.iter().skip(first as usize - 1).chain(kept)
+    }
+
+    pub fn entry(&self, index: Index) -> Option<&Entry> {
+        self.entries_from(index).next()
+    }
+
+    /// Takes a snapshot of all that is committed, and drops those entries from the log.
+    pub fn compact(&mut self) {
+        let last = self.entry(self.raft().commit_index()).expect("an entry is committed");
+        assert!(self.disk.holds(last), "the log on disk reaches the snapshot");
+        let position = Position { index: last.index, term: last.term };
+        self.disk.snapshot = Some(position);
+        self.raft_mut().compact(position, position);
+    }
+
+    /// As in a real node, the snapshot is durable at once, while the `Ready` still waits for its sync.
+    fn install(&mut self, chunk: &SnapshotChunk, covered: Vec<Entry>) {
+        if self.raft_mut().is_covered(chunk) {
+            return;
+        }
+        if !self.disk.entries.starts_with(&covered) {
+            self.disk.entries = covered;
+        }
+        self.disk.snapshot = Some(chunk.position);
+        let is_void = self.raft_mut().install_snapshot(chunk, Rc::default());
+        let ready = self.writing.as_mut().expect("a Ready has brought the chunk");
+        ready.entries.retain(|entry| !is_void && entry.index > chunk.position.index);
+    }
+
+    fn collect_reads(&mut self) {
+        let confirmed = self.raft_mut().take_reads();
+        self.confirmed_reads.extend(confirmed);
+        let aborted = self.raft_mut().take_aborted_reads();
+        self.aborted_reads.extend(aborted);
+    }
+
     pub fn is_writing(&self) -> bool {
         self.writing.is_some()
     }
@@ -122,6 +168,19 @@ pub struct Envelope {
     pub from: NodeId,
     pub to: NodeId,
     pub message: Message,
+}
+
+/// A snapshot has no bytes here, so it is one chunk.
+fn whole_snapshot(read: &SnapshotRead) -> (NodeId, Message) {
+    let message = Message::InstallSnapshot {
+        term: read.term,
+        last_included_index: read.position.index,
+        last_included_term: read.position.term,
+        offset: 0,
+        data: Rc::default(),
+        done: true,
+    };
+    (read.to, message)
 }
 
 pub struct Cluster {
@@ -227,14 +286,24 @@ impl Cluster {
 
     // The two halves of a server's turn.
 
-    /// Asks the core what to do. Messages that may leave early do so, and the rest goes to the disk.
+    /// Asks the core what to do. Messages that may leave early do so. The rest goes to the disk, or waits
+    /// if that is busy.
     pub fn begin_turn(&mut self, id: NodeId) {
         let server = self.server_mut(id);
-        assert!(!server.is_writing(), "the disk is busy");
-        let mut ready = server.raft_mut().take_ready(Waits::default());
-        let early = std::mem::take(&mut ready.early);
-        server.writing = Some(ready);
+        let is_busy = server.is_writing();
+        let take = if is_busy { Raft::take_early } else { Raft::take_ready };
+        let mut ready = take(server.raft_mut(), Waits::default());
+        let mut early = std::mem::take(&mut ready.early);
+        early.extend(ready.snapshot_reads.iter().map(whole_snapshot));
+        let chunks = std::mem::take(&mut ready.snapshot_chunks);
+        server.writing.get_or_insert(ready);
+        server.collect_reads();
         self.post(id, early);
+        for chunk in chunks {
+            let covered = &self.server(chunk.from).disk.entries[..chunk.position.index as usize];
+            let covered = covered.to_vec();
+            self.server_mut(id).install(&chunk, covered);
+        }
     }
 
     /// The disk has finished, and the other messages leave.
@@ -243,10 +312,7 @@ impl Cluster {
         let ready = server.writing.take().expect("the disk is writing something");
         server.disk.write(&ready, usize::MAX);
         server.raft_mut().persisted();
-        let confirmed = server.raft_mut().take_reads();
-        server.confirmed_reads.extend(confirmed);
-        let aborted = server.raft_mut().take_aborted_reads();
-        server.aborted_reads.extend(aborted);
+        server.collect_reads();
         self.post(id, ready.messages);
     }
 
@@ -255,17 +321,16 @@ impl Cluster {
         self.in_flight.extend(envelopes);
     }
 
-    /// Repeats turns while the core has work and the disk keeps up.
+    /// Repeats turns while the core has work that need not wait for the disk.
     pub fn turn(&mut self, id: NodeId) {
         for _ in 0..TURNS_MAX {
             let server = self.server(id);
-            if server.is_writing()
-                || !server.core().is_some_and(|raft| raft.has_ready(Waits::default()))
-            {
+            if !server.core().is_some_and(|raft| raft.has_ready(Waits::default())) {
                 return;
             }
+            let was_writing = server.is_writing();
             self.begin_turn(id);
-            if !self.server(id).disk_is_slow {
+            if !was_writing && !self.server(id).disk_is_slow {
                 self.finish_turn(id);
             }
         }

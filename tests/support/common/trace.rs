@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Server};
 use super::text;
-use raftkv::raft::{Entry, HardState, Index, NodeId};
+use raftkv::raft::{Entry, HardState, Index, NodeId, Position};
 
 /// What one can see of a server from outside.
 pub struct Look {
@@ -10,6 +10,7 @@ pub struct Look {
     leader: Option<NodeId>,
     hard_state: HardState,
     log: Vec<Entry>,
+    snapshot: Position,
     commit_index: Index,
 }
 
@@ -21,7 +22,8 @@ impl Look {
             role: raft.role().name(),
             leader: raft.leader(),
             hard_state: raft.hard_state(),
-            log: raft.log().iter_from(1).cloned().collect(),
+            log: server.entries_from(1).cloned().collect(),
+            snapshot: raft.log().before(),
             commit_index: raft.commit_index(),
         })
     }
@@ -74,6 +76,9 @@ fn role_events(before: &Look, after: &Look, events: &mut Vec<String>) {
 }
 
 fn log_events(before: &Look, after: &Look, events: &mut Vec<String>) {
+    if before.snapshot != after.snapshot {
+        events.push(format!("snapshot up to {}@{}", after.snapshot.index, after.snapshot.term));
+    }
     let same = before.log.iter().zip(&after.log).take_while(|(old, new)| old == new).count();
     if same < before.log.len() {
         events.push(format!("remove {}", text::entries(&before.log[same..])));

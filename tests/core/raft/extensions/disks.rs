@@ -173,15 +173,14 @@ fn a_sync_does_not_acknowledge_the_vote_of_another_term() {
 /// only the vote of the old term.
 #[test]
 fn a_sync_does_not_acknowledge_the_own_vote_of_the_next_term() {
-    let mut raft = follower(1, 1, 0, &[]);
-    time_out(&mut raft);
-    raft.take_ready(Waits::default());
-    while raft.term() < 2 {
-        raft.tick();
-    }
+    let mut raft = follower(1, 3, 0, &[]);
+    step(&mut raft, 2, Message::TimeoutNow { term: 1 });
+    assert_eq!(raft.take_ready(Waits::default()).hard_state.map(|state| state.term), Some(2));
+    step(&mut raft, 2, Message::TimeoutNow { term: 3 });
+    step(&mut raft, 2, vote(4, true));
     raft.persisted();
-    assert_eq!((raft.role().name(), raft.term()), ("candidate", 2));
-    assert_eq!(turn(&mut raft).hard_state.map(|state| state.term), Some(2));
+    assert_eq!((raft.role().name(), raft.term()), ("candidate", 4));
+    assert_eq!(turn(&mut raft).hard_state.map(|state| state.term), Some(4));
     assert!(raft.is_leader());
 }
 

@@ -256,7 +256,7 @@ fn installing_keeps_the_log_after_the_snapshot_only_if_it_agrees_with_it() {
         assert_eq!(turn(&mut raft).messages, [(1, accepted(2, 3))]);
         // The log continues after the snapshot.
         step(&mut raft, 1, append(2, (3, 1), 3, entries(4, &[2])));
-        assert_eq!(only_reply(&mut raft), accepted(2, 4));
+        assert_eq!(turn(&mut raft).messages, [(1, accepted(2, 4))]);
     }
 }
 

@@ -206,7 +206,7 @@ fn step_4_entries_are_durable_before_they_are_acknowledged() {
     let ready = raft.take_ready(Waits::default());
     assert_eq!(ready.entries, entries(1, &[1, 1]));
     assert_eq!(ready.messages, [(1, accepted(1, 2))]);
-    assert!(ready.early.is_empty(), "nothing leaves before the sync");
+    assert_eq!(ready.early, [(1, accepted(1, 0))], "before the sync, only what the disk has");
 }
 
 /// Figure 2, AppendEntries receiver, step 5: "if leaderCommit > commitIndex, set commitIndex =

@@ -134,11 +134,12 @@ fn repeated_requests_change_nothing() {
     for request in requests {
         let mut raft = follower(2, 3, 2, &[1]);
         step(&mut raft, 1, request.clone());
-        let first = only_reply(&mut raft);
+        let first = turn(&mut raft).messages;
+        assert_eq!(first.len(), 1);
         let (log, hard_state, commit) = (terms(&raft), raft.hard_state(), raft.commit_index());
         step(&mut raft, 1, request);
         let Ready { early, hard_state: unwritten, entries, messages, .. } = turn(&mut raft);
-        assert_eq!(messages, [(1, first)]);
+        assert_eq!(messages, first);
         assert_eq!((early.len(), unwritten, entries.len()), (0, None, 0), "nothing to write");
         assert_eq!(
             (terms(&raft), raft.hard_state(), raft.commit_index()),
