@@ -36,19 +36,12 @@ pub fn take_in(
         Input::Tick => replica.inputs().tick(),
         Input::Timeout => return give_up(replica, disk),
         Input::Campaign => return campaign(replica, disk),
-        Input::Message(id) => {
-            let Letter { from, content, .. } = mail.letter(id).clone();
-            let message = match content {
-                Content::Message(message) => message,
-                Content::Hello(peer) => {
-                    connect(replica, peer);
-                    return turn(replica, disk);
-                }
-            };
-            let heartbeat = heartbeat_after(&message);
-            hear(replica, from, message);
-            return turn_with(replica, disk, heartbeat.map(|it| (from, it)));
+        Input::Message(id) => deliver(replica, mail.letter(id)),
+        Input::Stalled(id) => {
+            deliver(replica, mail.letter(id));
+            return turn_until_sync(replica, disk, Said::default());
         }
+        Input::Synced => return end_sync(replica, disk),
         Input::Write(number) => {
             let mut said = Said::default();
             if notices == Notices::Stretches {
@@ -120,6 +113,13 @@ fn connect(replica: &mut Replica<SimDisk>, peer: Peer) {
     replica.inputs().peer_message(from, status).expect("a status is never wrong");
 }
 
+fn deliver(replica: &mut Replica<SimDisk>, letter: &Letter) {
+    match letter.content.clone() {
+        Content::Message(message) => hear(replica, letter.from, message),
+        Content::Hello(peer) => connect(replica, peer),
+    }
+}
+
 fn hear(replica: &mut Replica<SimDisk>, from: NodeId, message: PeerMessage) {
     match replica.inputs().peer_message(from, message) {
         // As after any change of members: not everybody knows it yet.
@@ -128,33 +128,44 @@ fn hear(replica: &mut Replica<SimDisk>, from: NodeId, message: PeerMessage) {
     }
 }
 
-/// What the leader sends next, if it has no further entries.
-fn heartbeat_after(message: &PeerMessage) -> Option<PeerMessage> {
-    let mut heartbeat = message.clone();
-    let PeerMessage::Raft(Message::AppendEntries {
-        prev_log_index, prev_log_term, entries, ..
-    }) = &mut heartbeat
-    else {
-        return None;
+/// One flush. Returns whether it has ended the wait for a sync.
+fn flush(replica: &mut Replica<SimDisk>, said: &mut Said) -> bool {
+    let mut is_synced = false;
+    let speak = |speech| {
+        is_synced |= matches!(speech, Speech::Durable(_));
+        let (Speech::Early(messages) | Speech::Durable(messages)) = speech;
+        said.later.extend(messages);
     };
-    if let Some(last) = std::mem::take(entries).last() {
-        *prev_log_index = last.index;
-        *prev_log_term = last.term;
+    let outgoing = replica.flush(Waits::default(), speak).expect("a disk that works");
+    said.later.extend(outgoing.messages);
+    said.answers.extend(outgoing.answers);
+    is_synced
+}
+
+/// Flushes until only a sync could bring more work. Nothing counts as early: the next event may be a
+/// restart, and the disk as it is now must keep every promise.
+fn turn_until_sync(replica: &mut Replica<SimDisk>, disk: &SimDisk, mut said: Said) -> Said {
+    while replica.has_work() {
+        flush(replica, &mut said);
     }
-    Some(heartbeat)
+    if !replica.is_persisting() {
+        said.add(turn(replica, disk));
+    }
+    said
 }
 
+fn end_sync(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
+    let mut said = Said::default();
+    while !flush(replica, &mut said) {
+        let at = disk.device().wakes_at().expect("a sync is in flight");
+        disk.device().advance(at);
+    }
+    turn_until_sync(replica, disk, said)
+}
+
+/// Flushes until nothing is left to do. Only what leaves before the end of the first sync counts as
+/// early.
 fn turn(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
-    turn_with(replica, disk, None)
-}
-
-/// Flushes until nothing is left to do. If a sync stays in flight, the message arrives `meanwhile`. Only
-/// what leaves before the end of the first sync counts as early.
-fn turn_with(
-    replica: &mut Replica<SimDisk>,
-    disk: &SimDisk,
-    mut meanwhile: Option<(NodeId, PeerMessage)>,
-) -> Said {
     let mut said = Said::default();
     let mut is_first = true;
     loop {
@@ -167,10 +178,6 @@ fn turn_with(
         said.answers.extend(outgoing.answers);
         if is_first && disk.device().is_busy() {
             said.early.append(&mut said.later);
-        }
-        if let Some((from, message)) = meanwhile.take().filter(|_| replica.is_persisting()) {
-            hear(replica, from, message);
-            continue;
         }
         let completion = disk.device().wakes_at();
         match completion {

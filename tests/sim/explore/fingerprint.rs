@@ -10,11 +10,12 @@ use xxhash_rust::xxh3::xxh3_128;
 /// Type and name.
 pub type Field = (&'static str, &'static str);
 
-/// They never change, or people are their only readers.
-const NEVER_MATTER: [Field; 13] = [
+/// They never change, each flush sets them anew, or people are their only readers.
+const NEVER_MATTER: [Field; 14] = [
     ("Raft", "config"),
     ("Raft", "elections"),
     ("Raft", "heard_commit"),
+    ("Persistence", "has_unsynced"),
     ("Stretches", "rules"),
     ("Stretches", "has_won_unsure"),
     ("LogEnds", "reported"),
@@ -51,8 +52,10 @@ const TIME: [Field; 16] = [
 ];
 
 /// When a leader sends which part of its log to a follower. Here it may say every part at any time,
-/// see `everything_to_say` in `replicas.rs`.
-const FLOW: [Field; 5] = [
+/// see `everything_to_say` in `replicas.rs`. So a follower may always get a heartbeat, whose early answer
+/// is the same as that to a new round.
+const FLOW: [Field; 6] = [
+    ("Outbox", "answered"),
     ("Progress", "next_index"),
     ("Progress", "pace"),
     ("Progress", "has_answered"),

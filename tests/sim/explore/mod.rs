@@ -10,14 +10,16 @@
 //! `rules.rs` has the promises.
 //!
 //! `terms` is the last term. The bootstrap is term 1, in which no leader works. The other bounds are
-//! `writes`, `reads`, `restarts`, `wipes`, `additions` and `removals`. `scripts/nightly.sh` lists
-//! larger worlds that can be visited as a whole, in about 500 MiB.
+//! `writes`, `reads`, `restarts`, `wipes`, `additions`, `removals` and `overlaps`.
+//! `scripts/nightly.sh` lists larger worlds that can be visited as a whole, in about 500 MiB.
 //!
 //! # Events
 //!
 //! - A message arrives: late, twice, after newer ones, or never.
 //! - A node times out: it begins a new term, or only steps down.
 //! - A process restarts, between two turns, or after its early messages and before the sync.
+//! - With `overlaps`, the sync that a message causes stays in flight. Other nodes go on, also into new
+//!   terms, and so many messages of any kind reach the node. Then the sync ends, or the power fails.
 //! - The last voter loses its disk, and returns as another node.
 //! - A client writes or reads at any node that believes it leads.
 //! - An operator adds, promotes or removes a member.
@@ -47,7 +49,7 @@
 //! # What only the simulator covers
 //!
 //! - A read or a lost disk at a node in an older term, after a newer one has begun.
-//! - Several inputs in one turn, and any input but the next heartbeat while a sync is in flight.
+//! - Several inputs in one turn, and a tick or a client's request while a sync is in flight.
 //! - The end of a read lease.
 //! - Snapshots, forwarded requests, and a leader whose disk lags. So the planted bug
 //!   `own_unsynced_entry_counted` is not found here.
@@ -76,6 +78,7 @@ fn wished(mut bounds: Bounds) -> Bounds {
             "restarts" => bounds.restarts = count,
             "wipes" => bounds.wipes = count,
             "additions" => bounds.additions = count,
+            "overlaps" => bounds.overlaps = count,
             "removals" => bounds.removals = count,
             _ => panic!("EXPLORE: there is no bound {name:?}"),
         }
@@ -125,10 +128,13 @@ fn three_voters_and_a_power_cut() {
 
 #[test]
 fn followers_answer_during_their_sync() {
-    let small = Bounds { voters: 2, terms: 3, restarts: 1, has_queue: true, ..Bounds::default() };
+    let small = Bounds { voters: 2, terms: 3, restarts: 1, overlaps: 2, ..Bounds::default() };
     explore("syncs in flight", &wished(small.clone()));
     // A third voter may learn of a term from its leader.
-    explore("a term in flight", &wished(Bounds { voters: 3, terms: 2, restarts: 0, ..small }));
+    explore(
+        "a term in flight",
+        &wished(Bounds { voters: 3, terms: 2, restarts: 0, overlaps: 1, ..small }),
+    );
 }
 
 /// As many restarts as voters could lose a write.

@@ -43,6 +43,10 @@ pub enum Input {
     /// The votes of its term are over, and this node leads.
     Lead,
     Message(MessageId),
+    /// Like `Message`, but the disk completes nothing. A sync stays in flight, or begins to.
+    Stalled(MessageId),
+    /// The sync in flight completes. The next one may begin.
+    Synced,
     /// A client's write, by its number.
     Write(u8),
     /// A client reads when writes up to this index are acknowledged.
@@ -106,8 +110,19 @@ enum Origin {
     After(StateId, Input),
 }
 
+/// A sync is in flight between two events.
+#[derive(Debug, Clone, Copy)]
+struct Stall {
+    /// What has begun the sync. It stands for the messages that wait in the `Replica`.
+    #[expect(dead_code, reason = "only the fingerprint reads it")]
+    cause: (StateId, Input),
+    /// Messages that have changed the node since its disk was last idle, apart from the first.
+    overlaps: u8,
+}
+
 struct State {
     origin: Origin,
+    stall: Option<Stall>,
     on_disk: Rc<OnDisk>,
     view: Rc<View>,
     /// The first state that differs from this one in its vote at most.
@@ -271,6 +286,19 @@ impl Replicas {
         &self.states[id as usize].view
     }
 
+    /// How many messages have overlapped the node's syncs, if one is in flight.
+    pub fn overlaps(&self, id: StateId) -> Option<u8> {
+        self.states[id as usize].stall.map(|stall| stall.overlaps)
+    }
+
+    fn stall_after(&self, origin: &Origin) -> Stall {
+        let Origin::After(state, input) = *origin else { unreachable!("a start takes no turn") };
+        match (self.states[state as usize].stall, input) {
+            (Some(stall), Input::Stalled(_)) => Stall { overlaps: stall.overlaps + 1, ..stall },
+            _ => Stall { cause: (state, input), overlaps: self.overlaps(state).unwrap_or(0) },
+        }
+    }
+
     /// A voter with this log, see `disk_with`.
     pub fn start_voter(
         &mut self,
@@ -309,14 +337,15 @@ impl Replicas {
     fn note(&mut self, origin: Origin, replica: &Replica<SimDisk>, on_disk: Rc<OnDisk>) -> StateId {
         let next = self.states.len() as StateId;
         let has_tail = crate::disk::has_tail_in_use(&on_disk.files);
-        let text = format!("{:?} {has_tail}", replica.node());
+        let stall = replica.is_persisting().then(|| self.stall_after(&origin));
+        let text = format!("{:?} {has_tail} {stall:?}", replica.node());
         let whole = fingerprint(&text, &on_disk.recovered, &[]);
         let id = *self.by_fingerprint.entry(whole).or_insert(next);
         if id == next {
             let view = Rc::new(View::of(replica.node(), &on_disk.recovered, has_tail));
             let without = fingerprint(&text, &on_disk.recovered, &VOTE);
             let without_vote = *self.by_fingerprint_without_vote.entry(without).or_insert(id);
-            self.states.push(State { origin, on_disk, view, without_vote });
+            self.states.push(State { origin, stall, on_disk, view, without_vote });
         }
         id
     }
@@ -372,8 +401,12 @@ impl Replicas {
         step
     }
 
-    /// The node neither leads nor follows any more, and its vote does not matter.
+    /// The node neither leads nor follows any more, and its vote does not matter. A node with a sync in
+    /// flight stays as it is, so that the sync can meet the next term.
     fn rest(&mut self, state: StateId) -> Step {
+        if self.overlaps(state).is_some() {
+            return Step { after: state, ..Step::default() };
+        }
         let (term, mut after, mut heard) = (self.view(state).term, state, Vec::new());
         while self.view(after).role != Role::PreCandidate {
             let step = self.step(after, Input::Timeout);

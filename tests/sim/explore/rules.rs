@@ -123,7 +123,10 @@ pub fn check_promises(view: &View, to: NodeId, message: &PeerMessage) {
             term: of, outcome: AppendOutcome::Accepted { match_index }, ..
         } => {
             let kept = if view.has_tail { &view.log } else { &view.disk_log };
-            term > *of || term == *of && *match_index <= kept.len() as Index
+            let kept = kept.get(..*match_index as usize);
+            // The log in memory is the leader's only while the node is in that term.
+            let is_leaders = |kept: &[Known]| view.term > *of || view.log.starts_with(kept);
+            term > *of || term == *of && kept.is_some_and(is_leaders)
         }
         other => term >= other.term(),
     };

@@ -42,8 +42,8 @@ pub struct Bounds {
     /// All nodes are connected, and the others found a cluster.
     pub are_connected: bool,
     pub notices: Notices,
-    /// Disks sync in the background, and the next heartbeat reaches a follower meanwhile.
-    pub has_queue: bool,
+    /// How many messages may reach a node while its syncs are in flight, at one node at a time.
+    pub overlaps: u8,
     pub terms: Term,
     pub writes: u8,
     pub reads: u8,
@@ -175,7 +175,7 @@ impl Search {
     fn new(bounds: Bounds) -> Search {
         let count = (bounds.voters + bounds.others) as u64;
         let mut replicas = Replicas::new(1..=count, bounds.notices, bounds.lost as u64);
-        replicas.has_queue = bounds.has_queue;
+        replicas.has_queue = bounds.overlaps > 0;
         let voters: Vec<NodeId> =
             (1..=bounds.voters as u64).map(|number| node_id(number, 1)).collect();
         let mut states = [0; NODES_MAX];
@@ -243,6 +243,7 @@ impl Search {
             for (input, step) in effects.changes.iter().filter(|(input, _)| is_time(input)) {
                 self.go_both_ways(before, world, Event { at, input: *input, is_cut: false }, step);
             }
+            self.begin_stalls(before, world, at, &effects);
             for from in 0..self.count() {
                 self.hear_in_order(before, world, from, at);
             }
@@ -256,6 +257,23 @@ impl Search {
                 let step = self.replicas.step(state, input);
                 let nodes = Nodes { used, ..world.nodes };
                 self.go_both_ways(before, World { nodes, ..world }, self.event, &step);
+            }
+        }
+    }
+
+    /// A message arrives, and the sync that it causes stays in flight.
+    fn begin_stalls(&mut self, before: usize, world: World, at: usize, effects: &Effects) {
+        let states = &world.nodes.states[..self.count()];
+        let is_stalled = |state: &StateId| self.replicas.overlaps(*state).is_some();
+        if self.bounds.overlaps == 0 || states.iter().any(is_stalled) {
+            return;
+        }
+        for (input, _) in &effects.changes {
+            let Input::Message(id) = *input else { continue };
+            self.event = Event { at, input: Input::Stalled(id), is_cut: false };
+            let step = self.replicas.step(states[at], self.event.input);
+            if self.replicas.overlaps(step.after).is_some() {
+                self.go(before, world, self.event, &step);
             }
         }
     }
@@ -278,6 +296,13 @@ impl Search {
         let view = self.replicas.view(world.nodes.states[at]);
         let (used, bounds) = (world.nodes.used, &self.bounds);
         let mut choices = Vec::new();
+        if self.replicas.overlaps(world.nodes.states[at]).is_some() {
+            choices.push((Input::Synced, used));
+            if used.restarts < bounds.restarts {
+                choices.push((Input::Restart, Used { restarts: used.restarts + 1, ..used }));
+            }
+            return choices;
+        }
         let is_led = world.nodes.is_led;
         let newest = self.newest_term(&world.nodes);
         let open_terms = newest + Term::from(is_led)..=bounds.terms;
@@ -329,19 +354,24 @@ impl Search {
         if let Some(known) = self.effects.get(&(state, messages)) {
             return Rc::clone(known);
         }
+        let overlaps = self.replicas.overlaps(state);
+        if overlaps == Some(self.bounds.overlaps) {
+            return Rc::new(Effects { live: messages, ..Effects::default() });
+        }
+        let arrival = if overlaps.is_some() { Input::Stalled } else { Input::Message };
         let (mut effects, mut live) = (Effects::default(), Vec::new());
         let view = Rc::clone(self.replicas.view(state));
         let mail = &self.replicas.mail;
         let is_for_it = |id: &MessageId| mail.letter(*id).to == view.id;
-        let inputs = mail.messages(messages).into_iter().filter(is_for_it).map(Input::Message);
+        let inputs = mail.messages(messages).into_iter().filter(is_for_it).map(arrival);
         let inputs: Vec<Input> = inputs.collect();
-        let heartbeat = self.replicas.view(state).leads.then_some(Input::Tick);
+        let heartbeat = (view.leads && overlaps.is_none()).then_some(Input::Tick);
         for input in inputs.into_iter().chain(heartbeat) {
             self.event = Event { at, input, is_cut: false };
             let step = self.replicas.step(state, input);
             if step.after == state && step.heard.is_empty() {
                 self.send(&mut effects.answers, &step.sent);
-                if let Input::Message(id) = input
+                if let Input::Message(id) | Input::Stalled(id) = input
                     && self.replicas.mail.letter(id).is_over(&view)
                 {
                     continue;
@@ -349,7 +379,7 @@ impl Search {
             } else if !effects.changes.iter().any(|(_, other)| *other == step) {
                 effects.changes.push((input, step));
             }
-            if let Input::Message(id) = input {
+            if let Input::Message(id) | Input::Stalled(id) = input {
                 live.push(id);
             }
         }
@@ -470,9 +500,10 @@ impl Search {
 
     fn tell(&self, Event { at, input, is_cut }: &Event) -> String {
         let what = match input {
-            Input::Message(id) => {
+            Input::Message(id) | Input::Stalled(id) => {
                 let letter = self.replicas.mail.letter(*id);
-                format!("hears {}: {:x?}", number(letter.from), letter.content)
+                let disk = if *input == Input::Stalled(*id) { " with a stalled disk" } else { "" };
+                format!("hears {}{disk}: {:x?}", number(letter.from), letter.content)
             }
             other => format!("{other:x?}"),
         };

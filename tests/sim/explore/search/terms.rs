@@ -38,6 +38,9 @@ impl Search {
     /// An old answer changes no node. So it is right to forget them.
     pub(super) fn check_old_answers(&mut self) {
         for state in 0..self.replicas.len() as StateId {
+            if self.replicas.overlaps(state).is_some() {
+                continue;
+            }
             let view = Rc::clone(self.replicas.view(state));
             for id in self.replicas.mail.answers_before(view.term, view.id) {
                 let after = self.replicas.step(state, Input::Message(id)).after;
