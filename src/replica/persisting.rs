@@ -36,7 +36,7 @@ impl<D: Disk> Replica<D> {
 
     /// The number of the sync that is in flight, if there is one.
     #[inline]
-    pub(crate) fn sync_in_flight(&self) -> Option<u64> {
+    pub fn sync_in_flight(&self) -> Option<u64> {
         self.wal.is_syncing().then_some(self.syncs_begun)
     }
 

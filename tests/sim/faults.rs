@@ -46,6 +46,8 @@ faults! {
     CrashWhileSendingEarly: "crash when some early messages have left",
     CrashBeforeWrite: "crash before or during a write",
     CrashBeforeSync: "crash between write and sync",
+    CrashAtSubmission: "crash when a sync has just been submitted",
+    CrashAtCompletion: "crash before the process learns of a completion",
     CrashAtFile: "crash while a file is created, renamed or removed",
     CrashBeforeSending: "crash after the sync, before messages leave",
     CrashWhileSending: "crash when some messages and answers have left",
@@ -238,6 +240,7 @@ pub enum Strike {
     PowerCut,
     PowerCutOfSeveral,
     CrashInTurn,
+    CrashAtSync,
     CrashAtDisk,
     DiskRefuses,
     Pause,
@@ -256,7 +259,7 @@ pub enum Strike {
     Stop,
 }
 
-const STRIKES: [(Strike, Micros); 23] = [
+const STRIKES: [(Strike, Micros); 24] = [
     (Strike::Partition, 500 * MS),
     (Strike::Lag, 500 * MS),
     (Strike::Depose, 700 * MS),
@@ -265,6 +268,7 @@ const STRIKES: [(Strike, Micros); 23] = [
     (Strike::PowerCut, 900 * MS),
     (Strike::PowerCutOfSeveral, 2 * SECOND),
     (Strike::CrashInTurn, 600 * MS),
+    (Strike::CrashAtSync, 600 * MS),
     (Strike::CrashAtDisk, 400 * MS),
     (Strike::DiskRefuses, 800 * MS),
     (Strike::Pause, 500 * MS),
@@ -514,6 +518,7 @@ impl Swarm {
     /// Writes of sessions are never held, and the log between two snapshots bounds what is.
     fn with_everysec(mut self) -> Swarm {
         self.strikes.push((Strike::PowerCutOfSeveral, SECOND));
+        self.strikes.push((Strike::CrashAtSync, 400 * MS));
         Swarm { everysec: true, sessions: self.sessions / 3, snapshot_log_bytes: 4000, ..self }
     }
 

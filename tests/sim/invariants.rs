@@ -74,6 +74,9 @@ pub struct View {
     pub unsynced_from: Option<Index>,
     /// The machine has lost its page cache since the last start.
     pub is_cut: bool,
+    /// The newest snapshot that the node has begun to take, and whether its disk was full since then.
+    pub taking: Option<Position>,
+    pub was_full: bool,
     /// Logs of which a power cut has taken held entries. The node had acknowledged those.
     pub forgotten: Vec<Image>,
     /// What `durable` becomes by the turn that waits for its sync, or for disk space.

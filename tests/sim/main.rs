@@ -92,6 +92,7 @@ mod revisions;
 mod schedule;
 mod seeds;
 mod server;
+mod sync_crashes;
 mod trace;
 mod turn;
 mod world;

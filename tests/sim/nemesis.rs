@@ -70,6 +70,7 @@ impl World {
                 let point = CRASH_POINTS[self.nemesis.usize(0..CRASH_POINTS.len())];
                 self.plan_crash(id, point);
             }
+            Strike::CrashAtSync => self.plan_crash_at_sync(id),
             Strike::CrashAtDisk => {
                 let left = self.nemesis.u32(0..8);
                 self.host(id).disk.arm(Failure::Crash, left);

@@ -25,6 +25,7 @@ pub type Transfers = BTreeMap<(Number, Number), Piece>;
 
 /// The state of a node before its flush.
 pub struct Before {
+    pub sync_in_flight: Option<u64>,
     taking: Option<Position>,
     newest: Position,
     segments_removed: u64,
@@ -40,6 +41,7 @@ impl Before {
     pub fn of(replica: &Replica<SimDisk>, disk: &SimDisk) -> Before {
         let taking = replica.wal().snapshot_progress(SnapshotKind::Own);
         Before {
+            sync_in_flight: replica.sync_in_flight(),
             taking: taking.map(|(position, _)| position),
             newest: newest_snapshot(replica),
             segments_removed: disk.segments_removed(),

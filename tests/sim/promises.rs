@@ -62,6 +62,11 @@ impl Judge {
         let (this, last) = view.gave_up_incoming;
         let waited = view.outstanding.is_some();
         view.gave_up_incoming = (gave_up_incoming || (waited && this), this || (waited && last));
+        let taking = replica.wal().snapshot_progress(SnapshotKind::Own).map(|(at, _)| at);
+        if taking.is_some() && taking != view.taking {
+            view.taking = taking;
+            view.was_full = false;
+        }
         if self.note_start_over(id, replica) {
             return self.look(replica.node());
         }
@@ -228,11 +233,20 @@ impl Judge {
     /// The process has ended. `under_way` is what it was writing.
     pub fn ended(&mut self, id: NodeId, under_way: Option<Image>) {
         let view = self.view(id);
-        let View { durable, unsynced_from, forgotten, lost, outstanding, .. } =
+        let View { durable, unsynced_from, forgotten, lost, outstanding, taking, was_full, .. } =
             std::mem::take(view);
         // The disk may have the outstanding turn, even if the node never heard that.
         let written = under_way.or(outstanding);
-        *view = View { durable, unsynced_from, forgotten, lost, written, ..View::default() };
+        *view = View {
+            durable,
+            unsynced_from,
+            forgotten,
+            lost,
+            written,
+            taking,
+            was_full,
+            ..View::default()
+        };
     }
 
     /// A start has found this on the disk. From now on it counts as promised. Returns the faults that
@@ -262,9 +276,11 @@ impl Judge {
             images.iter().any(|image| image.terms_under(found.snapshot, committed) == found.terms)
                 && images.iter().any(|image| image.is_damaged == found.is_damaged);
         let is_lost = is_struck && found.is_damaged;
-        // A start ignores the tail of a log that ends before its snapshot, as after a full disk.
+        // A start ignores the tail of a log that ends before its snapshot. Only a leader's snapshot may
+        // get ahead of the synced log, or one that has to make room on a full disk.
+        let may_be_ahead = view.taking != Some(found.snapshot) || view.was_full;
         let has_forgotten = !is_kept
-            && (view.is_cut || found.last_index() == found.snapshot.index)
+            && (view.is_cut || (may_be_ahead && found.last_index() == found.snapshot.index))
             && !view.has_synced(found.last_index() + 1)
             && view.durable.terms.starts_with(&found.terms)
             && !replica.node().raft().is_sure();

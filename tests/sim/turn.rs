@@ -177,6 +177,10 @@ impl World {
         if free_at > now {
             return self.wake(id, free_at);
         }
+        if self.crashes_at_completion(id) {
+            let ending = self.any_ending();
+            return self.end_process(id, ending, None);
+        }
         let mut device = self.host_ref(id).disk.device();
         device.latency = self.swarm.disk_latency;
         device.advance(now);
@@ -293,6 +297,7 @@ impl World {
         }
         let (now, me, disk) = (self.now, self.known_node_of(id), self.host(id).disk.clone());
         let operations = disk.operations();
+        self.judge.view(me).was_full |= disk.is_full();
         let process = self.process(id).expect("it is its turn");
         let before = Before::of(&process.replica, &disk);
         let may_crash = process.crash_point == Some(CrashPoint::WhileSendingEarly);
@@ -375,7 +380,7 @@ impl World {
         }
     }
 
-    fn crashes_at(
+    pub fn crashes_at(
         &mut self,
         id: Number,
         point: CrashPoint,
@@ -424,6 +429,11 @@ impl World {
             self.faults.add(Fault::CrashWhileSending);
             outgoing.messages.truncate(self.nemesis.usize(0..=outgoing.messages.len()));
             outgoing.answers.truncate(self.nemesis.usize(0..=outgoing.answers.len()));
+            self.leave(id, outgoing);
+            let ending = self.any_ending();
+            return self.end_process(id, ending, None);
+        }
+        if self.crashes_at_submission(id, before.sync_in_flight) {
             self.leave(id, outgoing);
             let ending = self.any_ending();
             return self.end_process(id, ending, None);

@@ -139,6 +139,10 @@ pub enum CrashPoint {
     WhileSendingEarly,
     BeforeSending,
     WhileSending,
+    /// The turn has submitted a sync of the log, and its messages have left.
+    AtSubmission,
+    /// The disk has completed a part of such a sync, and the process has not learnt that yet.
+    AtCompletion,
 }
 
 pub struct Process {
