@@ -1,6 +1,7 @@
 //! The disk's work for saves, which goes on while the node serves.
 
-use crate::host::aio::{self, Request, SyncKind};
+use crate::host::aio::{self, SyncKind};
+use crate::wal::InFlight;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -9,16 +10,29 @@ use std::rc::Rc;
 /// The file system frees a smaller file quickly.
 const LARGE_FILE_BYTES: u64 = 1 << 20;
 
+type Submit = dyn Fn(&Rc<File>, SyncKind) -> Box<dyn InFlight>;
+
 /// Syncs in flight. A step of a save begins only when those of the step before are complete.
-#[derive(Default)]
 pub(crate) struct Syncs {
-    in_flight: Vec<Request>,
+    submit: Box<Submit>,
+    in_flight: Vec<Box<dyn InFlight>>,
     error: Option<io::Error>,
 }
 
+impl Default for Syncs {
+    fn default() -> Self {
+        Syncs::through(|file, kind| Box::new(aio::sync(file, kind)))
+    }
+}
+
 impl Syncs {
+    /// Every sync of a save goes through `submit`, so a test knows what a power cut would leave.
+    pub fn through(submit: impl Fn(&Rc<File>, SyncKind) -> Box<dyn InFlight> + 'static) -> Self {
+        Syncs { submit: Box::new(submit), in_flight: Vec::new(), error: None }
+    }
+
     pub(super) fn add(&mut self, file: &Rc<File>, kind: SyncKind) {
-        self.in_flight.push(aio::sync(file, kind));
+        self.in_flight.push((self.submit)(file, kind));
     }
 
     pub(super) fn add_directory(&mut self, path: &Path) -> io::Result<()> {

@@ -10,6 +10,8 @@ pub(super) mod oversight;
 mod rdb;
 mod replica;
 mod running_save;
+#[cfg(test)]
+mod running_save_tests;
 mod saves;
 
 pub use file_saves::FileSaves;
