@@ -31,4 +31,5 @@ pub(crate) use pace::{Pace, Unpaced, append, finish};
 pub(crate) use path::Path;
 pub(crate) use pretty::Style;
 pub(crate) use scan::{Kind, Value};
+pub(crate) use select::PathRules;
 pub(crate) use strings::quoted;

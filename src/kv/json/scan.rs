@@ -5,6 +5,7 @@ use super::number::Number;
 use super::pace::{Pace, SLICE_BYTES, VALUE_WORK, spend};
 use super::strings::{plain_bytes, unescape_some};
 use std::cmp::Ordering;
+use std::ops::Range;
 
 /// The memory that a [`Value`] in a list counts. A literal, because it decides results.
 pub(super) const VALUE_BYTES: usize = 48;
@@ -45,6 +46,11 @@ impl<'a> Value<'a> {
     /// Its compact text.
     pub fn text(self) -> &'a [u8] {
         &self.document[self.start..self.end]
+    }
+
+    /// Where its text is in the document.
+    pub fn span(self) -> Range<usize> {
+        self.start..self.end
     }
 
     pub fn kind(self) -> Kind {
@@ -132,7 +138,7 @@ impl<'a> Value<'a> {
     }
 
     /// The order of two strings by their UTF-8.
-    pub(super) async fn compare_strings(self, other: Value<'_>, pace: &dyn Pace) -> Ordering {
+    pub async fn compare_strings(self, other: Value<'_>, pace: &dyn Pace) -> Ordering {
         let mut rests = [self.inside(), other.inside()];
         let mut parts = [Vec::new(), Vec::new()];
         loop {

@@ -11,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 /// The most work of a path: so much for each byte of the document, and so much more. `..` passes a byte
 /// once for each level above it.
@@ -19,6 +20,19 @@ const BASE_WORK_MAX: usize = 4_000_000;
 /// A step may match one value for each byte of the document, and so many more.
 const BASE_MATCHES_MAX: usize = 16 * 1024;
 const TEST_WORK: usize = 100;
+/// The work of one comparison among several, besides that for the bytes of strings and containers.
+const PAIR_WORK: usize = 40;
+
+/// What a path means. The entries of level 12 keep their results, and their work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PathRules {
+    /// An operand with several matches has no value. A filter tests a value without parts itself. Only
+    /// numbers and strings have an order, but `<=` holds for any equal values. An index before the first
+    /// element matches nothing.
+    Level12,
+    /// Those of Redis 8.8.
+    Current,
+}
 
 /// The path passes the same values too often. Shown as the error for a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,23 +49,25 @@ impl Path {
     pub async fn select<'a>(
         &self,
         document: &'a [u8],
+        rules: PathRules,
         pace: &dyn Pace,
     ) -> Result<Vec<Value<'a>>, TooCostly> {
         let root = Value::root(document);
-        let (work, counted_values) = Default::default();
-        let search = Search { root, pace, work, counted_values, absolutes: RefCell::default() };
+        let (work, counted_values, absolutes) = Default::default();
+        let search = Search { root, rules, pace, work, counted_values, absolutes };
         search.follow(&self.steps, root).await
     }
 }
 
 struct Search<'a, 'p> {
     root: Value<'a>,
+    rules: PathRules,
     pace: &'p dyn Pace,
     work: Cell<usize>,
     /// The length of the longest list so far, whose memory `pace` has been told.
     counted_values: Cell<usize>,
     /// What the operands that begin with `$` have given, by their positions.
-    absolutes: RefCell<BTreeMap<usize, Option<Value<'a>>>>,
+    absolutes: RefCell<BTreeMap<usize, Rc<[Value<'a>]>>>,
 }
 
 impl Pace for Search<'_, '_> {
@@ -138,8 +154,10 @@ impl<'a> Search<'a, '_> {
                 Selector::Name(name) => single = value.member(name, self).await,
                 Selector::Index(_) | Selector::Slice { .. } if value.kind() != Kind::Array => {}
                 Selector::Index(index) => {
-                    if let Ok(index) = usize::try_from(self.place(*index, value).await) {
-                        single = value.child(index, self).await;
+                    // As in Redis, an index before the first element stands for that element.
+                    let place = self.place(*index, value).await;
+                    if place >= 0 || self.rules == PathRules::Current {
+                        single = value.child(place.max(0) as usize, self).await;
                     }
                 }
                 Selector::Slice { start, end, stride } => {
@@ -156,8 +174,9 @@ impl<'a> Search<'a, '_> {
                         self.keep(child, found)?;
                     }
                 }
-                // As in Redis, a filter tests a value that has no parts itself.
-                Selector::Filter(test) if !value.is_container() => {
+                Selector::Filter(test)
+                    if self.rules == PathRules::Level12 && !value.is_container() =>
+                {
                     single = Box::pin(self.holds(test, value)).await?.then_some(value);
                 }
                 Selector::Filter(test) => {
@@ -196,54 +215,90 @@ impl<'a> Search<'a, '_> {
             Test::Exists(Operand::Relative(steps)) => {
                 Ok(!self.follow(steps, value).await?.is_empty())
             }
-            Test::Exists(operand) => Ok(self.evaluate(operand, value).await?.is_some()),
+            Test::Exists(operand) => Ok(!self.evaluate(operand, value).await?.is_empty()),
             Test::Compare(left, comparison, right) => {
                 let left = self.evaluate(left, value).await?;
-                let order = match left.zip(self.evaluate(right, value).await?) {
-                    Some((left, right)) => self.compare(left, right).await,
-                    None => None,
-                };
-                Ok(match comparison {
-                    Comparison::Equal => order.is_some_and(Ordering::is_eq),
-                    Comparison::Unequal => !order.is_some_and(Ordering::is_eq),
-                    Comparison::Less => order.is_some_and(Ordering::is_lt),
-                    Comparison::AtMost => order.is_some_and(Ordering::is_le),
-                    Comparison::Greater => order.is_some_and(Ordering::is_gt),
-                    Comparison::AtLeast => order.is_some_and(Ordering::is_ge),
-                })
+                let right = self.evaluate(right, value).await?;
+                let is_met = self.any_pair_meets(&left, *comparison, &right).await?;
+                Ok(is_met != (*comparison == Comparison::Unequal))
             }
         }
     }
 
-    /// `None` unless the operand is exactly one value.
+    /// The values of an operand.
     async fn evaluate<'v>(
         &self,
         operand: &'v Operand,
         value: Value<'a>,
-    ) -> Result<Option<Value<'v>>, TooCostly>
+    ) -> Result<Rc<[Value<'v>]>, TooCostly>
     where
         'a: 'v,
     {
-        let only = |values: Vec<Value<'a>>| values.first().copied().filter(|_| values.len() == 1);
+        let counted = |values: Vec<Value<'a>>| -> Rc<[Value<'a>]> {
+            let is_void = self.rules == PathRules::Level12 && values.len() > 1;
+            if is_void { Rc::from([]) } else { values.into() }
+        };
         match operand {
-            Operand::Literal(text) => Ok(Some(Value::root(text))),
-            Operand::Relative(steps) => Ok(only(self.follow(steps, value).await?)),
+            Operand::Literal(text) => Ok(Rc::from([Value::root(text)])),
+            Operand::Relative(steps) => Ok(counted(self.follow(steps, value).await?)),
             Operand::Absolute { position, steps } => {
                 if let Some(known) = self.absolutes.borrow().get(position) {
-                    return Ok(*known);
+                    return Ok(Rc::clone(known));
                 }
-                let found = only(self.follow(steps, self.root).await?);
-                self.absolutes.borrow_mut().insert(*position, found);
+                let found = counted(self.follow(steps, self.root).await?);
+                if found.len() > 1 {
+                    self.count_memory(found.len() * VALUE_BYTES);
+                }
+                self.absolutes.borrow_mut().insert(*position, Rc::clone(&found));
                 Ok(found)
             }
         }
     }
 
-    /// Only numbers and strings have an order. Other values are the same, or cannot be compared.
-    async fn compare(&self, left: Value<'_>, right: Value<'_>) -> Option<Ordering> {
+    /// Whether any value on the left and any on the right meet the comparison. For `!=`, it looks for an
+    /// equal pair, because that test holds only if there is none.
+    async fn any_pair_meets(
+        &self,
+        lefts: &[Value<'_>],
+        comparison: Comparison,
+        rights: &[Value<'_>],
+    ) -> Result<bool, TooCostly> {
+        let is_wanted = match comparison {
+            Comparison::Equal | Comparison::Unequal => Ordering::is_eq,
+            Comparison::Less => Ordering::is_lt,
+            Comparison::AtMost => Ordering::is_le,
+            Comparison::Greater => Ordering::is_gt,
+            Comparison::AtLeast => Ordering::is_ge,
+        };
+        for left in lefts {
+            for right in rights {
+                if lefts.len() > 1 || rights.len() > 1 {
+                    self.step(PAIR_WORK).await?;
+                }
+                if self.compare(*left, comparison, *right).await.is_some_and(is_wanted) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Values of different kinds cannot be compared. Arrays and objects can be equal, but have no order.
+    async fn compare(
+        &self,
+        left: Value<'_>,
+        comparison: Comparison,
+        right: Value<'_>,
+    ) -> Option<Ordering> {
+        let is_current = self.rules == PathRules::Current;
+        let needs_order = !matches!(comparison, Comparison::Equal | Comparison::Unequal);
         match (left.kind(), right.kind()) {
             (Kind::Number, Kind::Number) => left.number()?.compare(right.number()?),
             (Kind::String, Kind::String) => Some(left.compare_strings(right, self).await),
+            (Kind::Boolean, Kind::Boolean) if is_current => {
+                Some(left.boolean().cmp(&right.boolean()))
+            }
+            (Kind::Array | Kind::Object, _) if is_current && needs_order => None,
             _ => left.is_same(right, self).await.then_some(Ordering::Equal),
         }
     }

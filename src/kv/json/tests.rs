@@ -8,8 +8,12 @@ fn compacted(text: &str) -> Result<String, String> {
 }
 
 fn found(document: &str, path: &str) -> String {
+    found_by(PathRules::Current, document, path)
+}
+
+fn found_by(rules: PathRules, document: &str, path: &str) -> String {
     let parsed = Path::parse(path.as_bytes()).expect(path);
-    let values = finish(parsed.select(document.as_bytes(), &Unpaced)).expect(path);
+    let values = finish(parsed.select(document.as_bytes(), rules, &Unpaced)).expect(path);
     let texts: Vec<_> = values.iter().map(|it| str::from_utf8(it.text()).unwrap()).collect();
     texts.join(" ")
 }
@@ -78,7 +82,7 @@ fn paths_select_in_the_order_of_redis() {
         (r#"["n"].['a']"#, "2"),
         ("$..a", r#"[0,1,2.0,{"a":"x,]"}] 2 "x,]""#),
         ("$.a[-1].*", r#""x,]""#),
-        ("$.a[2, 0, 9, -9]", "2.0 0"),
+        ("$.a[2, 0, 9]", "2.0 0"),
         ("$.a[:-1:2]", "0 2.0"),
         ("$.a[-3:3]", "1 2.0"),
         ("$['max','n'][0]", ""),
@@ -87,9 +91,48 @@ fn paths_select_in_the_order_of_redis() {
         ("$.a[?(!(@.a) && @ != 1)]", "0 2.0"),
         ("$..[?(@.a > 'x')].a", r#""x,]""#),
         (r#"$[?(@ == {"a": 2})]"#, r#"{"a":2}"#),
-        ("$.max[?(@ == 1)]", "1"),
     ] {
         assert_eq!(found(document, path), expected, "{path}");
+    }
+}
+
+#[test]
+fn filters_follow_redis_and_entries_of_level_12_keep_their_rules() {
+    let items = r#"[{"id":1,"t":["x","y"],"n":[1,5],"b":true},{"id":2,"t":["y"],"n":[3],"b":false},
+        {"id":3,"t":["x"],"n":[],"b":null}]"#;
+    let document = compacted(&format!(r#"{{"a":{items},"w":["z","x"],"m":[0,4],"s":1}}"#)).unwrap();
+    for (test, current, at_level_12) in [
+        ("@.t[*] == 'x'", "1 3", "3"),
+        ("'x' == @.t[*]", "1 3", "3"),
+        ("@.t[*] != 'x'", "2", "1 2"),
+        ("!(@.t[*] == 'x')", "2", "1 2"),
+        ("@.n[*] != 3", "1 3", "1 3"),
+        ("@.n[*] > 4", "1", ""),
+        ("@.n[*] >= 3", "1 2", "2"),
+        ("@.n[0,1] < 2", "1", ""),
+        ("@.n[0:] <= 3", "1 2", "2"),
+        ("@..* == 5", "1", ""),
+        ("@.n[?(@ > 0)] == 5", "1", ""),
+        ("@.t[*] == $.w[*]", "1 3", ""),
+        ("@.t[*] != $.w[*]", "2", "1 2 3"),
+        ("@.n[*] > $.m[*]", "1 2", ""),
+        ("@.n[*]", "1 2", "1 2"),
+        ("$.w[*]", "1 2 3", ""),
+        ("@.b > false", "1", ""),
+        ("@.b <= null", "3", "3"),
+        ("@.t == @.t", "1 2 3", "1 2 3"),
+        ("@.t >= @.t", "", "1 2 3"),
+        ("@.none == @.none", "", ""),
+        ("@.id[?(@ == 1)]", "", "1"),
+    ] {
+        let path = format!("$.a[?({test})].id");
+        let both =
+            [PathRules::Current, PathRules::Level12].map(|it| found_by(it, &document, &path));
+        assert_eq!(both, [current, at_level_12], "{test}");
+    }
+    for (path, current, at_level_12) in [("$.s[?(@ == 1)]", "", "1"), ("$.m[-3]", "0", "")] {
+        let both = [PathRules::Current, PathRules::Level12].map(|it| found_by(it, &document, path));
+        assert_eq!(both, [current, at_level_12], "{path}");
     }
 }
 
@@ -107,6 +150,10 @@ fn paths_have_limits() {
     let deep = "[".repeat(100) + &"]".repeat(100);
     for step in ["..*", "[0,0]"] {
         let path = parse(&format!("${}", step.repeat(50))).unwrap();
-        assert_eq!(finish(path.select(deep.as_bytes(), &Unpaced)).err(), Some(TooCostly));
+        let selected = finish(path.select(deep.as_bytes(), PathRules::Current, &Unpaced));
+        assert_eq!(selected.err(), Some(TooCostly));
     }
+    let (pairs, zeros) = (parse("$[?($[*] < $[*])]").unwrap(), format!("[{}0]", "0,".repeat(999)));
+    let selected = finish(pairs.select(zeros.as_bytes(), PathRules::Current, &Unpaced));
+    assert_eq!(selected.err(), Some(TooCostly));
 }

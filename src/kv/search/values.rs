@@ -4,7 +4,7 @@ use super::arguments::past_limit;
 use super::definition::KeyType;
 use super::meter::Meter;
 use super::source::Content;
-use crate::kv::json::{Pace, Path, Value};
+use crate::kv::json::{Pace, Path, PathRules, Value};
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -87,7 +87,7 @@ async fn select<'a>(
     meter: &Meter,
 ) -> Result<Vec<Value<'a>>, String> {
     let pace = Bounded { meter, bytes: Cell::new(0) };
-    let mut selection = pin!(path.select(document, &pace));
+    let mut selection = pin!(path.select(document, PathRules::Current, &pace));
     let bounded = poll_fn(|context| match selection.as_mut().poll(context) {
         Poll::Pending if pace.is_exceeded() => {
             Poll::Ready(Err(past_limit("the matches of a path", MATCHES_BYTES_MAX, "bytes")))

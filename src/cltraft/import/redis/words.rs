@@ -1,5 +1,7 @@
 //! The words of a command as Redis logs it, for its replicas and in its append-only file.
 
+use crate::kv::json::{Path, PathRules, Unpaced, finish};
+
 pub(super) fn is(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
@@ -47,4 +49,27 @@ pub(super) fn keeping_empty_roots<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
         }
         _ => words.to_vec(),
     }
+}
+
+/// Whether `JSON.*` in this version of Redis may have the older rules for filters. Each branch before
+/// 8.8 has got the new ones with some patch of its module, whose version no file names.
+pub(super) fn may_have_older_filters(redis_version: &str) -> bool {
+    let mut parts = redis_version.split('.').map(|part| number(part.as_bytes()));
+    parts.next().flatten().zip(parts.next().flatten()).is_some_and(|version| version < (8, 8))
+}
+
+/// The keys and the paths of a write to documents, as far as those paths have filters.
+pub(super) fn filtered_paths<'a>(words: &[&'a [u8]]) -> impl Iterator<Item = (&'a [u8], Path)> {
+    let step = if is(words[0], &["json.mset"]) { 3 } else { usize::MAX };
+    let pairs = words[1..].windows(2).step_by(step).filter(|pair| pair[1].contains(&b'?'));
+    pairs.filter_map(|pair| Some((pair[0], Path::parse(pair[1]).ok()?)))
+}
+
+/// Whether the older rules for filters, which level 12 has too, select other values in this document.
+pub(super) fn depends_on_filter_rules(path: &Path, document: &[u8]) -> bool {
+    let spans = |rules| {
+        let values = finish(path.select(document, rules, &Unpaced)).ok()?;
+        Some(values.into_iter().map(|value| value.span()).collect::<Vec<_>>())
+    };
+    spans(PathRules::Level12) != spans(PathRules::Current)
 }

@@ -1,8 +1,8 @@
-//! Large JSON documents.
+//! Large JSON documents, and the levels of filters.
 
 use super::with_words;
 use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{LEVEL_12, Store};
+use crate::kv::{LEVEL_12, LEVEL_13, Store};
 
 const SLICE_WORK: u64 = 100_000;
 
@@ -66,4 +66,30 @@ fn many_paths_of_one_key_count_as_one_document() {
     execute(&mut store, &format!("json.set d $ [0,\"{}\"]", "x".repeat(100_000)), Bounds::MAX);
     let line = format!("json.mset{}", " d $[0] 1".repeat(100));
     assert_eq!(execute(&mut store, &line, Bounds::allowance(2 << 20)).0, "+OK\r\n");
+}
+
+#[test]
+fn a_write_follows_the_filters_of_the_agreed_level() {
+    for (level, left) in [(LEVEL_12, "[[[1]]]"), (LEVEL_13, "[[[1,2],[1]]]")] {
+        let mut store = Store::default();
+        store.set_agreed_level(level);
+        execute(&mut store, r#"json.set d $ {"a":[[1,2],[2],[1]]}"#, Bounds::MAX);
+        execute(&mut store, "json.del d $.a[?(@[*]!=1)]", Bounds::MAX);
+        let (reply, _) = execute(&mut store, "json.get d $.a", Bounds::MAX);
+        assert_eq!(reply.lines().nth(1), Some(left));
+    }
+}
+
+#[test]
+fn a_write_whose_filter_compares_several_matches_needs_level_13() {
+    for (line, level) in [
+        ("json.del d $.a[?(@[*]!=1)]", LEVEL_13),
+        ("json.set d $.a[?(@.b[?($..c)])] 1", LEVEL_13),
+        ("json.mset d $.a 1 d $[?(1==@[0,1])] 1", LEVEL_13),
+        ("json.del d $.a[?(@.t=='12:30'&&@.b[*])].c[*]", LEVEL_12),
+        ("json.set d $ \"$[?(@[*]==1)]\"", LEVEL_12),
+        ("json.get d $.a[?(@[*]!=1)]", LEVEL_12),
+    ] {
+        assert_eq!(with_words(line, |command| command.level), level, "{line}");
+    }
 }

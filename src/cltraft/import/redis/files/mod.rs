@@ -15,7 +15,7 @@ pub(in crate::cltraft::import) use state::read_state;
 use super::super::Target;
 use super::super::spool::Spool;
 use super::snapshot::{self, Counts, RdbSource, Reading};
-use super::words::deletes_empty_roots;
+use super::words::{deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, deliver, dry_run};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::backup::name_of;
@@ -215,6 +215,7 @@ impl<'a, 'b> Replaying<'a, 'b> {
                 check_memory(self.replay, self.memory_limit_bytes)
             })?;
             self.replay.deletes_empty_roots = deletes_empty_roots(preamble.redis_version());
+            self.replay.may_have_older_filters = may_have_older_filters(preamble.redis_version());
         }
         let InputFile { name, bytes, length, .. } = part;
         let bytes = BufReader::new(Cursor::new(preamble.unread()).chain(bytes));

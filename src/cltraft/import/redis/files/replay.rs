@@ -6,7 +6,10 @@
 
 use super::super::indexes::{IndexWrite, index_write};
 use super::super::libraries::library_name;
-use super::super::words::{is, keeping_empty_roots, number, without_decided_options};
+use super::super::words::{
+    depends_on_filter_rules, filtered_paths, is, keeping_empty_roots, number,
+    without_decided_options,
+};
 use crate::cltraft::backup::indexes::index_in_words;
 use crate::kv::redis::{DATABASES, Db, dumped_libraries};
 use crate::kv::{Command, Definitions, DetachedStore, IndexChange, Limits, PRODUCERS, Request};
@@ -19,6 +22,8 @@ const REDIS_LIMITS: Limits = Limits { key_bytes_max: 512 << 20, value_bytes_max:
 const EARLIEST_MS: u64 = 1;
 
 const NO_WRITE: &str = "it is no write that the import can replay";
+const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch level of Redis's JSON \
+    module. Run BGREWRITEAOF in Redis, and take the new files";
 
 pub(super) struct Replay {
     pub store: DetachedStore,
@@ -30,6 +35,8 @@ pub(super) struct Replay {
     pub db: usize,
     /// Only if the files say so, because the other rule loses no key.
     pub deletes_empty_roots: bool,
+    /// Likewise only if the files name such a version of Redis.
+    pub may_have_older_filters: bool,
     now_ms: u64,
 }
 
@@ -63,6 +70,7 @@ impl Replay {
             left_out: Vec::new(),
             db: 0,
             deletes_empty_roots: false,
+            may_have_older_filters: false,
             now_ms,
         }
     }
@@ -99,11 +107,23 @@ impl Replay {
             (b"xadd" | b"xtrim", _) => {
                 self.write(self.db as Db, &without_decided_options(words), now_ms)
             }
+            _ if name.starts_with(b"json.") && self.has_uncertain_filter(words) => {
+                Err(UNCERTAIN_FILTER.to_owned())
+            }
             _ if name.starts_with(b"json.") && !self.deletes_empty_roots => {
                 self.write(self.db as Db, &keeping_empty_roots(words), now_ms)
             }
             _ => self.write(self.db as Db, words, now_ms),
         }
+    }
+
+    fn has_uncertain_filter(&self, words: &[&[u8]]) -> bool {
+        self.may_have_older_filters
+            && filtered_paths(words).any(|(key, path)| {
+                let value = self.store.collection(self.db as Db, key);
+                let document = value.as_ref().and_then(|it| it.document());
+                document.is_some_and(|text| depends_on_filter_rules(&path, text))
+            })
     }
 
     fn write(&mut self, db: Db, words: &[&[u8]], now_ms: u64) -> Result<(), String> {
@@ -188,6 +208,27 @@ mod tests {
             }
             let times: Vec<_> = replay.store.keys().map(|key| key.expires_at).collect();
             assert_eq!(times, [expires_at], "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_path_selects_what_it_did_in_redis_or_the_replay_stops() {
+        let (several, scalar) = ("$.a[?(@[*]!=1)]", "$.n[?(@==1)]");
+        for (version, path, left) in [
+            ("8.8.0", several, Some(r#"{"a":[[1,2]],"n":1}"#)),
+            ("", several, Some(r#"{"a":[[1,2]],"n":1}"#)),
+            ("7.4.2", "$.a[-3]", Some(r#"{"a":[[2]],"n":1}"#)),
+            ("7.4.2", "$.a[?(@[0]==2)]", Some(r#"{"a":[[1,2]],"n":1}"#)),
+            ("7.4.2", several, None),
+            ("8.4.0", scalar, None),
+        ] {
+            let mut replay = Replay::new(1000);
+            replay.may_have_older_filters = super::super::may_have_older_filters(version);
+            execute(&mut replay, r#"JSON.SET k $ {"a":[[1,2],[2]],"n":1}"#).unwrap();
+            let done = execute(&mut replay, &format!("JSON.DEL k {path}"));
+            let value = replay.store.collection(0, b"k").unwrap();
+            let found = done.map(|()| value.document().unwrap());
+            assert_eq!(found, left.map(str::as_bytes).ok_or(UNCERTAIN_FILTER.into()), "{path}");
         }
     }
 

@@ -28,7 +28,7 @@ use super::indexes;
 use super::info::Info;
 use super::session::Session;
 use super::snapshot::{self, Counts, RdbSource};
-use super::words::deletes_empty_roots;
+use super::words::{deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, check_complete, dry_run};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::backup::indexes::check_indexes;
@@ -351,7 +351,9 @@ impl<'a> Following<'a> {
     ) -> Result<StreamOutcome, String> {
         let (limits, is_partial) = (&self.target.capacity.limits, self.plan.is_partial);
         let mut writes = Writes::new(offset, &self.name, limits, is_partial);
-        writes.deletes_empty_roots = deletes_empty_roots(self.first_info.get("redis_version"));
+        let version = self.first_info.get("redis_version");
+        writes.deletes_empty_roots = deletes_empty_roots(version);
+        writes.may_have_older_filters = may_have_older_filters(version);
         for _ in
             0..session.load_libraries(&mut self.client, &counts.libraries, self.plan.replaces)?
         {

@@ -8,7 +8,9 @@
 //! nothing expires before the cut-over.
 
 use super::super::indexes::{IndexWrite, index_write};
-use super::super::words::{is, keeping_empty_roots, number, without_decided_options};
+use super::super::words::{
+    filtered_paths, is, keeping_empty_roots, number, without_decided_options,
+};
 use super::cut_over::CHANNEL;
 use crate::cltraft::complain;
 use crate::kv::IndexChange;
@@ -307,6 +309,7 @@ pub(super) struct Writes {
     is_partial: bool,
     /// What `JSON.DEL` does in the source.
     pub deletes_empty_roots: bool,
+    pub may_have_older_filters: bool,
     left_out: u64,
     bytes_max: usize,
     commands_max: usize,
@@ -329,6 +332,7 @@ impl Writes {
             cut_over_attempt: None,
             is_partial,
             deletes_empty_roots: false,
+            may_have_older_filters: false,
             left_out: 0,
             // The rest is for the last transaction, and for what a node adds to each command.
             bytes_max: FOLLOWED_BYTES_MAX.min(limits.command_bytes_max() / 8),
@@ -438,6 +442,16 @@ impl Writes {
                         in_words(words)
                     ));
                 }
+                if self.may_have_older_filters
+                    && name.starts_with(b"json.")
+                    && filtered_paths(words).any(|(_, path)| path.compares_several())
+                {
+                    return self.leave_out(format!(
+                        "Redis has run {} with a filter that compares several matches, whose meaning \
+                         depends on the patch level of its JSON module",
+                        in_words(words)
+                    ));
+                }
                 let has_database = !matches!(&name[..], b"flushall" | b"swapdb");
                 if has_database && self.db >= DATABASES {
                     let (command, db) = (in_words(words), self.db);
@@ -497,6 +511,17 @@ mod tests {
             });
             let second = stream("SELECT 2, INCR b, SELECT 3, INCR c");
             assert_eq!(batches, [(stream(first), first_bytes), (second, bytes.len())]);
+        }
+    }
+
+    #[test]
+    fn a_filter_whose_meaning_in_the_source_is_unknown_is_not_followed() {
+        for (version, test, is_followed) in
+            [("8.10.0", "@[*]==1", true), ("7.4.2", "@[0]==1", true), ("7.4.2", "@[*]==1", false)]
+        {
+            let mut writes = writes_of(&format!("JSON.DEL a $[?({test})]"));
+            writes.may_have_older_filters = super::super::may_have_older_filters(version);
+            assert_eq!(writes.take_batch().is_ok(), is_followed, "{version} {test}");
         }
     }
 

@@ -2,6 +2,7 @@
 //! machine's own code, without bounds. No key expires in it.
 
 use crate::kv::bulk_load::Loads;
+use crate::kv::collections::Collection;
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::indexes::Indexes;
 use crate::kv::machine::functions::{Functions, Library};
@@ -48,6 +49,11 @@ impl DetachedStore {
         };
         self.store.free_some(FreeBudget::of(usize::MAX, usize::MAX));
         outcome
+    }
+
+    /// The key's value, if it is a collection or a document.
+    pub fn collection(&self, db: Db, key: &[u8]) -> Option<Collection> {
+        Some(self.store.database(db)?.collection(key)?.collection)
     }
 
     /// Whether a command has flushed database 0 since the last call, which ends its indexes.
