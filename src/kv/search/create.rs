@@ -152,7 +152,8 @@ impl Field {
         while field.parse_option(args)? {}
         let has_no_case =
             matches!(field.kind, FieldKind::Numeric | FieldKind::Tag { case_sensitive: true, .. });
-        field.unnormalized |= field.sortable && has_no_case;
+        // As in Redis, the strings of documents are always sorted by their bytes.
+        field.unnormalized |= field.sortable && (has_no_case || key_type == KeyType::Json);
         if field.no_index && field.index_missing {
             return Err(bad_argument(&quoted(name), "NOINDEX and INDEXMISSING exclude each other"));
         }

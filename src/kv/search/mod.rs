@@ -26,6 +26,7 @@ mod extraction;
 mod geo;
 mod index;
 mod info;
+mod long_text;
 mod matching;
 mod meter;
 mod numbers;

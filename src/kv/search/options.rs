@@ -16,6 +16,7 @@ pub(crate) const SEARCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The most words after `RETURN` or `INFIELDS`, and the most uses of `FILTER` and `GEOFILTER`.
 pub(crate) const NAMED_FIELDS_MAX: usize = 4096;
 const DEFAULT_COUNT: usize = 10;
+pub(super) const KEY_NAME: &[u8] = b"__key";
 
 /// What `RETURN` or `SORTBY` names.
 #[derive(Clone)]
@@ -25,6 +26,8 @@ pub(super) enum Property {
     /// By its number in the schema.
     Field(usize),
     Unindexed(Locator),
+    /// `__key`: the name of the key, unless it is a hash with such a field.
+    KeyName,
 }
 
 pub(super) struct Returned {
@@ -199,6 +202,7 @@ impl Plan {
             let is_path = key_type == KeyType::Hash || source.starts_with(b"$");
             let property = match self.known_property(schema, source) {
                 Some(property) => property,
+                None if source == KEY_NAME => Property::KeyName,
                 // What cannot be in a key is left out, like a field that the key lacks.
                 None => match Locator::new(key_type, source) {
                     Ok(locator) if is_path => Property::Unindexed(locator),

@@ -4,6 +4,7 @@ use super::candidates::Candidates;
 use super::definition::FieldKind;
 use super::documents::Document;
 use super::index::Snapshot;
+use super::long_text::{LongText, Place};
 use super::matching::Matcher;
 use super::meter::Meter;
 use super::numbers::{parse_number, sortable};
@@ -18,13 +19,14 @@ use std::collections::BinaryHeap;
 /// Reaching a document's record usually misses the CPU's cache.
 const DOCUMENT_WORK: usize = 100;
 const HEAP_WORK: usize = 200;
-/// Texts are sorted by their first so many bytes, unless their field is `SORTABLE`.
-pub(crate) const SORTED_BYTES_MAX: usize = 4096;
+/// A hit keeps a copy of so many bytes of a text that is not `SORTABLE`.
+const COPIED_BYTES_MAX: usize = 4096;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum SortKey<'a> {
     Number(u64),
-    Text(Cow<'a, [u8]>),
+    /// The second part decides between texts whose copies are equal and incomplete.
+    Text(Cow<'a, [u8]>, Option<Box<LongText>>),
 }
 
 impl SortKey<'_> {
@@ -45,8 +47,13 @@ pub(super) struct Hit<'a> {
 impl Hit<'_> {
     fn bytes(&self) -> usize {
         let owned =
-            if let Some(SortKey::Text(Cow::Owned(text))) = &self.key { text.len() } else { 0 };
+            if let Some(SortKey::Text(Cow::Owned(text), _)) = &self.key { text.len() } else { 0 };
         size_of::<Self>() + owned
+    }
+
+    /// What a comparison of its whole text may take.
+    fn tie_work(&self) -> usize {
+        if let Some(SortKey::Text(_, Some(long))) = &self.key { long.work() } else { 0 }
     }
 }
 
@@ -88,10 +95,16 @@ impl<'a> Leaders<'a> {
         Leaders { heap: BinaryHeap::new(), capacity, offered: 0 }
     }
 
+    /// About the comparisons that a change of the heap takes.
+    fn depth(&self) -> usize {
+        (self.heap.len() + 1).ilog2() as usize + 1
+    }
+
     /// Returns the work that it took.
     #[inline]
     fn offer(&mut self, hit: Hit<'a>, meter: &Meter) -> usize {
         self.offered += 1;
+        let tie_work = hit.tie_work();
         if self.heap.len() < self.capacity {
             meter.hold(hit.bytes());
             self.heap.push(hit);
@@ -100,9 +113,9 @@ impl<'a> Leaders<'a> {
             meter.release(last.bytes());
             *last = hit;
         } else {
-            return 10;
+            return 10 + tie_work;
         }
-        HEAP_WORK
+        HEAP_WORK + tie_work * self.depth()
     }
 }
 
@@ -155,7 +168,7 @@ pub(super) async fn rank<'a>(
         if leaders.heap.len() >= plan.offset {
             reversed.push((hit.document, hit.score));
         }
-        meter.spend(HEAP_WORK).await;
+        meter.spend(HEAP_WORK + hit.tie_work() * leaders.depth()).await;
     }
     Ok(Ranked { total: leaders.offered, reversed })
 }
@@ -178,11 +191,11 @@ async fn hit<'a>(
         Property::Field(field) if snapshot.schema.definition.fields[field].sortable => {
             let value = document.record.entries().payload(Class::SortValue(field));
             meter.spend(value.map_or(0, |it| it.len() / 8)).await;
-            value.map(|it| SortKey::Text(it.into()))
+            value.map(|it| SortKey::Text(it.into(), None))
         }
         // The future of a fetch is large, and most searches need none.
         Property::Field(field) => Box::pin(fetch_key(snapshot, field, document, meter)).await?,
-        Property::Unindexed(_) => None,
+        Property::Unindexed(_) | Property::KeyName => None,
     };
     Ok(Hit { document, score, key, is_descending: sorting.is_descending })
 }
@@ -195,27 +208,27 @@ async fn fetch_key(
     meter: &Meter,
 ) -> Result<Option<SortKey<'static>>, String> {
     let Some(content) = meter.fetch(document.record.key()).await else { return Ok(None) };
-    let text: Cow<[u8]> =
-        match snapshot.schema.locators[field].find(&*content, meter).await?.first() {
-            None => return Ok(None),
-            Some(FieldValue::Bytes(bytes)) => (*bytes).into(),
-            Some(FieldValue::Json(value)) => {
-                let first = if value.kind() == Kind::Array {
-                    value.child(0, meter).await
-                } else {
-                    Some(*value)
-                };
-                match first.filter(|it| it.kind() != Kind::Null) {
-                    None => return Ok(None),
-                    Some(string) if string.kind() == Kind::String => {
-                        decode(string, meter).await.into()
-                    }
-                    Some(other) => other.text().into(),
+    let spec = &snapshot.schema.definition.fields[field];
+    let first = snapshot.schema.locators[field].find(&*content, meter).await?.first().copied();
+    let (text, place): (Cow<[u8]>, _) = match first {
+        None => return Ok(None),
+        Some(FieldValue::Bytes(bytes)) => (bytes.into(), Place::HashField(spec.identifier.clone())),
+        Some(FieldValue::Json(value)) => {
+            let first =
+                if value.kind() == Kind::Array { value.child(0, meter).await } else { Some(value) };
+            match first.filter(|it| it.kind() != Kind::Null) {
+                None => return Ok(None),
+                Some(string) if string.kind() == Kind::String => {
+                    (decode(string, meter).await.into(), Place::Document(string.span()))
                 }
+                Some(other) => (other.text().into(), Place::Document(other.span())),
             }
-        };
-    if snapshot.schema.definition.fields[field].kind == FieldKind::Numeric {
+        }
+    };
+    if spec.kind == FieldKind::Numeric {
         return Ok(parse_number(&text).and_then(SortKey::number));
     }
-    Ok(Some(SortKey::Text(text[..text.len().min(SORTED_BYTES_MAX)].to_vec().into())))
+    let (copy, is_long) =
+        (text[..text.len().min(COPIED_BYTES_MAX)].to_vec(), text.len() > COPIED_BYTES_MAX);
+    Ok(Some(SortKey::Text(copy.into(), is_long.then(|| Box::new(LongText { content, place })))))
 }

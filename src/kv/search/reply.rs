@@ -5,7 +5,7 @@ use super::documents::Document;
 use super::index::Schema;
 use super::meter::Meter;
 use super::numbers::{format_distance, parse_number};
-use super::options::{Plan, Property, Returned};
+use super::options::{KEY_NAME, Plan, Property, Returned};
 use super::ranking::Ranked;
 use super::source::Content;
 use super::values::{FieldValue, decode};
@@ -162,7 +162,12 @@ impl<'a> ReplyWriter<'a> {
             if content.is_none() {
                 content = self.meter.fetch(document.record.key()).await;
             }
-            if let Some(content) = &content {
+            let Some(content) = &content else { continue };
+            if let Property::KeyName = field.property {
+                let is_hash = self.schema.definition.key_type == KeyType::Hash;
+                let own = if is_hash { content.field(KEY_NAME) } else { None };
+                self.put_text(&field.name, own.unwrap_or(document.record.key())).await?;
+            } else {
                 self.put_field(field, &**content, true).await?;
             }
         }
@@ -210,7 +215,7 @@ impl<'a> ReplyWriter<'a> {
                 (&self.schema.locators[*at], Some(&self.schema.definition.fields[*at]))
             }
             Property::Unindexed(locator) => (locator, None),
-            Property::Distance(_) => return Ok(()),
+            Property::Distance(_) | Property::KeyName => return Ok(()),
         };
         let is_number = spec.is_some_and(|it| it.kind == FieldKind::Numeric);
         let (name, values) = (&field.name[..], locator.find(content, self.meter).await?);

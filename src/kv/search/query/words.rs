@@ -7,7 +7,7 @@ use crate::kv::search::arguments::past_limit;
 use crate::kv::search::definition::{Field, FieldKind};
 use crate::kv::search::patterns::{FUZZY_CHARACTERS_MAX, Pattern, Wildcard, characters, wildcards};
 use crate::kv::search::record::Class;
-use crate::kv::search::text::{is_stop_word, lowercase, stem};
+use crate::kv::search::text::{is_stop_word, lowercase, stem, take_word};
 
 /// As in Redis, a shorter prefix, suffix or infix matches nothing.
 const AFFIX_BYTES_MIN: usize = 2;
@@ -121,21 +121,31 @@ impl Parser<'_> {
 
     /// The words between quotes match as they are, and next to each other.
     fn phrase(&mut self, text: &[u8]) -> Parsed {
-        let (mut lexer, mut operands) = (Lexer::new(text, false), 0);
+        let (mut rest, mut lexer, mut operands) = (text, Lexer::new(text, false), 0);
+        let mut word = Vec::new();
         loop {
-            let token = lexer.next();
-            if token.kind == TokenKind::End {
-                return self.push_and(operands, Proximity { slop: Some(0), in_order: true });
-            }
-            if token.kind == TokenKind::Quoted {
-                operands += usize::from(self.nested(|it| it.phrase(token.text))?);
-            } else if is_term(token) || token.kind == TokenKind::Field {
-                let word = lowercase(&unescaped(token.text));
-                if !self.is_stop_word(&word) {
-                    operands += usize::from(self.push_text(listed(Class::Word, &[word]))?);
+            // From dialect 2 on, a phrase is split like a document. As in Redis, dialect 1 takes `-19`
+            // or `3.11` for one word.
+            if self.options.is_modern {
+                if rest.is_empty() {
+                    break;
+                }
+                take_word(&mut rest, &mut word);
+            } else {
+                match lexer.next() {
+                    token if token.kind == TokenKind::End => break,
+                    token if is_term(token) || token.kind == TokenKind::Field => {
+                        word = unescaped(token.text);
+                    }
+                    _ => continue,
                 }
             }
+            let word = lowercase(&word);
+            if !word.is_empty() && !self.is_stop_word(&word) {
+                operands += usize::from(self.push_text(listed(Class::Word, &[word]))?);
+            }
         }
+        self.push_and(operands, Proximity { slop: Some(0), in_order: true })
     }
 
     /// `%word%`, with one `%` on each side for each edit.

@@ -92,6 +92,63 @@ fn the_dialects_bind_differently() {
 }
 
 #[test]
+fn a_phrase_that_is_copied_from_a_text_finds_it() {
+    let mut index = sandbox("i SCHEMA t TEXT");
+    let text =
+        r"COVID-19 hit +5 on 2020-03-11, Python 3.11 costs $9 (1e-3 -inf) w'x' a\-b @you 5*3";
+    index.set("1", &["t", text]);
+    index.set("2", &["t", "19 covid 11 3 python"]);
+    let words: Vec<_> = text.split(' ').collect();
+    for phrase in words.windows(2).map(|pair| pair.join(" ")).chain(["covid-19".into()]) {
+        assert_eq!(index.find(&format!("@t:\"{phrase}\"")), "1", "{phrase}");
+    }
+    assert_eq!(index.find("'python 3.11'"), "1");
+}
+
+#[test]
+fn the_name_of_a_key_can_be_returned() {
+    let mut hashes = sandbox("i SCHEMA t TEXT");
+    hashes.set("1", &["t", "x"]);
+    hashes.set("2", &["t", "x", "__key", "own"]);
+    assert_eq!(hashes.ask("*", "RETURN 4 __key AS id t"), "2 1 id 1 t x 2 id own t x");
+    let mut documents = sandbox("j ON JSON SCHEMA $.t AS t TEXT");
+    documents.set("1", &[r#"{"t":"x","__key":"own"}"#]);
+    for dialect in 1..=3 {
+        assert_eq!(documents.ask("*", &format!("RETURN 1 __key DIALECT {dialect}")), "1 1 __key 1");
+    }
+}
+
+#[test]
+fn documents_are_sorted_by_their_bytes() {
+    for kind in ["TEXT", "TEXT SORTABLE", "TAG SORTABLE"] {
+        let mut index = sandbox(&format!("j ON JSON SCHEMA $.t AS t {kind}"));
+        for name in ["banana", "Cherry", "apple"] {
+            index.set(name, &[&format!(r#"{{"t":"{name}"}}"#)]);
+        }
+        assert_eq!(index.ask("*", "SORTBY t NOCONTENT"), "3 Cherry apple banana", "{kind}");
+    }
+}
+
+#[test]
+fn long_texts_are_sorted_by_all_their_bytes() {
+    // The escape of a line break begins with a higher byte than `A`.
+    let endings = [("4", "b", "b"), ("2", "\n", "\\n"), ("1", "", ""), ("3", "A", "A")];
+    for length in [4095, 4096, 9000] {
+        let mut hashes = sandbox("i SCHEMA t TEXT");
+        let mut documents = sandbox("j ON JSON SCHEMA $.t AS t TAG");
+        let start = "x".repeat(length);
+        for (key, plain, escaped) in endings {
+            hashes.set(key, &["t", &format!("{start}{plain}")]);
+            documents.set(key, &[&format!(r#"{{"t":["{start}{escaped}"]}}"#)]);
+        }
+        for index in [&mut hashes, &mut documents] {
+            assert_eq!(index.ask("*", "SORTBY t NOCONTENT"), "4 1 2 3 4");
+            assert_eq!(index.ask("*", "SORTBY t DESC NOCONTENT LIMIT 1 2"), "4 3 2");
+        }
+    }
+}
+
+#[test]
 fn options_of_a_search_are_obeyed() {
     let mut index = houses();
     for (query, options, expected) in [
