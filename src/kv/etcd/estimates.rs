@@ -14,7 +14,7 @@ const SAMPLED_KEYS: usize = 128;
 const ANSWER_BYTES: usize = 64;
 
 impl<'a> EtcdTxn<'a> {
-    fn each_part(&self, visit: &mut dyn FnMut(TxnPart<'a>)) {
+    pub(super) fn each_part(&self, visit: &mut dyn FnMut(TxnPart<'a>)) {
         // Decoding has checked the parts.
         let _ = TxnRequest(self.request).visit(TXN_OPS_MAX, visit);
     }

@@ -6,7 +6,7 @@
 
 use super::range::ETCD_ANSWER_BYTES_MAX;
 use super::request::{
-    Compare, DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnRequest,
+    Compare, DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnPart, TxnRequest,
 };
 use super::{EtcdError, EtcdResult, HEADER_BYTES_MAX, KeyValue, put_header};
 use crate::kv::costs::units::OP_WORK;
@@ -80,6 +80,24 @@ impl<'a> EtcdTxn<'a> {
             Some(Ok((OLDEST_READABLE, FieldValue::Number(revision)))) => revision,
             _ => Index::MAX,
         }
+    }
+
+    /// Whether it compares the key of a collection, and may put that key. Its conditions do not see the
+    /// collection, so "create if absent" would destroy it. Level 13 refuses such a transaction,
+    /// whichever branch it would take: after a failed condition, clients would try again for ever.
+    pub(crate) fn puts_compared_collection(&self, store: &Store) -> bool {
+        if store.collections().is_empty() {
+            return false;
+        }
+        let (mut compared, mut puts) = (Vec::new(), Vec::new());
+        self.each_part(&mut |part| match part {
+            TxnPart::Compare(compare) => compared.push(compare.keys),
+            TxnPart::Op(EtcdOp::Put(put)) => puts.push(put.key),
+            TxnPart::Op(_) => {}
+        });
+        let is_compared = |key| compared.iter().any(|keys| keys.contains(key));
+        !compared.is_empty()
+            && puts.into_iter().any(|key| store.is_collection(key) && is_compared(key))
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {

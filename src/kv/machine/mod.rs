@@ -404,6 +404,13 @@ impl Machine {
             return Some(Executed { index, outcome });
         }
         let resumable = match command {
+            // A transaction makes no collection, so this holds before its first slice or never.
+            Command::Txn(txn)
+                if self.membership.level >= super::LEVEL_13
+                    && txn.puts_compared_collection(&self.store) =>
+            {
+                return Some(Executed { index, outcome: Outcome::wrong_type() });
+            }
             Command::Txn(txn) if txn.is_unlimited() => {
                 self.store.history_mut().note_etcd_write();
                 Resumable::Txn(txn)

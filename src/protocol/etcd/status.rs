@@ -120,6 +120,10 @@ impl RpcStatus {
     pub const INVALID_TOKEN: Self = known(Code::Unauthenticated, "etcdserver: invalid auth token");
     /// A call without a token, while users are in force. clientv3 logs in if it has a password.
     pub const NO_USER: Self = known(Code::InvalidArgument, "etcdserver: user name is empty");
+    pub const WRONG_TYPE: RpcStatus = known(
+        Code::FailedPrecondition,
+        "WRONGTYPE the key holds a collection or a document of Redis; nothing was done",
+    );
     pub const AUTH_NOT_ENABLED: Self =
         known(Code::FailedPrecondition, "etcdserver: authentication is not enabled");
 
@@ -255,6 +259,7 @@ pub fn status_of_failure(failure: &Failure) -> RpcStatus {
         Some(Cause::Loading) => return described(Code::Unavailable),
         Some(Cause::NoPermission) => return RpcStatus::PERMISSION_DENIED,
         Some(Cause::NoLogin) => return RpcStatus::NO_USER,
+        Some(Cause::WrongType) => return RpcStatus::WRONG_TYPE,
         _ => {}
     }
     match failure.code {

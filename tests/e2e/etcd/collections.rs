@@ -32,14 +32,43 @@ fn etcd_does_not_see_a_collection_and_a_put_replaces_it() {
     assert!(call(&cluster, 1, "/v3/kv/deleterange", all).contains(r#""deleted":"1""#));
     assert!(!call(&cluster, 1, "/v3/kv/deleterange", r#"{"key":"YQ=="}"#).contains("deleted"));
     redis.expect(&[("HSET a g 1", ":1"), ("HLEN a", ":2")]);
-    let create = r#"{"compare":[{"key":"YQ==","target":"CREATE","create_revision":"0"}],
-        "success":[{"request_put":{"key":"YQ==","value":"eA==","prev_kv":true}}]}"#;
-    let created = call(&cluster, 1, "/v3/kv/txn", create);
-    assert!(created.contains("succeeded") && !created.contains("prev_kv"), "{created}");
+    let put = r#"{"key":"YQ==","value":"eA==","prev_kv":true}"#;
+    let replaced = call(&cluster, 1, "/v3/kv/put", put);
+    assert!(replaced.contains("revision") && !replaced.contains("prev_kv"), "{replaced}");
     let put = told.next().unwrap();
     assert!(put.contains(r#""version":"1""#) && put.contains("eA=="), "{put}");
     redis.expect(&[("GET a", "x"), ("SADD s m", ":1"), ("RENAME s a", "+OK")]);
     assert!(told.next().unwrap().contains("DELETE"));
+}
+
+#[test]
+fn a_conditional_put_destroys_no_collection() {
+    let (cluster, mut redis) = with_hash();
+    let put = r#"[{"request_put":{"key":"YQ==","value":"eA=="}}]"#;
+    let absent = r#"[{"key":"YQ==","target":"CREATE","create_revision":"0"}]"#;
+    let present = r#"[{"key":"YQ==","target":"VERSION","result":"GREATER","version":"0"}]"#;
+    let all_absent = r#"[{"key":"YQ==","range_end":"Yg==","target":"MOD","mod_revision":"0"}]"#;
+    let transactions = [
+        format!(r#"{{"compare":{absent},"success":{put}}}"#),
+        format!(r#"{{"compare":{present},"failure":{put}}}"#),
+        format!(r#"{{"compare":{all_absent},"success":[{{"request_txn":{{"success":{put}}}}}]}}"#),
+    ];
+    for (write, reply) in [
+        ("HSET a f 1", ":1"),
+        ("RPUSH a x", ":1"),
+        ("SADD a x", ":1"),
+        ("ZADD a 1 x", ":1"),
+        ("XADD a 1-1 f 1", "1-1"),
+        ("JSON.SET a $ 1", "+OK"),
+    ] {
+        redis.expect(&[("DEL a", ":1"), (write, reply)]);
+        for (node, transaction) in transactions.iter().enumerate() {
+            let mut answer = begin_post(&cluster, node, "/v3/kv/txn", JSON, transaction);
+            assert_eq!(read_head(&mut answer), 400, "{write}: {transaction}");
+        }
+    }
+    redis.expect(&[("JSON.GET a", "1"), ("DEL a", ":1")]);
+    assert!(call(&cluster, 1, "/v3/kv/txn", &transactions[0]).contains("succeeded"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod bounds;
 mod costs;
 mod documents;
 mod estimates;
+mod etcd;
 mod garbage;
 mod in_place;
 mod pauses;

@@ -109,7 +109,7 @@ pub(super) fn answer_of(
     let revision = revision_of(method, &answer, node).unwrap_or(node.machine().store().revision());
     let mut message = Vec::new();
     etcd::put_header(&mut message, &responder, revision);
-    match answer {
+    match unless_wrong_type(answer)? {
         Answer::Failed(failure) => return Err(status_of_failed(method, &failure)),
         Answer::Written { outcome: Outcome::Refused(refusal), .. } => return Err(refused(refusal)),
         Answer::Found { found: Found::Etcd(found), .. } => {
@@ -165,6 +165,14 @@ pub(super) fn answer_of(
         _ => return Err(RpcStatus::invalid("the node has answered something else".to_owned())),
     }
     Ok(message)
+}
+
+/// The outcome of a transaction that has met a collection is an error in RESP, and no message of etcd.
+fn unless_wrong_type(answer: Answer) -> Result<Answer, RpcStatus> {
+    match answer {
+        Answer::Written { outcome, .. } if outcome.is_wrong_type() => Err(RpcStatus::WRONG_TYPE),
+        answer => Ok(answer),
+    }
 }
 
 /// The revision at which keys were read or changed. This node may not have applied it yet, or may have
