@@ -14,6 +14,12 @@ use mlua::{Error, Result, Table, Value};
 const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
 const ESCAPES: &[u8] = b"\"\\/bfnrt";
 
+/// A table whose metatable has this field is an array, whatever its keys are.
+const ARRAY_MARK: &str = "__is_cjson_array";
+/// The name of the metatable for decoded arrays, in Lua's registry and for `prelude.lua`. That makes it
+/// read-only, so its mark is no raw field.
+pub const ARRAY_METATABLE: &str = "array_metatable";
+
 pub fn encode(call: &Call<'_>, options: JsonOptions) -> Result<Value> {
     let mut encoder = Encoder { call, options, out: Vec::with_capacity(BUILT_CAPACITY_BYTES) };
     encoder.value(only_argument(call)?, 1)?;
@@ -93,6 +99,11 @@ impl Encoder<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        if let Some(metatable) = table.metatable()
+            && self.marks_array(&metatable)?
+        {
+            return self.array(table, table.raw_len(), depth);
+        }
         let mut pairs = table.pairs::<Value, Value>();
         let first = pairs.next();
         let is_object = matches!(first, None | Some(Ok((Value::String(_), _))));
@@ -104,6 +115,14 @@ impl Encoder<'_> {
             0 => self.object(table.pairs(), depth),
             length => self.array(table, length, depth),
         }
+    }
+
+    /// It calls no metamethod, which could change a table that is being encoded.
+    fn marks_array(&self, metatable: &Table) -> Result<bool> {
+        let is_marked =
+            !matches!(metatable.raw_get(ARRAY_MARK)?, Value::Nil | Value::Boolean(false));
+        Ok(is_marked
+            || *metatable == self.call.lua.named_registry_value::<Table>(ARRAY_METATABLE)?)
     }
 
     /// 0 if the table is an object.
@@ -126,8 +145,9 @@ impl Encoder<'_> {
     }
 
     fn array(&mut self, table: &Table, length: usize, depth: usize) -> Result<()> {
+        self.put(b"[")?;
         for index in 1..=length {
-            self.put(if index == 1 { b"[" } else { b"," })?;
+            self.put(if index == 1 { b"" } else { b"," })?;
             self.value(&table.raw_get(index)?, depth + 1)?;
         }
         self.put(b"]")
@@ -219,6 +239,9 @@ impl<'a> Decoder<'a> {
             return Err(self.call.error(why));
         }
         let table = self.call.lua.create_table()?;
+        if closing == b']' && self.options.marks_arrays {
+            table.set_metatable(Some(self.call.lua.named_registry_value(ARRAY_METATABLE)?))?;
+        }
         let mut token = self.token()?;
         if matches!(token, Token::Mark(mark) if mark == closing) {
             return Ok(Made::Value(Value::Table(table)));

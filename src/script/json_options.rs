@@ -19,6 +19,8 @@ pub struct JsonOptions {
     pub encode_invalid: InvalidNumbers,
     /// Whether numbers that JSON does not allow are read.
     pub decodes_invalid: bool,
+    /// Whether decoded arrays get the metatable that keeps them arrays when they are empty.
+    pub marks_arrays: bool,
     /// In Redis it only saves allocations.
     keeps_buffer: bool,
 }
@@ -42,6 +44,7 @@ impl Default for JsonOptions {
             precision: 14,
             encode_invalid: InvalidNumbers::Refused,
             decodes_invalid: true,
+            marks_arrays: false,
             keeps_buffer: true,
         }
     }
@@ -50,7 +53,7 @@ impl Default for JsonOptions {
 type Setter = fn(&Call<'_>, &mut JsonOptions) -> Result<Value>;
 
 /// The name of each function, and what it does with each of its arguments.
-pub const JSON_SETTERS: [(&str, &[Setter]); 7] = [
+pub const JSON_SETTERS: [(&str, &[Setter]); 8] = [
     (
         "encode_sparse_array",
         &[
@@ -65,6 +68,7 @@ pub const JSON_SETTERS: [(&str, &[Setter]); 7] = [
     ("encode_keep_buffer", &[|call, options| switch(call, &mut options.keeps_buffer)]),
     ("encode_invalid_numbers", &[encode_invalid]),
     ("decode_invalid_numbers", &[|call, options| switch(call, &mut options.decodes_invalid)]),
+    ("decode_array_with_array_mt", &[|call, options| switch(call, &mut options.marks_arrays)]),
 ];
 
 /// One call of a function of [`JSON_SETTERS`].

@@ -108,6 +108,9 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
     let parts = REDIS_VERSION.split('.').filter_map(|part| part.parse::<i32>().ok());
     table.raw_set("REDIS_VERSION", REDIS_VERSION)?;
     table.raw_set("REDIS_VERSION_NUM", parts.fold(0, |number, part| number << 8 | part))?;
+    let array_metatable = lua.create_table()?;
+    lua.set_named_registry_value(json::ARRAY_METATABLE, &array_metatable)?;
+    table.raw_set(json::ARRAY_METATABLE, array_metatable)?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("bit", bit(lua, meter)?)?;
     Ok(table)

@@ -24,10 +24,10 @@ local tables, wrong_type, int, forget_list = load_tables(native, contents_of)
 
 local function refuse() fail('Attempt to modify a readonly table') end
 
--- `shown` is what `getmetatable` returns for it.
-local function read_only(contents, shown)
+-- `shown` is what `getmetatable` returns for it. `empty` is the table to use, if it exists already.
+local function read_only(contents, shown, empty)
     local hidden = {__index = contents, __newindex = refuse, __metatable = shown or false}
-    local front = setmetatable({}, hidden)
+    local front = setmetatable(empty or {}, hidden)
     contents_of[front] = contents
     return front
 end
@@ -185,7 +185,8 @@ function redis.acl_check_cmd(...) return redis.call(CHECKED, ...) end
 
 local json = allow({_NAME = 'cjson', _VERSION = '2.1.0'}, native, [[decode decode_invalid_numbers
     decode_max_depth encode encode_invalid_numbers encode_keep_buffer encode_max_depth
-    encode_number_precision encode_sparse_array null]])
+    encode_number_precision encode_sparse_array null decode_array_with_array_mt]])
+read_only({__is_cjson_array = true}, nil, native.array_metatable)
 
 local messages = allow({pack = native.pack_message, unpack = native.unpack_message}, native,
     'unpack_limit unpack_one')

@@ -83,7 +83,8 @@ fn scripts_reach_these_functions_and_no_others() {
     let functions = found.iter().filter_map(|line| line.strip_suffix(" function"));
     let functions: Vec<&str> = functions.filter(|name| !name.starts_with("server.")).collect();
     let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift bit.rol \
-        bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.decode_invalid_numbers \
+        bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.decode_array_with_array_mt \
+        cjson.decode_invalid_numbers \
         cjson.decode_max_depth cjson.encode cjson.encode_invalid_numbers cjson.encode_keep_buffer \
         cjson.encode_max_depth cjson.encode_number_precision cjson.encode_sparse_array cmsgpack.pack \
         cmsgpack.unpack cmsgpack.unpack_limit cmsgpack.unpack_one error getmetatable ipairs loadstring \
@@ -429,6 +430,23 @@ fn options_of_cjson_end_with_their_script() {
     assert!(run(encode).contains("excessively sparse array"));
     let deep = "cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e5))";
     check_errors("too many nested", &[deep]);
+}
+
+#[test]
+fn marked_arrays_stay_arrays_and_no_script_changes_the_mark() {
+    let mut scripts = Scripts::default();
+    let mut run = |text: &str| reply_in(&mut scripts, text, Version::Resp2);
+    let (on, again) =
+        ("cjson.decode_array_with_array_mt(true)", "return cjson.encode(cjson.decode('[[],{}]'))");
+    for change in
+        ["mt.__is_cjson_array = nil", "rawset(mt, '__index', {})", "setmetatable(mt, nil)"]
+    {
+        let reply = run(&format!("{on} local mt = getmetatable(cjson.decode('[]')) {change}"));
+        assert!(reply.contains("readonly table"), "{reply}");
+    }
+    assert_eq!(run(&format!("{on} {again}")), "$7 [[],{}]");
+    assert_eq!(run(again), "$7 [{},{}]");
+    assert_eq!(run("return cjson.encode(setmetatable({a = 1}, {__is_cjson_array = 1}))"), "$2 []");
 }
 
 #[test]
