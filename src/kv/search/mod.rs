@@ -54,3 +54,4 @@ pub(crate) use index::{Index, Remains};
 pub(crate) use run::Search;
 pub use sandbox::replay_searches;
 pub(crate) use source::{Content, KeyState, Keys};
+pub(crate) use vectors::{from_bfloat16, from_float16};

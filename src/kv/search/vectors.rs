@@ -64,7 +64,7 @@ fn to_bfloat16(number: f32) -> u16 {
 }
 
 #[inline]
-fn from_bfloat16(bytes: [u8; 2]) -> f32 {
+pub(crate) fn from_bfloat16(bytes: [u8; 2]) -> f32 {
     f32::from_bits(u32::from(u16::from_le_bytes(bytes)) << 16)
 }
 
@@ -78,7 +78,7 @@ fn to_float16(number: f32) -> u16 {
 }
 
 #[inline]
-fn from_float16(bytes: [u8; 2]) -> f32 {
+pub(crate) fn from_float16(bytes: [u8; 2]) -> f32 {
     let bits = u32::from(u16::from_le_bytes(bytes));
     let moved = (bits & 0x8000) << 16 | (bits & 0x7fff) << 13;
     if bits & FLOAT16_INFINITY == FLOAT16_INFINITY {

@@ -103,6 +103,47 @@ fn sealed(value: &[u8]) -> Vec<u8> {
     [&summed[..], &crc64(0, &summed).to_le_bytes()].concat()
 }
 
+fn restore_cbor(store: &mut Store, cbor: &[u8]) -> String {
+    let head = unhex("078145e25238df912c040580");
+    restore(store, &sealed(&[&head, &(cbor.len() as u32).to_be_bytes()[..], cbor, &[0]].concat()))
+}
+
+#[test]
+fn documents_of_redis_8_8_are_restored_from_level_13_on() {
+    let store = &mut Store::default();
+    store.set_agreed_level(crate::kv::LEVEL_12);
+    assert_eq!(restore_cbor(store, &[1]), "-ERR Bad data format\r\n");
+    store.set_agreed_level(crate::kv::LEVEL_13);
+    for (cbor, text) in [
+        // Redis 8.8.0 has written the first.
+        (
+            "a3647573657263616e6e65746f74616cf94a406573697a6573d848422628",
+            r#"{"user":"ann","total":12.5,"sizes":[38,40]}"#,
+        ),
+        ("86f4f5f680a0818180", "[false,true,null,[],{},[[[]]]]"),
+        ("83201bffffffffffffffff3903e7", "[-1,18446744073709551615,-1000]"),
+        ("83f94000fa47c35000fb3ff199999999999a", "[2.0,100000.0,1.1]"),
+        ("65225c0ac3a9", r#""\"\\\né""#),
+        ("84d84041ffd84841ffd845420080d84d420080", "[[255],[-1],[32768],[-32768]]"),
+        ("82d84644feffffffd84f48feffffffffffffff", "[[4294967294],[-2]]"),
+        ("83d85442b15cd855440000c0bfda0001000042c03f", "[[300.25],[-1.5],[1.5]]"),
+        ("82d856489a9999999999b93fd84840", "[[0.1],[]]"),
+    ] {
+        let cbor = unhex(cbor);
+        assert_eq!(restore_cbor(store, &cbor), "+OK\r\n", "{text}");
+        for length in 0..cbor.len() {
+            assert!(restore_cbor(store, &cbor[..length]).starts_with('-'), "{text}");
+        }
+        assert_eq!(ask(store, "json.get k"), text);
+    }
+    let deep = "81".repeat(1000) + "01";
+    for cbor in
+        ["0101", "a10101", "61ff", "f97c00", "9fff", "d8454100", "bbffffffffffffffff", &deep]
+    {
+        assert_eq!(restore_cbor(store, &unhex(cbor)), "-ERR Bad data format\r\n", "{cbor}");
+    }
+}
+
 #[test]
 fn payloads_of_redis_are_restored() {
     for (payload, line, expected) in PAYLOADS {

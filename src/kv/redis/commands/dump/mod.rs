@@ -4,6 +4,7 @@
 //! all that (8). `DUMP` writes the plainest type and the oldest version that can hold the value.
 //! `RESTORE` also reads the packed types that Redis 5 to 8 and Valkey write.
 
+mod cbor;
 mod documents;
 #[cfg(feature = "server")]
 pub(in crate::kv) mod file;
@@ -93,6 +94,8 @@ fn earliest(_: &Invocation<'_>, now_ms: u64) -> Option<u64> {
 pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {
     let expanded = input::expanded_bytes(payload);
     let times = match payload.first() {
+        // The text of a packed number is longer than its bytes.
+        _ if documents::has_cbor(payload) => 8,
         Some(&(STRING | documents::MODULE_VALUE)) => 1,
         Some(&(STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)) => {
             BUILT_PER_BYTE_MAX + expanded / (4 * ENTRY_BYTES_MIN)
@@ -239,7 +242,7 @@ fn layout_of(kind: u8) -> Parsed<Option<Layout>> {
 
 async fn read_value(cx: &Context, input: &mut Input<'_>, kind: u8) -> Parsed<Data> {
     if kind == documents::MODULE_VALUE && cx.level >= LEVEL_12 {
-        let document = Box::pin(documents::read(cx, input)).await?;
+        let document = Box::pin(documents::read(cx, input, cx.agreed_level >= LEVEL_13)).await?;
         return document.map(Data::Collection).map_err(|_| BAD_FORMAT);
     }
     let Some(layout) = layout_of(kind)? else {

@@ -275,7 +275,7 @@ impl RdbReader {
     fn read_key(&self, kind: u8, input: &mut Input<'_>) -> Parsed<Record> {
         let (db, key) = (self.db, Key::from(&input.element()?[..]));
         if kind == MODULE_VALUE {
-            return Ok(Record::Item(match complete(documents::read(&self.cx, input))? {
+            return Ok(Record::Item(match complete(documents::read(&self.cx, input, true))? {
                 Ok(it) => {
                     RdbItem::Key(SavedKey::new(db, key, Data::Collection(it), self.expires_at))
                 }
