@@ -145,6 +145,20 @@ fn documents_of_redis_8_8_are_restored_from_level_13_on() {
 }
 
 #[test]
+fn an_empty_collection_is_skipped_in_a_file_and_refused_as_a_payload() {
+    let rewritten = |keys: &[u8]| {
+        let file = [b"REDIS0009", keys, b"\0\x01a\x01b\xff", &[0; 8]].concat();
+        crate::kv::rewrite_rdb(&file, 1).expect("it is sound")
+    };
+    for kind in [1, 2, 3, 4, 5, 14, 18] {
+        // The expiry time must not pass to the next key.
+        let key = [&b"\xfc\0\0\0\0\0\x02\0\0"[..], &[kind, 1, b'k', 0]].concat();
+        assert_eq!(rewritten(&key), rewritten(b""), "{kind}");
+        assert_eq!(restore(&mut Store::default(), &sealed(&[kind, 0])), "-ERR Bad data format\r\n");
+    }
+}
+
+#[test]
 fn payloads_of_redis_are_restored() {
     for (payload, line, expected) in PAYLOADS {
         let store = &mut Store::default();

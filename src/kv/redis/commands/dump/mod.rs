@@ -214,6 +214,9 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
     let input = &mut Input::new(cx, value);
     let [kind] = input.array()?;
     let data = read_value(cx, input, kind).await?;
+    if is_saved_empty(&data, kind) {
+        return Err(BAD_FORMAT.to_owned());
+    }
     let at_ms = if time == 0 || is_absolute { time } else { time.saturating_add(cx.now_ms) };
     let is_empty = matches!(&data, Data::Collection(hash) if hash.is_empty());
     if !is_empty && (at_ms == 0 || at_ms > cx.now_ms) {
@@ -224,6 +227,12 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
         cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "del"));
     }
     Ok(cx.ok())
+}
+
+/// Whether a collection was saved without elements. A hash is also empty if all its fields have expired.
+fn is_saved_empty(data: &Data, kind: u8) -> bool {
+    matches!(data, Data::Collection(collection) if collection.is_empty())
+        && !matches!(kind, EXPIRING_HASH | EXPIRING_HASH_LISTPACK | VALKEY_HASH)
 }
 
 /// `None` for a string.
@@ -252,11 +261,6 @@ async fn read_value(cx: &Context, input: &mut Input<'_>, kind: u8) -> Parsed<Dat
     match collection.layout() {
         Layout::Stream => streams::restore(cx, input, kind, &mut collection).await?,
         _ => read_members(cx, input, kind, &mut collection).await?,
-    }
-    // A hash is empty if all its fields have expired.
-    let may_be_empty = matches!(kind, EXPIRING_HASH | EXPIRING_HASH_LISTPACK | VALKEY_HASH);
-    if collection.is_empty() && !may_be_empty {
-        return Err(BAD_FORMAT);
     }
     Ok(Data::Collection(collection.clone()))
 }

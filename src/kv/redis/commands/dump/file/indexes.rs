@@ -10,7 +10,8 @@
 //! ```
 //!
 //! An optional string follows a 1, and is otherwise a 0. All strings but stop words and separators end
-//! with a zero byte. The version is 24 in Redis 8.0, 25 in 8.2 and 8.4, 26 in 8.8, and 27 in 8.10.
+//! with a zero byte. The version is 23 in Redis Stack 7.2 and 7.4, 24 in Redis 8.0, 25 in 8.2 and 8.4,
+//! 26 in 8.8, and 27 in 8.10.
 
 use super::RdbItem;
 use super::module_state::{ModuleState, ModuleValue, SEARCH_TYPE};
@@ -22,10 +23,12 @@ use crate::kv::{Definitions, SavedIndex};
 use ModuleValue::{Double, Number, Text};
 use std::ops::RangeInclusive;
 
-const READ_VERSIONS: RangeInclusive<u64> = 24..=27;
+const READ_VERSIONS: RangeInclusive<u64> = 23..=27;
 const WRITTEN_VERSION: u64 = 25;
-/// The last version with the capacities of vector fields, and the first with a flag for reranking.
+/// The last version with the capacities of vector fields, and without their epsilon.
 const VERSION_OF_CAPACITIES: u64 = 24;
+/// The first versions with the flag for indexing all keys, and with that for reranking.
+const VERSION_OF_INDEX_ALL: u64 = 24;
 const VERSION_OF_RERANKING: u64 = 27;
 
 const BEFORE_KEYS: u64 = 1;
@@ -183,7 +186,7 @@ impl<'a> RecordReader<'a> {
         let (filter, language_field) = (self.optional_name()?, self.optional_name()?);
         let (score_field, payload_field) = (self.optional_name()?, self.optional_name()?);
         let (default_score, language) = (self.double()?, self.number()?);
-        self.number()?;
+        self.skip(usize::from(self.version >= VERSION_OF_INDEX_ALL))?;
         self.lack_if(flags & TEMPORARY != 0, "TEMPORARY");
         self.lack_if(filter.is_some(), "FILTER");
         self.lack_if(language_field.is_some(), "LANGUAGE_FIELD");
@@ -269,7 +272,8 @@ impl<'a> RecordReader<'a> {
 
     fn hnsw(&mut self) -> Option<Algorithm> {
         let (m, ef_construction, ef_runtime) = (self.number()?, self.number()?, self.number()?);
-        let epsilon = Some(self.double()?).filter(|it| *it > 0.0).unwrap_or(DEFAULT_EPSILON);
+        let saved = if self.version > VERSION_OF_CAPACITIES { self.double()? } else { 0.0 };
+        let epsilon = Some(saved).filter(|it| *it > 0.0).unwrap_or(DEFAULT_EPSILON);
         self.skip(usize::from(self.version >= VERSION_OF_RERANKING))?;
         Some(Algorithm::Hnsw { m, ef_construction, ef_runtime, epsilon })
     }
@@ -464,6 +468,23 @@ mod tests {
             assert_eq!(definitions_in(&file_of(&defined(line))), defined(line), "{line}");
         }
         assert!(record_of(&Definitions::default()).is_none());
+    }
+
+    #[test]
+    fn the_records_of_redis_8_0_and_redis_stack_are_read() {
+        let definitions = defined("i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
+        let mut state = record_of(&definitions).unwrap();
+        let is_read = |state: &ModuleState| matches!(&read(state)[..], [RdbItem::Index(it)] if Some(it) == definitions.get(b"i"));
+        // Version 24 has a capacity before `M`, and no epsilon.
+        let epsilon = state.values.iter().position(|it| matches!(it, Double(_))).unwrap();
+        state.values.remove(epsilon);
+        state.values.insert(epsilon - 3, Number(1024));
+        state.version = 24;
+        assert!(is_read(&state));
+        // Version 23 lacks the flag before the time to live and the number of aliases.
+        state.values.remove(state.values.len() - 3);
+        state.version = 23;
+        assert!(is_read(&state));
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub(super) fn read(cx: &Context, input: &mut Input<'_>, kind: u8) -> Parsed<Data
             }
         }
     }
-    if collection.is_empty() { Err(BAD_FORMAT) } else { Ok(Data::Collection(collection.clone())) }
+    Ok(Data::Collection(collection.clone()))
 }
 
 /// A length and as many digits. The length 253 stands for "not a number", which no member may have.

@@ -5,7 +5,9 @@
 
 use super::super::documents::{self, MODULE_VALUE};
 use super::super::input::{Input, Parsed};
-use super::super::{STREAM_4, STREAM_5, VALKEY_HASH, VALKEY_VERSION, crc64, layout_of, read_value};
+use super::super::{
+    STREAM_4, STREAM_5, VALKEY_HASH, VALKEY_VERSION, crc64, is_saved_empty, layout_of, read_value,
+};
 use super::module_state::ModuleState;
 use super::*;
 use crate::kv::{Data, Key, SavedKey};
@@ -282,18 +284,25 @@ impl RdbReader {
                 Err(why) => RdbItem::ModuleKey { db, key, why },
             }));
         }
-        if old_types::is_old(kind) {
-            let data = old_types::read(&self.cx, input, kind)?;
-            return Ok(Record::Item(RdbItem::Key(SavedKey::new(db, key, data, self.expires_at))));
-        }
-        if layout_of(kind).is_err() || (kind == VALKEY_HASH && self.version < VALKEY_VERSION) {
+        let is_old = old_types::is_old(kind);
+        if (!is_old && layout_of(kind).is_err())
+            || (kind == VALKEY_HASH && self.version < VALKEY_VERSION)
+        {
             let (name, at) = (key[..key.len().min(SHOWN_NAME_BYTES)].escape_ascii(), self.offset);
             return Ok(Record::Unknown(format!(
                 "has the key \"{name}\" of the unknown type {kind} at byte {at}, so the rest cannot be \
                  read: delete that key in Redis, unless the file is damaged"
             )));
         }
-        let data: Data = complete(read_value(&self.cx, input, kind))?;
+        let data = if is_old {
+            old_types::read(&self.cx, input, kind)?
+        } else {
+            complete(read_value(&self.cx, input, kind))?
+        };
+        // Faults of older servers have left such keys in files, and Redis skips them.
+        if is_saved_empty(&data, kind) {
+            return Ok(Record::Items(Vec::new()));
+        }
         let saved = SavedKey::new(db, key, data, self.expires_at);
         let has_producers = matches!(kind, STREAM_4 | STREAM_5) && skip_producers(input)? > 0;
         Ok(if has_producers {
