@@ -145,6 +145,7 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
         }
         StartSetting::JoinPassword => redis.join_password = Password::of(value?),
         StartSetting::RenameCommand => disable_command(redis, values)?,
+        StartSetting::LoadModule => check_module(values)?,
         StartSetting::Port => drop(parse_optional_port(value?)?),
         StartSetting::FileMode => drop(parse_file_mode(value?)?),
         StartSetting::Text => drop(value?),
@@ -154,6 +155,22 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
                 return Err(format!("not one of: {words}"));
             }
         }
+    }
+    Ok(())
+}
+
+/// Accepts the modules whose commands are built in. Their arguments could change results.
+fn check_module(values: &[String]) -> Result<(), String> {
+    let file = values.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    if !matches!(file.trim_start_matches("lib"), "rejson.so" | "redisearch.so") {
+        return Err(
+            "there are no modules but rejson.so and redisearch.so, which are built in".into()
+        );
+    }
+    if values.len() > 1 {
+        return Err(
+            "remove the module's arguments. For DEFAULT_DIALECT, set search-default-dialect".into(),
+        );
     }
     Ok(())
 }

@@ -61,6 +61,8 @@ fn errors_say_what_is_wrong_and_what_to_do() {
         ("missing.conf --port 6379", "cannot read missing.conf"),
         ("--config x", "the format of redis.conf"),
         ("--loadmodule x", "there are no modules"),
+        ("--loadmodule /a/redisearch.so DEFAULT_DIALECT 2", "set search-default-dialect"),
+        ("--search-default-dialect 4", "not one of: 1 2 3"),
         ("--initial-cluster a=http://h:1", "--peers NAME=HOST:PORT"),
         ("--name raft-0", "srvraft raft-0"),
         ("--port 0", "needs unixsocket or tls-port"),

@@ -51,10 +51,15 @@
 {{- end }}
 {{- $flags = concat $flags ($master.extraFlags | default list | toStrings) }}
 {{- $ofTheChart := "port|bind|dir|dbfilename|appendfilename|appenddirname|include|daemonize|requirepass|tls-[a-z-]+" }}
-{{- $unsupported := "loadmodule|replicaof|slaveof|min-(replicas|slaves)-to-write" }}
+{{- $unsupported := "replicaof|slaveof|min-(replicas|slaves)-to-write" }}
 {{- range $flags }}
 {{- with regexFind (printf `(?i)^--(%s|%s)([ =]|$)` $ofTheChart $unsupported) . }}
 {{- fail (printf "the setting %s of %s is refused: see docs/guides/swap-the-chart.md" (trimAll "-= " .) $.Chart.Name) }}
+{{- end }}
+{{- end }}
+{{- range regexFindAll `(?i)--loadmodule[ =]+\S+( +[^- ]\S*)*` (join " " $flags) -1 }}
+{{- if not (regexMatch `^[^ =]+[ =]+["']?(\S*/)?(lib)?(rejson|redisearch)\.so["']?$` .) }}
+{{- fail (printf "the setting loadmodule of %s is refused, except for rejson.so and redisearch.so without arguments" $.Chart.Name) }}
 {{- end }}
 {{- end }}
 {{- with regexFind `(?i)--rename-command[ =]+\S+ +["']?[^-"' ]` (join " " $flags) }}

@@ -98,6 +98,18 @@ impl IndexRead {
         IndexRead { question, version, words: Blobs::to_bytes(words.iter().copied()) }
     }
 
+    /// A search gets the dialect as its first option, so that its own `DIALECT` counts instead.
+    pub fn with_default_dialect(self, dialect: &str) -> Self {
+        let words = Blobs::new(&self.words).expect("they were encoded here").to_vec();
+        match words.split_at_checked(2) {
+            Some((head, options)) if self.question == IndexQuestion::Search => {
+                let words = [head, &[b"DIALECT", dialect.as_bytes()], options].concat();
+                IndexRead::new(self.question, &words, self.version)
+            }
+            _ => self,
+        }
+    }
+
     pub fn into_op(self) -> ReadOp {
         ReadOp::in_database(0, Reading::Index(self))
     }

@@ -43,6 +43,7 @@ pub(crate) enum StartSetting {
     BulkBytesMax,
     JoinPassword,
     RenameCommand,
+    LoadModule,
     /// The values of the remaining kinds are checked, and kept under the name of their setting.
     Port,
     FileMode,
@@ -50,6 +51,7 @@ pub(crate) enum StartSetting {
     OneOf(&'static str),
 }
 
+pub(crate) const DEFAULT_DIALECT: &str = "search-default-dialect";
 const SWITCH: Meaning = Start(StartSetting::OneOf("yes no"));
 
 /// Settings that mean the same share a row, with spaces between their names.
@@ -92,6 +94,7 @@ const TABLE: &[(&str, Meaning)] = &[
     ("proto-max-bulk-len", Start(StartSetting::BulkBytesMax)),
     ("masterauth primaryauth", Start(StartSetting::JoinPassword)),
     ("rename-command", Start(StartSetting::RenameCommand)),
+    ("loadmodule", Start(StartSetting::LoadModule)),
     ("port tls-port", Start(StartSetting::Port)),
     ("unixsocketperm", Start(StartSetting::FileMode)),
     ("aclfile appenddirname appendfilename dbfilename logfile pidfile unixsocket unixsocketgroup \
@@ -99,6 +102,7 @@ const TABLE: &[(&str, Meaning)] = &[
       tls-protocols", Start(StartSetting::Text)),
     ("aof-load-truncated daemonize tls-cluster tls-prefer-server-ciphers tls-replication", SWITCH),
     ("acl-pubsub-default", Start(StartSetting::OneOf("resetchannels allchannels"))),
+    (DEFAULT_DIALECT, Start(StartSetting::OneOf("1 2 3"))),
     ("supervised", Start(StartSetting::OneOf("no auto systemd upstart"))),
     ("tls-auth-clients", Start(StartSetting::OneOf("yes no optional"))),
     ("tls-auth-clients-user", Start(StartSetting::OneOf("off cn"))),
@@ -109,7 +113,6 @@ const TABLE: &[(&str, Meaning)] = &[
         majority of the members, even if that is one node. Run three, and remove this setting" }),
     ("sentinel", Refused { unless: "", why: "nodes elect their leader themselves, and answer Sentinel \
         clients at --sentinel-port" }),
-    ("loadmodule", Refused { unless: "", why: "there are no modules" }),
     ("preload-file", Refused { unless: "", why: "a new node loads dbfilename or the append-only files. \
         Put the file there, or use cltraft import --from-rdb" }),
     ("tls-key-file-pass", Refused { unless: "", why: "an encrypted key cannot be read. Decrypt it with \

@@ -236,3 +236,15 @@ fn an_index_counts_towards_the_limit_of_the_store() {
     client.expect(&[("FT.DROPINDEX books", "+OK")]);
     await_condition("the memory", || client.ask("HSET book:9 year 9") == ":1");
 }
+
+#[test]
+fn a_search_without_a_dialect_has_that_of_the_setting() {
+    let flags = ["--search-default-dialect", "2", "--loadmodule", "/modules/redisearch.so"];
+    let (_cluster, mut client) = with_books(1, &flags);
+    let comparison = "FT.SEARCH books @year>2000 NOCONTENT";
+    client.expect(&[
+        (comparison, "[:1 book:2]"),
+        ("CONFIG GET search-default-dialect", "[search-default-dialect 2]"),
+    ]);
+    assert_begins(&client.pipeline(&[&format!("{comparison} DIALECT 1")])[0], "-Syntax error");
+}

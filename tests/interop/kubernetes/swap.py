@@ -469,6 +469,7 @@ class Values(unittest.TestCase):
         for values, advice in [
             ({"commonConfiguration": "DIR /elsewhere"}, "the setting DIR"),
             ({"master": {"extraFlags": ["--requirepass", "x"]}}, "the setting requirepass"),
+            ({"commonConfiguration": "loadmodule /m/rejson.so\nloadmodule /m/redisbloom.so"}, "the setting loadmodule"),
             ({"commonConfiguration": 'rename-command CONFIG "other"'}, "can only disable"),
             ({"commonConfiguration": "logfile /opt/bitnami/redis/logs/redis.log"}, "the setting logfile"),
             ({"master": {"resources": {"limits": {"memory": "64Mi"}}}}, "needs 96Mi"),

@@ -70,7 +70,10 @@ impl RedisHandler {
         // A search may wait for a build. No later command of its client may see an earlier state.
         let kind = RequestKind::Alone;
         match it {
-            IndexCommand::Read(read) => {
+            IndexCommand::Read(mut read) => {
+                if let Some(dialect) = context.shared.redis.node_settings.default_dialect() {
+                    read = read.with_default_dialect(dialect);
+                }
                 self.submit(context, Pending::IndexRead, kind, Request::Read(read.into_op()));
             }
             IndexCommand::Drop { name, deletes_keys } => {

@@ -53,6 +53,11 @@ pub(crate) struct NodeSettings {
 }
 
 impl NodeSettings {
+    pub fn default_dialect(&self) -> Option<&str> {
+        let given = self.shown.iter().find(|(name, _)| *name == known_settings::DEFAULT_DIALECT);
+        given.map(|(_, dialect)| dialect.as_str())
+    }
+
     /// `files` is `None` at a node that has replaced no Redis, and has only its log.
     fn configure_saves(&mut self, setting: Setting, files: Option<&mut FileSaves>) {
         match (setting, files) {
