@@ -56,8 +56,8 @@ impl Context<'_> {
         if is_open || is_allowed() { Ok(()) } else { self.await_users() }
     }
 
-    /// Ends a connection that lacks the demanded TLS, after one answer. A probe has no secret and gets no
-    /// data, so a balancer's plain check goes on working when its nodes begin to demand TLS.
+    /// Ends a connection that lacks the demanded TLS, after one answer. A probe has no secret and gets
+    /// no data, so a balancer's plain check goes on working when its nodes begin to demand TLS.
     pub fn receive_only_probe(&mut self) -> Step {
         match http1::next_request(self.unread) {
             HttpStep::NeedMore { .. } if !self.unread.starts_with(b"POST") => {
