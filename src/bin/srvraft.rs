@@ -9,7 +9,7 @@ use raftkv::logging::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
 use raftkv::node;
 use raftkv::raft::node_id;
-use raftkv::recover::{self, RecoverError, superseded, while_running};
+use raftkv::recover::{self, RecoverError, asking, superseded, while_running};
 use raftkv::replica::{Opened, Replica};
 use raftkv::server::{
     Server, ServerError, Syncs, TimedDisk, available_memory_bytes, history_limits, limit_store,
@@ -129,15 +129,17 @@ fn recover_on_request(request: &RecoverRequest) -> ExitCode {
 /// binary.
 fn recover_folder(request: &RecoverRequest) -> Result<recover::RecoveryReport, RecoverError> {
     let (disk, _) = TimedDisk::new(FileDisk::open_existing(&request.data_dir)?);
-    recover::recover(disk, request, fastrand::u64(1..))
+    let ask: asking::Ask<'_> =
+        &|address, hello| asking::over_tcp(&request.resolver, address, hello);
+    recover::recover(disk, request, fastrand::u64(1..), ask)
 }
 
 /// The node runs, and may be the only one that reaches its folder.
 fn recover_running(request: &RecoverRequest) -> ExitCode {
     match while_running::ask(request) {
         Ok(()) => print(&format!(
-            "{name} stops now. When it starts again, it becomes a cluster of its own, and its log says \
-             so.\nIf nothing starts it again, do that.\n",
+            "{name} stops now. When it starts again, it becomes a cluster of its own, unless a majority \
+             of the others answers. Its log says which.\nIf nothing starts it again, do that.\n",
             name = request.name
         )),
         Err(why) => {
@@ -152,14 +154,14 @@ fn recover_if_asked(config: &Config) {
     let asked =
         while_running::take(config).map_err(|error| format!("nothing is recovered: {error}"));
     let recovered = asked.and_then(|request| {
-        request
-            .map(|request| recover_folder(&request).map_err(|error| error.to_string()))
-            .transpose()
+        let Some(request) = request else { return Ok(None) };
+        superseded::check(&request.data_dir)?;
+        recover_folder(&request).map(Some).map_err(|error| error.to_string())
     });
     match recovered {
         Ok(None) => {}
         Ok(Some(report)) => report.to_string().lines().for_each(|line| log::warn!("{line}")),
-        Err(why) => log::error!("{why}"),
+        Err(why) => log::error!("'srvraft recover' has failed: {why}"),
     }
 }
 

@@ -75,8 +75,9 @@ leaves the cluster when it is stopped, and can join again later.
 
 recover helps if a majority of the disks is lost. It makes a cluster out of the data directory
 of one node, and gives up what only the others had acknowledged. --accept-loss-of must name all
-of them. Then empty nodes join by themselves. If the node runs, it stops, and recovers when it
-starts again. So this also works in its container.
+of them. It asks them first, and refuses while a majority answers. Afterwards, empty nodes join
+by themselves. If the node runs, it stops, and recovers when it starts again. So this also works
+in its container.
 ",
     ),
     (

@@ -1,11 +1,12 @@
 //! The command line of `srvraft recover NAME --accept-loss-of NAME,...`. It also accepts the flags of a
-//! node that say which directory it is.
+//! node that say which directory it is, and how to look up the other members.
 
 use super::flags::{ACCEPT_LOSS_OF, FLAGS, Flag};
 use super::typed::{self, Dialect, Typed};
 use super::{
     Invocation, SEGMENT_BYTES_MIN, UsageError, cluster_id, name_of, split_name, unknown_flag,
 };
+use crate::net::ResolverConfig;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use std::path::PathBuf;
 /// The first argument, in the place of a node's name.
 pub const COMMAND: &str = "recover";
 /// Flags that mean the same as for a node.
-const SHARED: [&str; 3] = ["data-dir", "cluster", "segment-bytes"];
+const SHARED: [&str; 5] = ["data-dir", "cluster", "segment-bytes", "resolv-conf", "hosts"];
 
 /// The directory that becomes a cluster of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,7 @@ pub struct RecoverRequest {
     pub cluster_id: u64,
     pub data_dir: PathBuf,
     pub segment_bytes: u64,
+    pub resolver: ResolverConfig,
     /// Members whose data the user gives up. Empty: the user has named none.
     pub accept_loss_of: BTreeSet<String>,
 }
@@ -51,6 +53,7 @@ pub fn parse(
         cluster_id: cluster_id(&raw.cluster),
         data_dir: raw.data_dir.unwrap_or_else(|| PathBuf::from("data").join(&name)),
         segment_bytes: raw.segment_bytes.max(SEGMENT_BYTES_MIN),
+        resolver: ResolverConfig { resolv_conf: raw.resolv_conf, hosts: raw.hosts },
         name,
         accept_loss_of: raw.accept_loss_of,
     }))

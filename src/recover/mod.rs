@@ -3,7 +3,7 @@
 //!
 //! No rule of Raft allows this. Writes that only the lost majority has acknowledged are gone, and only a
 //! person can know that nobody will bring them back. So a person does this by hand, and names the lost
-//! members. A node that runs stops first ([`while_running`]).
+//! members. They are asked all the same ([`asking`]). A node that runs stops first ([`while_running`]).
 //!
 //! A sole member whose log is damaged names itself as lost. It goes on with what precedes the damage.
 //!
@@ -16,6 +16,7 @@
 //! indexes that this folder never saw. So the new log begins far after them ([`INDEX_JUMP`]), and no
 //! index ever means two things.
 
+pub mod asking;
 pub mod superseded;
 pub mod while_running;
 
@@ -97,6 +98,18 @@ pub enum RecoverError {
         names: Vec<String>,
         others: Vec<String>,
     },
+    /// This member answers that the cluster has a leader.
+    HasLeader {
+        name: String,
+    },
+    /// This member answers for a cluster that has given up the node.
+    Superseded {
+        name: String,
+    },
+    /// These voters answer, and have data.
+    MajorityAnswers {
+        names: Vec<String>,
+    },
 }
 
 impl From<WalError> for RecoverError {
@@ -115,6 +128,7 @@ pub fn recover<D: Disk>(
     mut disk: D,
     request: &RecoverRequest,
     cluster_id: u64,
+    ask: asking::Ask<'_>,
 ) -> Result<RecoveryReport, RecoverError> {
     let RecoverRequest { name, number, .. } = request;
     let identity = Identity::load_existing(&mut disk, request.cluster_id, *number, name)?
@@ -149,6 +163,7 @@ pub fn recover<D: Disk>(
         Some(_) => Membership { cluster_id, ..Membership::clone(&before) },
         None => alone(&before, own, request, cluster_id)?,
     });
+    let mut notes = asking::check_that_cluster_is_lost(&identity, &before, &after, ask)?;
 
     let term = if is_spent { FOUNDING_TERM } else { newest_term + 1 };
     let position = Position { index: machine.revision_of(last.index) + INDEX_JUMP, term };
@@ -156,7 +171,7 @@ pub fn recover<D: Disk>(
     write_first_snapshot(&mut wal, &mut machine, position)?;
     wal.finish_snapshot(SnapshotKind::Own)?;
     begin_log(wal, position, is_spent)?;
-    let mut notes = recovered.notes;
+    notes.extend(recovered.notes);
     if recovered.torn_bytes > 0 {
         notes.push(format!("cut {} bytes of a write that was not finished", recovered.torn_bytes));
     }
@@ -358,6 +373,24 @@ impl fmt::Display for RecoverError {
                 "--accept-loss-of names {}; the other members are {}; nothing was changed",
                 names.join(" and "),
                 others.join(", ")
+            ),
+            RecoverError::HasLeader { name } => write!(
+                f,
+                "{name} answers that the cluster has a leader, so a recovery would make a second \
+                 cluster. Start this node as before; nothing was changed"
+            ),
+            RecoverError::Superseded { name } => write!(
+                f,
+                "{name} answers for a cluster that was recovered without this node, or has removed it, \
+                 so a recovery would make a second cluster. To join {name}, move this directory aside, \
+                 keep it, and start this node; nothing was changed"
+            ),
+            RecoverError::MajorityAnswers { names } => write!(
+                f,
+                "{} answer with their data, and are a majority, so a recovery would make a second \
+                 cluster. Start this node as before. If their data are to be given up, stop them \
+                 first; nothing was changed",
+                names.join(" and ")
             ),
         }
     }

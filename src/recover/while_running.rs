@@ -6,12 +6,14 @@
 //! - If it knows a leader, there is a majority. It refuses, and says why. So it does if the request does
 //!   not name all other members.
 //! - If there has been no leader for several elections, it accepts: it renames the request, and stops a
-//!   second later. Whatever runs the node starts it again, and that start carries the request out.
+//!   second later. Whatever runs the node starts it again. That start asks the other members, as the
+//!   command would have, and carries the request out.
 //!
 //! A request that nobody accepted has no effect on a start, however old it is.
 
 use super::{alone, superseded};
 use crate::config::{Config, RecoverRequest, cluster_id};
+use crate::net::ResolverConfig;
 use crate::raft::Raft;
 use crate::util::sorting;
 use std::fs;
@@ -108,6 +110,10 @@ fn request(config: &Config, names: &str) -> RecoverRequest {
         cluster_id: cluster_id(&config.cluster),
         data_dir: config.data_dir.clone(),
         segment_bytes: config.segment_bytes,
+        resolver: ResolverConfig {
+            resolv_conf: config.resolv_conf.clone(),
+            hosts: config.hosts.clone(),
+        },
         accept_loss_of: sorting::inserted(names.lines().map(str::to_owned)),
     }
 }

@@ -11,6 +11,7 @@ use super::handlers::sentinel::publish_event;
 use super::observe::View;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
+use crate::kv::SettingChange;
 use crate::net::{ConnId, Port, ask_this_process_to_stop};
 use crate::node::DiskSpace;
 use crate::recover::while_running::{self, Decision};
@@ -231,10 +232,18 @@ impl<D: Disk> Server<D> {
         records.samples.take(sample, totals, syncs, now);
     }
 
+    /// Once a tick. Only a commit shows a fenced node that its cluster goes on, and clients may be idle.
+    pub(super) fn commit_if_fenced(&mut self) {
+        let is_fenced = self.peers.superseded.is_fenced();
+        if is_fenced && !self.has_own_write && self.replica.node().reaches_leader() {
+            self.submit_own_write(SettingChange::to_entry(&[]));
+        }
+    }
+
     /// Once a second: somebody may have run `srvraft recover` beside this process.
     fn look_for_recovery(&mut self, now: Instant) {
         let (config, raft) = (&self.config, self.replica.node().raft());
-        self.peers.superseded.follow(config, raft.leader().is_some(), now);
+        self.peers.superseded.look(raft);
         let leaderless = self.records.log_lines.leaderless_for(now);
         let is_stuck = leaderless >= config.election * 2 * STUCK_ELECTIONS;
         match while_running::decide(config, raft, is_stuck) {

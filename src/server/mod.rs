@@ -470,6 +470,7 @@ impl<D: Disk> Server<D> {
         self.serve_operators(now);
         self.sync_for_waiters();
         self.end_outdated_overrides();
+        self.commit_if_fenced();
         self.write_declared_users(now);
         self.serve_once_users_are_written();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);

@@ -76,6 +76,13 @@ impl<D: Disk> Server<D> {
         Ok(())
     }
 
+    #[inline]
+    fn is_fenced_off(&mut self, message: &raft::Message) -> bool {
+        let superseded = &mut self.peers.superseded;
+        superseded.is_fenced()
+            && !superseded.admits(message, self.replica.node().raft().leader().is_some())
+    }
+
     fn step_peer_message(&mut self, from: NodeId, message: NodeMessage, now: Instant) -> Step {
         match message {
             NodeMessage::Published { channel, message } => {
@@ -90,7 +97,7 @@ impl<D: Disk> Server<D> {
             {
                 return Err(Pause::Close("it was removed from the cluster".to_owned()));
             }
-            NodeMessage::Raft(_) if self.peers.superseded.by().is_some() => {}
+            NodeMessage::Raft(ref message) if self.is_fenced_off(message) => {}
             message => {
                 if let Err(distrust) = self.replica.inputs().receive(from, message) {
                     self.peers.note_distrust(from, &distrust, now);

@@ -5,6 +5,7 @@ use crate::support::mem_disk::MemDisk;
 use raftkv::config::{Config, Invocation, RecoverRequest, UsageError};
 use raftkv::kv::{Command, Limits, Machine, WriteOp};
 use raftkv::node;
+use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode};
 use raftkv::raft::Waits;
 use raftkv::raft::{
     self, Entry, HardState, Index, Member, Membership, NodeId, Payload, Position, TERM_MAX, Term,
@@ -92,12 +93,17 @@ fn request(accepted: &[&str]) -> RecoverRequest {
         cluster_id: CLUSTER_NAME_ID,
         data_dir: "unused".into(),
         segment_bytes: SEGMENT_BYTES,
+        resolver: Default::default(),
         accept_loss_of: accepted.iter().map(|name| name.to_string()).collect(),
     }
 }
 
 fn run(disk: &MemDisk, accepted: &[&str]) -> Result<RecoveryReport, RecoverError> {
-    recover(disk.clone(), &request(accepted), NEW)
+    recover(disk.clone(), &request(accepted), NEW, &refuses_with(RefusedCode::Tls))
+}
+
+fn refuses_with(code: RefusedCode) -> impl Fn(&str, &Hello) -> Result<HelloReply, String> {
+    move |_, _| Ok(HelloReply::Refused(Refused { code, reason: String::new() }))
 }
 
 /// Starts a node on the folder, as `srvraft` does.
@@ -224,6 +230,39 @@ fn recover_needs_the_name_of_every_lost_member() {
     assert!(unknown.contains("names raft-33;"), "{unknown}");
 }
 
+/// Promise: `recover` refuses while a majority answers.
+#[test]
+fn one_sign_of_a_live_cluster_or_a_majority_of_other_voters_prevents_a_recovery() {
+    use RefusedCode::{Busy, Cluster, HasLeader, Recovered, Secret, Version};
+    let others = ["raft-1", "raft-2", "raft-3"];
+    // The replies of two voters and a learner.
+    for (codes, refusal) in [
+        ([Some(Cluster), Some(Version), None], Some("raft-1 and raft-2 answer with their data")),
+        ([None, None, Some(HasLeader)], Some("raft-3 answers that the cluster has a leader")),
+        ([None, Some(Recovered), None], Some("raft-2 answers for a cluster that was recovered")),
+        ([Some(Cluster), None, Some(Cluster)], None),
+        ([Some(Secret), Some(Busy), None], None),
+    ] {
+        let disk = folder(members(&[0, 1, 2], &[3]));
+        let ask = |address: &str, hello: &Hello| {
+            let at = (1..4).position(|at| address == format!("host-{at}:6000"));
+            let code = codes[at.expect("only the others are asked")].ok_or("it is off")?;
+            refuses_with(code)(address, hello)
+        };
+        match (recover(disk.clone(), &request(&others), NEW, &ask), refusal) {
+            (Ok(report), None) => assert!(report.to_string().contains(":6000: it is off")),
+            (Err(error), Some(refusal)) => {
+                assert!(error.to_string().starts_with(refusal), "{error}");
+                assert_eq!(
+                    run(&disk, &others).expect("nothing was changed").before.cluster_id,
+                    OLD
+                );
+            }
+            (result, _) => panic!("{codes:?}: {result:?}"),
+        }
+    }
+}
+
 #[test]
 fn nodes_that_are_no_members_are_refused_and_a_learner_is_not() {
     let others = ["raft-1", "raft-2"];
@@ -250,7 +289,8 @@ fn an_empty_folder_and_another_nodes_folder_are_refused() {
     let disk = folder(members(&[0, 1, 2], &[]));
     let mut others = request(&["raft-1", "raft-2"]);
     others.cluster_id = 6;
-    let error = recover(disk.clone(), &others, NEW).expect_err("of another cluster");
+    let error = recover(disk.clone(), &others, NEW, &refuses_with(RefusedCode::Tls))
+        .expect_err("of another cluster");
     assert!(error.to_string().contains("belongs to node raft-0"), "{error}");
 }
 

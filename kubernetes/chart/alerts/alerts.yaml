@@ -88,6 +88,13 @@ spec:
           annotations:
             summary: "{{ or $labels.pod $labels.instance }} cannot save Redis's files"
             description: Its log has every write, but copies of those files grow old. `cltraft why` names the cause.
+        - alert: RaftkvTwoClusters
+          expr: raftkv_problems{problem="two_clusters"} > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ or $labels.pod $labels.instance }} knows of a second cluster after a recovery"
+            description: Each may have writes that the other lacks. `cltraft why` names both. Choose one.
         - alert: RaftkvStoreFilling
           expr: max by (namespace, job) (raftkv_store_bytes / (raftkv_store_bytes_max > 0)) > 0.8
           for: 5m

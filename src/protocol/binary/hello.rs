@@ -127,15 +127,16 @@ pub enum RefusedCode {
     Secret,
     /// The node demands TLS, or another certificate.
     Tls,
+    /// `srvraft recover` has made the node a new cluster, without the peer.
+    Recovered,
+    /// The peer claims a new cluster, but the one of which it is a member has a leader.
+    HasLeader,
     /// A code of a later version.
     Other(u8),
 }
 
-/// `srvraft recover` has made the node a new cluster, without the peer.
-pub(crate) const RECOVERED: RefusedCode = RefusedCode::Other(12);
-
 impl RefusedCode {
-    pub const KNOWN: [RefusedCode; 10] = [
+    pub const KNOWN: [RefusedCode; 12] = [
         RefusedCode::Version,
         RefusedCode::Cluster,
         RefusedCode::UnknownNode,
@@ -146,6 +147,8 @@ impl RefusedCode {
         RefusedCode::Removed,
         RefusedCode::Secret,
         RefusedCode::Tls,
+        RefusedCode::Recovered,
+        RefusedCode::HasLeader,
     ];
 
     pub fn to_u8(self) -> u8 {
@@ -160,6 +163,8 @@ impl RefusedCode {
             RefusedCode::Removed => 8,
             RefusedCode::Secret => 9,
             RefusedCode::Tls => 10,
+            RefusedCode::Recovered => 12,
+            RefusedCode::HasLeader => 13,
             RefusedCode::Other(code) => code,
         }
     }
@@ -479,12 +484,14 @@ fn judge_peer(
         && ours != theirs
     {
         let reason = format!(
-            "{name} holds data of the cluster founded as {theirs:016x}, {} of {ours:016x}: start one of \
-             them with an empty directory to take it in",
+            "{name} holds data of the cluster founded as {theirs:016x}, {} of {ours:016x}: each may \
+             have writes that the other lacks. To make one of them join the other, move its directory \
+             aside",
             us.name
         );
         // Only a recovery leaves a new cluster that knows the members of another one.
-        return refuse(if was_removed { RECOVERED } else { RefusedCode::Cluster }, reason);
+        let code = if was_removed { RefusedCode::Recovered } else { RefusedCode::Cluster };
+        return refuse(code, reason);
     }
     if was_removed {
         let reason = format!(

@@ -157,6 +157,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::JobsParked
         | ProblemKind::ArchiveStopped
         | ProblemKind::SaveFailed
+        | ProblemKind::TwoClusters
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -188,6 +189,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::JobsParked => "has no parked jobs any more",
         ProblemKind::ArchiveStopped => "advances again, or was ended",
         ProblemKind::SaveFailed => "has no failed save of Redis's files any more",
+        ProblemKind::TwoClusters => "knows of no second cluster any more",
         _ => "is well again",
     }
 }

@@ -286,8 +286,8 @@ impl LogLines {
 /// Why a node that belongs to no cluster does not come in, or why one that does has no leader and
 /// will have none, in words.
 pub fn waits_for(config: &Config, node: &Node, peers: &Peers) -> Option<String> {
-    if let Some(recovered) = peers.superseded.by() {
-        return Some(waits_beside_recovered(config, recovered));
+    if peers.superseded.is_fenced() && node.raft().leader().is_none() {
+        return Some(waits_beside_recovered(config, node, peers.superseded.record()));
     }
     if node.raft().is_founded() {
         return waits_for_a_term(node)

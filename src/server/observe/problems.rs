@@ -2,6 +2,7 @@
 //! all show this one, so that they never contradict each other.
 
 use super::View;
+use super::recovery_advice::two_clusters;
 use crate::kv::{Store, parked_elements, parked_queues};
 use crate::logging;
 use crate::net::seconds;
@@ -44,10 +45,11 @@ pub enum ProblemKind {
     JobsParked,
     ArchiveStopped,
     SaveFailed,
+    TwoClusters,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 24] = [
+    pub const ALL: [ProblemKind; 25] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -72,6 +74,7 @@ impl ProblemKind {
         ProblemKind::JobsParked,
         ProblemKind::ArchiveStopped,
         ProblemKind::SaveFailed,
+        ProblemKind::TwoClusters,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -101,6 +104,7 @@ impl ProblemKind {
             ProblemKind::JobsParked => "jobs_parked",
             ProblemKind::ArchiveStopped => "archive_stopped",
             ProblemKind::SaveFailed => "save_failed",
+            ProblemKind::TwoClusters => "two_clusters",
         }
     }
 }
@@ -129,6 +133,9 @@ impl View<'_> {
     #[cold]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = self.reasons();
+        let two_clusters = two_clusters(self.config, self.node, self.peers);
+        problems
+            .extend(two_clusters.map(|it| self.own(ProblemKind::TwoClusters, Level::Degraded, it)));
         problems.extend(self.missing_members());
         problems.extend(self.lagging());
         problems.extend(self.disk_problems());

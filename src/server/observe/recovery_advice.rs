@@ -5,15 +5,48 @@ use super::why;
 use crate::config::{Config, DEFAULT_CLUSTER};
 use crate::node::Node;
 use crate::raft::{NodeId, quorum};
+use crate::recover::superseded::Record;
+use crate::server::peers::Peers;
 
-/// This node's cluster goes on elsewhere.
-pub fn waits_beside_recovered(config: &Config, recovered: &str) -> String {
+/// No node knows which side has the writes that matter, so the advice keeps the data of both.
+fn choice(recovered: &str, earlier: &str) -> String {
     format!(
-        "in vain: {recovered} belongs to a recovered cluster. To join that, stop {}, keep a copy of {}, \
-         empty this directory, and start the node",
-        config.name,
-        config.data_dir.display()
+        "the recovered cluster of {recovered} and the earlier cluster of {earlier} may each have writes \
+         that the other lacks. Choose one. Stop all nodes of the other, move their data directories \
+         aside, and start them again, so that they join the chosen one"
     )
+}
+
+fn members_without(node: &Node, excluded: &dyn Fn(&str) -> bool) -> String {
+    let names = node.raft().membership().members.values().map(|member| member.name.as_str());
+    names.filter(|name| !excluded(name)).collect::<Vec<_>>().join(", ")
+}
+
+fn choice_at_earlier_cluster(config: &Config, node: &Node, record: &Record) -> String {
+    let earlier = members_without(node, &|name| record.recovered.contains(name));
+    format!(
+        "{}. If the recovered cluster is gone for good, delete {}",
+        choice(&record.names(", "), &earlier),
+        record.path(&config.data_dir).display()
+    )
+}
+
+/// This node does not vote, because its cluster goes on elsewhere.
+pub fn waits_beside_recovered(config: &Config, node: &Node, record: &Record) -> String {
+    format!("for a decision: {}", choice_at_earlier_cluster(config, node, record))
+}
+
+/// Both sides of a recovery have gone on. This node is on either side.
+pub fn two_clusters(config: &Config, node: &Node, peers: &Peers) -> Option<String> {
+    let (record, earlier) = (peers.superseded.record(), peers.led_elsewhere());
+    let choice = if record.has_gone_on && !record.recovered.is_empty() {
+        choice_at_earlier_cluster(config, node, record)
+    } else if !earlier.is_empty() {
+        choice(&members_without(node, &|_| false), &earlier.join(", "))
+    } else {
+        return None;
+    };
+    Some(format!("two clusters have gone on after a recovery: {choice}"))
 }
 
 /// The voters that are back, but empty or damaged. This node may be one.
@@ -65,7 +98,7 @@ pub fn waits_for_sure_voter(config: &Config, node: &Node) -> Option<String> {
         let name = why::called(node, ahead.filter(|_| best_survivor(node) == Some(raft.id()))?);
         return Some(format!(
             "for {name}, which is damaged, and has writes that the others have lost in their crash. \
-             To go on without those writes, start {name} with an empty directory"
+             To go on without those writes, stop {name}, move its directory aside, and start it"
         ));
     }
     let advice = if voters - missing.len() - lost.len() >= quorum::majority(voters) {
@@ -111,5 +144,11 @@ fn how_to_recover(config: &Config, node: &Node) -> String {
     if config.cluster != DEFAULT_CLUSTER {
         command += &format!(" --cluster {}", config.cluster);
     }
-    format!("run this where {name} runs, and at no other node: {command}")
+    // `srvraft recover` refuses while a majority of the others answers.
+    let answers =
+        |id: &NodeId| *id != best && membership.is_voter(*id) && !raft.is_known_as_damaged(*id);
+    let answering = connected_members(node).chain([raft.id()]).filter(answers).count();
+    let is_refused = answering >= quorum::majority(membership.voter_count());
+    let first = if is_refused { "stop the other nodes, and " } else { "" };
+    format!("{first}run this where {name} runs, and at no other node: {command}")
 }

@@ -170,12 +170,7 @@ impl Peers {
                 if refused.code == RefusedCode::Removed {
                     self.was_told_of_removal(net);
                 }
-                if refused.code == hello::RECOVERED
-                    && let Some(id) = self.membership.numbered(peer)
-                    && let Some(voter) = self.membership.members.get(&id).filter(|it| it.is_voter)
-                {
-                    self.superseded.note_refusal(&voter.name);
-                }
+                self.learn_of_recovery(peer, refused.code);
                 self.note_refusal(peer, &format!("it refuses this node: {refused}"));
                 return Err(Pause::Close(refused.to_string()));
             }
@@ -232,7 +227,8 @@ impl Peers {
     ) -> Result<Met, Refused> {
         let version = match crowd {
             Some(refused) if matches!(hello.speaker, Speaker::Client { .. }) => Err(refused),
-            _ => hello::judge(hello, &self.us()),
+            _ => hello::judge(hello, &self.us())
+                .map_err(|refused| self.refuse_other_cluster(net, hello, refused, now)),
         }?;
         let mut welcome = Welcome { version, ..self.welcome.clone() };
         let (peer, nonce) = match hello.speaker.clone() {

@@ -53,6 +53,8 @@ pub struct Link {
     /// Why the handshake of this node's own connection failed last. If both nodes dial and refuse each
     /// other, `last_trouble` alternates, so it cannot tell what has been logged.
     pub last_refusal: String,
+    /// It has last answered that the cluster from which this node was recovered has a leader.
+    pub has_other_leader: bool,
     pub attached_at: Instant,
     /// When the last connection ended, or was first wanted.
     pub lost_at: Instant,
@@ -91,6 +93,7 @@ impl Link {
             may_have_ended: false,
             last_trouble: String::new(),
             last_refusal: String::new(),
+            has_other_leader: false,
             attached_at: now,
             lost_at: now,
             heard_at: now,

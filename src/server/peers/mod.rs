@@ -32,7 +32,7 @@ use crate::node::{self, Node, Standing};
 use crate::protocol::binary::credentials::ProcessKey;
 use crate::protocol::binary::hello::{VERSION_MAX, Welcome};
 use crate::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
-use crate::raft::{Distrust, Membership, NodeId, number};
+use crate::raft::{Distrust, Membership, NodeId, node_id, number};
 use crate::util::sorting;
 use crate::util::vec_map::VecMap;
 use crate::wal::Identity;
@@ -80,6 +80,7 @@ pub struct Peers {
     leader: (Option<NodeId>, Instant),
     /// Others say that this node was removed.
     is_removed: bool,
+    is_damaged: bool,
     pub(crate) superseded: Superseded,
     /// When the others are told again how it is with this node.
     next_status: Instant,
@@ -171,6 +172,7 @@ impl Peers {
             leads: false,
             leader: (None, now),
             is_removed: false,
+            is_damaged: false,
             superseded: Superseded::open(&config.data_dir),
             next_status: now,
             http_port,
@@ -234,6 +236,8 @@ impl Peers {
         }
         self.committed = Rc::clone(raft.committed_membership());
         self.level = node.level();
+        self.is_damaged = raft.is_damaged();
+        self.superseded.follow(raft);
         if raft.is_removed() {
             self.stay_quiet(net);
         }
@@ -335,6 +339,8 @@ impl Peers {
             net.remember_address(number, address.ip());
         }
         let link = self.peers.get_mut(&number).expect("it was just there");
+        self.superseded.note_connected(peer);
+        link.has_other_leader = false;
         link.standing = peer.standing;
         link.evidence = evidence;
         link.checked_since = None;
@@ -391,16 +397,20 @@ impl Peers {
     }
 
     /// Dials nodes that should have dialled this one long ago: they may have started while no name
-    /// server answered.
+    /// server answered. A member that has just started does not wait for that, because it has to learn
+    /// of a recovery before its first election.
     fn dial_overdue(&mut self, net: &mut Net, now: Instant) {
         let belongs_here = |number: u64, link: &Link| match self.membership.members.is_empty() {
             true => link.is_initial,
             false => self.membership.numbered(number).is_some(),
         };
+        let is_unmet = |link: &Link| link.id.is_none() && self.leader.0.is_none();
+        let is_member =
+            self.membership.contains(node_id(self.identity.node, self.identity.incarnation));
         let is_overdue = |(number, link): &(&u64, &Link)| {
             **number > self.identity.node
                 && link.conn.is_none()
-                && now >= link.lost_at + OVERDUE
+                && (now >= link.lost_at + OVERDUE || (is_member && is_unmet(link)))
                 && belongs_here(**number, link)
         };
         if self.is_removed {
@@ -417,6 +427,7 @@ impl Peers {
     pub fn dial_failed(&mut self, peer: u64, refused: bool, reason: &str) -> Option<NodeId> {
         self.fail_check(peer);
         let link = self.peers.get_mut(&peer)?;
+        link.has_other_leader = false;
         if link.last_trouble != reason {
             info!("{} cannot be reached: {reason}", link.name);
             link.last_trouble = reason.to_string();

@@ -91,7 +91,7 @@ fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses(
     let (status, _, errors) = run(srvraft().args(commands[chosen].split(' ').skip(1)));
     assert_eq!(status, Some(0), "{errors}");
     cluster.start_node(chosen);
-    let why = await_why(&cluster, other, "empty this directory");
+    let why = await_why(&cluster, other, "for a decision");
     assert!(!why.contains("srvraft recover"), "{why}");
 
     let mut second = srvraft();
@@ -102,7 +102,7 @@ fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses(
             cluster.kill(other);
         }
         let (status, _, errors) = run(&mut second);
-        assert!(status == Some(1) && errors.contains("empty this directory"), "{errors}");
+        assert!(status == Some(1) && errors.contains("move this directory aside"), "{errors}");
     }
     // Both old voters have their data, and the one that was missing no longer waits for the third.
     for name in TAILS {
@@ -113,7 +113,7 @@ fn both_survivors_name_one_node_for_the_recovery_and_the_other_one_then_refuses(
     cluster.start_node(2);
     cluster.await_log(2, "raft-2 has had no leader for");
     cluster.start_node(chosen);
-    await_why(&cluster, 2, "empty this directory");
+    await_why(&cluster, 2, "for a decision");
 
     cluster.kill(other);
     cluster.kill(2);

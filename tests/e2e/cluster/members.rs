@@ -366,7 +366,7 @@ fn recover_and_refuse_old_folders(cluster: &mut Cluster, founded: &str, kept: &s
     cluster.await_log(1, &reason);
     // Two nodes refuse each other, and each names the other.
     cluster
-        .await_log(2, &format!("raft-1 of {founded}: start one of them with an empty directory"));
+        .await_log(2, &format!("raft-1 of {founded}: each may have writes that the other lacks"));
     let (status, _, errors) = cltraft(cluster, &["status"]);
     assert_eq!(status, Some(1));
     assert!(errors.contains(&reason), "{errors}");
@@ -392,7 +392,11 @@ fn a_data_folder_of_a_cluster_founded_separately_is_refused_and_both_say_why() {
     ours.await_log(2, &reason);
     ours.await_log(0, &reason);
     await_field(&ours, 0, "peer_raft-2", &reason);
-    assert!(ours.log(0).contains(&format!("of {founded}: start one of them")), "{}", ours.log(0));
+    assert!(
+        ours.log(0).contains(&format!("of {founded}: each may have writes")),
+        "{}",
+        ours.log(0)
+    );
     // By the time of this warning, both nodes have dialled each other several times.
     ours.await_log(2, "majority lost");
     for node in [0, 2] {

@@ -336,6 +336,19 @@ tests:
             exp_annotations:
               summary: a:6100 cannot save Redis's files
               description: Its log has every write, but copies of those files grow old. `cltraft why` names the cause.
+  - name: two clusters go on after a recovery
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_problems{job="j",instance="a:6100",problem="two_clusters"}', values: 0x5 1x5}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RaftkvTwoClusters}
+      - eval_time: 7m
+        alertname: RaftkvTwoClusters
+        exp_alerts:
+          - exp_labels: {severity: critical, job: j, instance: "a:6100", problem: two_clusters}
+            exp_annotations:
+              summary: a:6100 knows of a second cluster after a recovery
+              description: Each may have writes that the other lacks. `cltraft why` names both. Choose one.
   - name: jobs are parked
     interval: 1m
     input_series:
