@@ -50,6 +50,7 @@ impl Node {
 
     pub(super) fn tick_read_lease(&mut self) {
         self.reads.floors.forget_upto(self.machine.applied());
+        self.read_indexes.shown.forget_upto(self.machine.applied());
         let Some((asked_at, voters)) = self.raft.take_promise_requests() else { return };
         let term = self.raft.term();
         for id in voters {

@@ -179,6 +179,13 @@ fn clusters_keep_every_promise_under_every_fault() {
     }
 }
 
+/// The leader answered a read of a follower's client, and that follower answered the next one under
+/// its lease, at an earlier index.
+#[test]
+fn seed_770111185_passes() {
+    run(770_111_185, false);
+}
+
 #[test]
 fn a_seed_repeats_a_run_exactly() {
     seeds::assert_repeated(run, |report| report.hash);

@@ -218,6 +218,13 @@ impl Node {
             Answer::Failed(failure) if !failure.code.outcome_is_unknown() => None,
             _ => Some(0),
         };
+        if let Answer::Written { index, .. }
+        | Answer::Value { index, .. }
+        | Answer::Found { index, .. } = answer
+            && index > self.machine.applied()
+        {
+            self.read_indexes.shown.raise_for_client(self.pipelines.client_of(id), index);
+        }
         let passed = self.pipelines.end(id, done_at);
         let long_outcomes = &mut self.forwarded_answers.long_outcomes;
         long_outcomes.complete(&mut answer);

@@ -10,7 +10,8 @@
 //! another leader meanwhile. If the leader and this node are a majority, that is the whole proof, and
 //! the leader needs to ask nobody ([`Raft::read_index_for`](crate::raft::Raft::read_index_for)).
 //!
-//! With a read lease, the node asks only for the reads whose keys an unapplied entry may change.
+//! With a read lease, the node asks only for the reads whose keys an unapplied entry may change, and
+//! for those of a client that the leader has shown a later index than the applied one.
 //!
 //! In an ordered queue, the writes go to the leader at once. A read must see the earlier ones and none
 //! of the later ones. So it waits until the earlier writes are applied, and is then executed at the
@@ -34,7 +35,7 @@ use super::table::Overdue;
 use crate::kv::{Answer, Failure, FailureCode, READ_KEYS_MAX, ReadOp, Request, UsedKey};
 use crate::node::answers::overloaded;
 use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
-use crate::node::reads::Wanted;
+use crate::node::reads::{ReadFloors, Wanted};
 use crate::node::snapshot::entry_at;
 use crate::node::submission::RequestIds;
 use crate::node::{
@@ -61,6 +62,8 @@ pub(in crate::node) struct ReadIndexes {
     pub(super) fresh_below: u64,
     /// Until this node has applied this entry, the leader executes its reads.
     pub(super) behind_until: Index,
+    /// The highest index in the leader's answers to each client, until this node has applied it.
+    pub shown: ReadFloors,
     /// The clients whose reads have met due keys.
     with_due_keys: BTreeSet<u64>,
     /// How often the leader's answer has let reads be executed, and how many reads there were then, with
@@ -149,10 +152,11 @@ impl Node {
     #[inline]
     pub(super) fn begin_local_read(&mut self, client: u64, request: Submitted) {
         // A barrier also follows what the leader has sent beside its log, such as loaded scripts.
-        if request
-            .submission
-            .request()
-            .is_some_and(|it| !it.is_barrier() && self.admit_lease_read(it))
+        if self.read_indexes.shown.of_client(client) <= self.machine.applied()
+            && request
+                .submission
+                .request()
+                .is_some_and(|it| !it.is_barrier() && self.admit_lease_read(it))
         {
             let slot = self.slot_for(request, State::AwaitsIndex(ReadProof::Lease));
             return self.pipelines.put_ready(client, slot);

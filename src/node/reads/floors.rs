@@ -1,6 +1,8 @@
 //! At the leader: the entry that a client's reads wait for, because an earlier read of that client does.
 //! A client must not see an older state after a newer one. Other clients need not wait, which matters
 //! while that entry waits for a slow disk.
+//!
+//! At a follower: the highest index in the leader's answers to a client. No lease read may be behind it.
 
 use crate::node::{Origin, Routing};
 use crate::raft::Index;

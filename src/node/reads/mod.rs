@@ -18,7 +18,7 @@ use crate::raft::Term;
 use crate::raft::{self, Index, ReadId, number};
 use commands::{LongCommands, Unfinished};
 pub(crate) use floors::BINARY_CLIENT;
-use floors::ReadFloors;
+pub(in crate::node) use floors::ReadFloors;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
