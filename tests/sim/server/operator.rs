@@ -2,6 +2,7 @@
 //! disk, which is a change of members too.
 
 use super::Run;
+use super::cluster::join;
 use super::excuses::Event;
 use super::logins::PASSWORD;
 use super::plan::NEWEST_LEVEL;
@@ -122,6 +123,13 @@ pub async fn change_members(run: &Run) {
     }
 }
 
+/// Whether nodes run, but no majority without the stopped voters can elect one (`raft/stretch.rs`).
+fn is_nobody_sure(run: &Run) -> bool {
+    let is_sure = |node| run.cluster.inspect(node, |it| it.raft().is_sure());
+    let running: Vec<bool> = (0..run.members.get()).filter_map(is_sure).collect();
+    !running.is_empty() && !running.contains(&true) && run.cluster.leader().is_none()
+}
+
 /// The node stops with the file `leave`, or `RAFT REMOVE` comes after or before its stop.
 async fn remove(run: &Run, node: usize) {
     let cluster = &run.cluster;
@@ -136,9 +144,24 @@ async fn remove(run: &Run, node: usize) {
         cluster.stop(node).await;
     }
     let _removed = cluster.is_running(node).then(|| cluster.begin_event(Event::Removed(node)));
-    while cluster.journal.borrow().state.membership().numbered(node as u64).is_some() {
-        propose(run, &format!("RAFT REMOVE raft-{node}")).await;
-    }
+    let is_member = || cluster.journal.borrow().state.membership().numbered(node as u64).is_some();
+    let propose_removal = async {
+        while is_member() {
+            propose(run, &format!("RAFT REMOVE raft-{node}")).await;
+        }
+    };
+    // If all voters have ended under `everysec`, the manual says to bring all of them back.
+    let start_if_awaited = async {
+        while is_member() {
+            if !cluster.is_running(node) && is_nobody_sure(run) {
+                cluster.nodes[node].machine.disk.borrow().set_full(false);
+                cluster.start_node(node);
+                run.count("a stopped voter is needed again");
+            }
+            cluster.sleep(10 * MS).await;
+        }
+    };
+    join(vec![Box::pin(propose_removal), Box::pin(start_if_awaited)]).await;
     cluster.sleep(fastrand::u64(..200 * MS)).await;
     cluster.stop(node).await;
     run.is_stopping.set(false);
