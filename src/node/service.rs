@@ -2,7 +2,8 @@
 //!
 //! A node begins with the state of its snapshot, or with none. Until it has caught up, it knows neither
 //! the cluster's users nor its feature level. It judges those who ask about it by *presumed* users:
-//! those at the end of its log, with the passwords of `--requirepass`.
+//! those that are certain from its log (`replica/logged_users.rs`), with the passwords of
+//! `--requirepass`.
 
 use super::Node;
 use crate::kv::{DEFAULT_USER, Users};

@@ -21,6 +21,7 @@ mod reading;
 mod receiving;
 mod taking;
 
+pub(crate) use logged_users::LoggedUsers;
 pub use new_cluster::{INDEX_JUMP, write_first_snapshot};
 pub(crate) use reading::load;
 

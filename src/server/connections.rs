@@ -64,6 +64,7 @@ impl<D: Disk> Server<D> {
         }
         let mut handler = handler.unwrap_or_else(|| {
             self.hold_for_declared_user(conn, now);
+            self.hold_for_uncertain_user(conn, now);
             Handler::Undecided
         });
         self.admission.serve(conn, now);

@@ -120,6 +120,7 @@ pub struct Server<D: Disk> {
     declared_users: Option<DeclaredUsers>,
     /// The node does not serve until the log has the users and the changed password of its settings.
     awaits_own_users: bool,
+    noted_users: service::NotedUsers,
     /// The settings of `tls-port`, and its files.
     tls_port: Option<(TlsPort, WatchedFiles)>,
     terminal: Terminal,
@@ -223,6 +224,7 @@ impl<D: Disk> Server<D> {
             has_own_write: false,
             declared_users: None,
             awaits_own_users: false,
+            noted_users: service::NotedUsers::default(),
             tls_port: None,
             terminal: Terminal::of_this_process(),
             stopping: None,
@@ -259,11 +261,11 @@ impl<D: Disk> Server<D> {
             self.peers.set_logged_users(&logged.users);
             declared_users::warn_of_kept_login(tuning, &logged.users);
         }
-        let users = logged.as_ref().map(|it| it.users.clone());
+        let all_passwords = logged.as_ref().and_then(|it| it.all_passwords.clone());
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let history = self.config.data_dir.join(PASSWORDS_FILE);
-        access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
-        self.presume_users(users);
+        access.require_password(tuning, history, all_passwords, node, now);
+        self.presume_users(logged.as_ref());
         self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());
@@ -366,6 +368,7 @@ impl<D: Disk> Server<D> {
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
         self.follow_settings();
+        self.follow_committed_users();
         self.follow_service();
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {

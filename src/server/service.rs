@@ -3,11 +3,14 @@
 use super::Server;
 use super::handlers::Handler;
 use crate::kv::{DEFAULT_USER, PasswordHash, Users, UsersChange, hex};
+use crate::net::ConnId;
 use crate::node::{PresumedUntil, Service};
-use crate::raft::INDEX_MAX;
+use crate::raft::{INDEX_MAX, Index};
+use crate::replica::LoggedUsers;
 use crate::wal::Disk;
 use log::{info, warn};
 use std::net::IpAddr;
+use std::time::Instant;
 
 /// No entry has the index of this change, so every login is checked again when the applied users take
 /// over.
@@ -16,14 +19,35 @@ pub(super) fn presume_passwords(users: &mut Users, hashes: &[PasswordHash]) {
     users.carry_out(UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() }, INDEX_MAX);
 }
 
+/// What the data directory says of the committed users.
+#[derive(Debug, Default)]
+pub(super) struct NotedUsers {
+    /// The version of the applied users at the last look.
+    version: Index,
+    /// The changes up to this entry need no further note.
+    upto: Index,
+    /// The users that only the end of the log had at the start.
+    uncertain: Vec<String>,
+}
+
 impl<D: Disk> Server<D> {
-    /// `logged`: the users at the end of the log, if this node has its log.
-    pub(super) fn presume_users(&mut self, logged: Option<Users>) {
+    /// `logged` is `None` unless this node has its log.
+    pub(super) fn presume_users(&mut self, logged: Option<&LoggedUsers>) {
         let node = self.replica.inputs();
-        let mut users = logged.unwrap_or_else(|| node.users().clone());
+        let (version, upto) =
+            (node.machine().users().version(), logged.map_or(0, |it| it.committed_at));
+        let mut users = logged.map_or_else(|| node.users().clone(), LoggedUsers::certain_users);
+        let names = logged.iter().flat_map(|it| it.users.iter()).map(|(name, _)| name);
+        let uncertain = names.filter(|it| users.get(it).is_none()).map(str::to_owned).collect();
+        self.noted_users = NotedUsers { version, upto, uncertain };
+        // If the end of the log may open the cluster, the start waits for the password of the flag.
+        let opened =
+            logged.and_then(|it| it.users.get(DEFAULT_USER)).filter(|it| it.needs_no_password());
         let mut until = PresumedUntil::LogApplied;
         let access = &self.handlers.access;
-        if let Some(hashes) = users.get(DEFAULT_USER).and_then(|it| access.expected_passwords(it)) {
+        if let Some(hashes) =
+            opened.or(users.get(DEFAULT_USER)).and_then(|it| access.expected_passwords(it))
+        {
             presume_passwords(&mut users, &hashes);
             until = PresumedUntil::PasswordSet;
         }
@@ -35,6 +59,40 @@ impl<D: Disk> Server<D> {
             until = PresumedUntil::UsersWritten;
         }
         node.presume_users(users, until);
+    }
+
+    /// A certificate names its user only once, so its connection waits until that user is certain.
+    pub(super) fn hold_for_uncertain_user(&mut self, conn: ConnId, now: Instant) {
+        if self.service == Service::Starting
+            && self.net.user_of(conn).is_some_and(|name| self.noted_users.uncertain.contains(&name))
+        {
+            self.handlers.access.penalties.hold_until(conn, now + self.config.request_timeout);
+        }
+    }
+
+    /// Once a turn. An operator can then log in after a restart, also without a majority.
+    #[inline]
+    pub(super) fn follow_committed_users(&mut self) {
+        let version = self.replica.node().machine().users().version();
+        if std::mem::replace(&mut self.noted_users.version, version) != version {
+            self.note_committed_users();
+        }
+    }
+
+    #[cold]
+    fn note_committed_users(&mut self) {
+        let NotedUsers { version, upto, .. } = &mut self.noted_users;
+        // Users that are the initial ones again have no version.
+        let index = if *version > 0 { *version } else { self.replica.node().machine().applied() };
+        if index > *upto {
+            *upto = index;
+            if let Err(error) = self.replica.note_committed_users(index) {
+                warn!(
+                    "cannot note a change of users in the data directory: {error}; after a restart, \
+                     changed users may have to wait for a majority"
+                );
+            }
+        }
     }
 
     /// Once a tick. A login outlasts its password, so a replaced password must not work even briefly.

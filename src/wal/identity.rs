@@ -246,6 +246,7 @@ fn empty<D: Disk>(disk: &mut D) -> Result<(), WalError> {
             LEAVE_FILE,
             LEAVING_FILE,
             PASSWORDS_FILE,
+            super::committed_users::FILE,
             DECLARED_USERS_FILE,
             "passwords.tmp",
             "declared-users.tmp",

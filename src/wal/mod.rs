@@ -119,6 +119,7 @@
 
 mod active;
 mod batch;
+mod committed_users;
 mod damage;
 mod direct;
 mod discarded;

@@ -29,7 +29,7 @@ pub use user::User;
 use crate::util::vec_map::VecMap;
 use role::ROOT;
 
-use crate::raft::Index;
+use crate::raft::{INDEX_MAX, Index};
 use crate::util::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -172,6 +172,17 @@ impl Users {
             self.changed(at);
         }
         deleted
+    }
+
+    /// Leaves only what the `other` users allow too. No entry has the version of the result.
+    pub(crate) fn restrict_to(&mut self, other: &Users) {
+        let common = |(name, user): (&Box<str>, &User)| {
+            let known =
+                other.by_name.get(name).filter(|it| it.created_at() == user.created_at())?;
+            Some((name.clone(), user.common_with(known)))
+        };
+        self.by_name = self.by_name.iter().filter_map(common).collect();
+        self.changed(INDEX_MAX);
     }
 
     fn changed(&mut self, at: Index) {

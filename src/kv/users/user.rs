@@ -85,6 +85,25 @@ impl User {
         user
     }
 
+    /// A user that admits and allows nothing that one of two versions of a user does not. Rules have no
+    /// intersection, so it may run no command unless one version clearly includes the other.
+    pub(super) fn common_with(&self, other: &User) -> User {
+        let is_same = self.permissions_hash == other.permissions_hash;
+        let mut common = if is_same || other.may_do_everything() {
+            self.clone()
+        } else if self.may_do_everything() {
+            other.clone()
+        } else {
+            User::new(self.created_at)
+        };
+        common.is_on = self.is_on && other.is_on;
+        common.needs_no_password = self.needs_no_password && other.needs_no_password;
+        let (one, another) = if self.needs_no_password { (other, self) } else { (self, other) };
+        common.passwords.clone_from(&one.passwords);
+        common.passwords.retain(|it| another.needs_no_password || another.passwords.contains(it));
+        common
+    }
+
     pub(super) fn hash_permissions(&mut self) {
         let of_rules =
             self.rule_sets().fold(0, |seed, it| xxh3_64_with_seed(&it.permissions(), seed));

@@ -403,6 +403,19 @@ fn seed_9964840_passes() {
     run(9_964_840, false);
 }
 
+/// All voters lost power, and the operator stopped one of them before they had a leader again.
+#[test]
+fn seed_770105386_passes() {
+    run(770_105_386, false);
+}
+
+/// A starting node admitted a user whose entry was then replaced. `scenarios/starting_users.rs` has
+/// that case without a seed.
+#[test]
+fn seed_770109676_passes() {
+    run(770_109_676, false);
+}
+
 #[test]
 fn a_seed_repeats_every_byte_of_whole_servers() {
     seeds::assert_repeated(run, |(hash, _)| *hash);

@@ -23,6 +23,7 @@ mod runs;
 mod service;
 mod settings;
 mod slow_disks;
+mod starting_users;
 mod stopping;
 mod timing;
 mod tracking;
