@@ -28,7 +28,8 @@ pub(crate) enum Access {
     ReadWrite,
     /// Any rule for the key is enough to see whether it exists, and how long it is.
     Metadata,
-    /// A script declares the key. The rules apply to each command that the script calls instead.
+    /// A script declares the key. As in Redis, it counts as read, and as written unless the command
+    /// is read-only. The rules also apply to each command that the script calls.
     Declared,
     /// It depends on the arguments.
     DependsOn(fn(&[&[u8]]) -> KeyAccess),
@@ -107,7 +108,7 @@ impl KeySpec {
         if positions.end <= args.len() { positions } else { 0..0 }.step_by(step)
     }
 
-    /// `None`: ACL rules do not apply to these keys.
+    /// `None`: a script declares these keys, and may not use them at all.
     pub fn access(&self, args: &[&[u8]]) -> Option<KeyAccess> {
         match self.access {
             Access::Read => Some(KeyAccess::READ),

@@ -146,7 +146,7 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Den
     check_databases(user, || used_by_call(call, db))?;
     Subject::of(call.row).check_with(user, call.args.first().copied())?;
     for (key, access) in call.keys_with_access() {
-        if access.is_some_and(|access| !user.may_use_key(key, access)) {
+        if !user.may_use_key(key, access.unwrap_or_else(|| call.declared_access())) {
             return Err(Denial::Key(key.to_vec()));
         }
     }

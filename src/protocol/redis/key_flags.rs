@@ -2,7 +2,7 @@
 //! to know whether a key is read or written, so rows say no more than that.
 
 use super::resp::{Version, put_array, put_bulk, put_set, put_simple};
-use super::table::{Call, Flag};
+use super::table::Call;
 use crate::kv::KeyAccess;
 
 /// Each key with its flags, which have a space between two.
@@ -41,11 +41,10 @@ fn usual_flags(access: KeyAccess) -> &'static str {
 
 impl KeyFlags {
     pub(super) fn of(call: &Call<'_>) -> Self {
-        let of_script = KeyAccess { reads: true, writes: !call.row.has(Flag::ReadOnly) };
         let is_listed = |names: &str| names.split(' ').any(|name| name == call.row.name);
         let unusual: Vec<_> = UNUSUAL.iter().filter(|(.., names)| is_listed(names)).collect();
         let flagged = call.keys_with_access().map(|(key, access)| {
-            let access = access.unwrap_or(of_script);
+            let access = access.unwrap_or_else(|| call.declared_access());
             let flags = unusual.iter().find(|it| it.0 == access).map(|it| it.1);
             (key.to_vec(), flags.unwrap_or(usual_flags(access)))
         });

@@ -218,7 +218,8 @@ impl<'a> Call<'a> {
         patterns.find_map(|pair| named(pair[0]))
     }
 
-    /// Its keys, each with what ACL rules must allow for it. `None`: the rules do not apply to it.
+    /// Its keys, each with what ACL rules must allow for it. `None`: see
+    /// [`Call::declared_access`].
     pub fn keys_with_access(
         &self,
     ) -> impl Iterator<Item = (&'a [u8], Option<KeyAccess>)> + use<'a> {
@@ -227,6 +228,11 @@ impl<'a> Call<'a> {
             let access = spec.access(args);
             spec.keys(args).map(move |key| (key, access))
         })
+    }
+
+    /// What ACL rules must allow for a key that a script declares.
+    pub fn declared_access(&self) -> KeyAccess {
+        KeyAccess { reads: true, writes: !self.row.has(Flag::ReadOnly) }
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
