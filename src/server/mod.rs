@@ -30,6 +30,7 @@ mod leaving;
 mod memory_usage;
 mod observe;
 mod pacing;
+mod pauses;
 mod peer_messages;
 mod peers;
 mod prefetch;

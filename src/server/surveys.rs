@@ -22,6 +22,12 @@ impl<D: Disk> Server<D> {
     /// Once a turn, which has read its sockets at `read_at`.
     #[inline]
     pub(super) fn serve_surveys(&mut self, read_at: Instant) {
+        let oversight = &self.handlers.redis.oversight;
+        if oversight.has_pause() || !oversight.pause.unconfirmed.is_empty() {
+            // A member that has started again must learn of the pause before it serves.
+            self.follow_surveyable(read_at);
+            self.confirm_pauses(read_at);
+        }
         if !self.handlers.redis.surveys.is_idle() {
             self.advance_surveys(read_at);
         }
@@ -43,7 +49,21 @@ impl<D: Disk> Server<D> {
             self.finish_survey(survey, now);
         }
         // These end in a later turn even if they await nobody, or a pipeline of them would take it all.
+        let (own, obstacle) = (self.replica.node().raft().id(), self.obstacle_to_pause());
         while let Some(survey) = self.handlers.redis.surveys.begin_next(now) {
+            if let Query::Pause(order) = survey.findings.query {
+                survey.awaited.push(own);
+                survey.findings.error = obstacle.clone().filter(|_| order.pause.is_some());
+                let (id, members) = (survey.id, survey.awaited.clone());
+                if survey.findings.error.is_none() {
+                    self.spread_pause(id, order, &members, now);
+                } else {
+                    for member in members {
+                        self.handlers.redis.surveys.note_finding(member, id, Finding::Count(0));
+                    }
+                }
+                continue;
+            }
             let (id, query, members) =
                 (survey.id, survey.findings.query.clone(), survey.awaited.clone());
             if let Query::Statistics { with_commands } = query {
@@ -66,6 +86,10 @@ impl<D: Disk> Server<D> {
             survey.findings.add_totals(&self.handlers.redis.ledger.counters(with_commands));
             // Whichever member survives must know all that the client is about to see.
             self.send_counters(&self.handlers.redis.surveys.prompt_members(), with_commands, now);
+        } else if let Query::Pause(order) = survey.findings.query
+            && survey.findings.error.is_none()
+        {
+            survey.findings.error = self.error_of_pause(order, &survey.findings);
         }
         for conn in survey.deliver(&mut self.handlers.all.redis()) {
             // `INFO` must not wait until the requests of other clients are answered.
@@ -88,6 +112,7 @@ impl<D: Disk> Server<D> {
         }
         for new in members.iter().filter(|it| !before.contains(it)) {
             self.handlers.redis.surveys.add_member(*new, now);
+            self.tell_of_pause(*new, now);
             // The counters must survive a rolling restart during which no client asks for them.
             if self.handlers.redis.ledger.is_shared() {
                 self.send_counters(&[*new], true, now);
@@ -104,7 +129,12 @@ impl<D: Disk> Server<D> {
 
     #[cold]
     pub(super) fn receive_query(&mut self, from: NodeId, id: u64, query: Query, now: Instant) {
-        if self.peers.is_member(from) && !self.peers.is_backlogged(from) {
+        // A node with a new disk knows no members yet, and must not miss the pause.
+        let is_trusted =
+            self.peers.is_member(from) || self.replica.node().raft().membership().is_empty();
+        if is_trusted && let Query::Pause(order) = query {
+            self.obey_pause(from, id, order, now);
+        } else if self.peers.is_member(from) && !self.peers.is_backlogged(from) {
             let finding = self.execute_query(from, query, now);
             self.send_to_each(&[from], &Message::Finding { id, finding }, now);
         } else {
@@ -157,6 +187,7 @@ impl<D: Disk> Server<D> {
             Query::Scripts { hashes } => {
                 return handlers.redis.scripts.texts_of(&hashes, FINDING_BYTES_MAX);
             }
+            Query::Pause(_) => unreachable!("its answer may have to wait"),
         }
         Finding::Count(0)
     }

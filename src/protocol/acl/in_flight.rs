@@ -11,7 +11,7 @@ use crate::kv::redis::waiting::XREAD_OR_IDS;
 use crate::kv::redis::{Db, Invocation, Reading};
 use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
 use crate::node::Submission;
-use crate::protocol::binary::scripts::{self, Body, Part};
+use crate::protocol::binary::scripts::{self, Body, Eval, Part};
 use crate::protocol::redis::{Call, Row};
 use crate::util::codec::Reader;
 
@@ -38,7 +38,7 @@ pub(crate) fn readmit(user: &User, submission: &Submission) -> bool {
         Submission::Store(request) => readmit_request(user, request),
         Submission::Script(call) => {
             scripts::Call::decode(&call.bytes).is_ok_and(|call| match &call.body {
-                Body::Script(script) => readmit_script(user, &script.keys),
+                Body::Script(script) => readmit_script(user, script),
                 Body::Transaction { parts, .. } => parts.iter().all(|it| readmit_part(user, it)),
             })
         }
@@ -69,21 +69,28 @@ pub(crate) fn readmit_ops(user: &User, ops: &Ops<'_>) -> bool {
 }
 
 /// The leader checks each command of a script when it runs.
-fn readmit_script(user: &User, keys: &[&[u8]]) -> bool {
+fn readmit_script(user: &User, script: &Eval<'_>) -> bool {
     let names = ["eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"];
     user.rule_sets().any(|rules| {
         names.iter().any(|name| check_name(rules, name).is_ok())
-            && check_keys(rules, keys.iter().copied(), KeyAccess::NONE).is_ok()
+            && readmit_declared(rules, &script.keys, script.may_write)
     })
 }
 
+/// Whether one set of rules allows the keys that a script declares.
+pub(crate) fn readmit_declared(rules: &User, keys: &[&[u8]], may_write: bool) -> bool {
+    check_keys(rules, keys.iter().copied(), KeyAccess { reads: true, writes: may_write }).is_ok()
+}
+
 fn readmit_part(user: &User, part: &Part<'_>) -> bool {
-    match *part {
+    match part {
         // It may stand for a command such as `SCAN`, which the leader checks when it runs.
-        Part::Script(_) => true,
+        Part::Script(script) => {
+            user.rule_sets().any(|rules| readmit_declared(rules, &script.keys, script.may_write))
+        }
         Part::Step(bytes) => TransactionStep::read(&mut Reader::new(bytes))
             .is_ok_and(|step| readmit_ops(user, &step.ops())),
-        Part::Publish { channel, message } => readmit_step(
+        &Part::Publish { channel, message } => readmit_step(
             user,
             &Step { db: 0, names_db: true, op: Op::Publish { channel, message } },
         ),

@@ -27,7 +27,7 @@ pub use commands::{
 pub(crate) use commands::{
     is_administrator, require_password, require_passwords, short_password_warning,
 };
-pub(crate) use in_flight::{readmit, readmit_ops, readmit_row};
+pub(crate) use in_flight::{readmit, readmit_declared, readmit_ops, readmit_row};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};

@@ -9,9 +9,10 @@ use super::users::leases::DeferredRequest;
 use crate::kv::{Request, UsedKey};
 use crate::net::ConnId;
 use crate::node::{
-    Node, RequestKind, Routing, SCRIPT_STATE_BYTES, Sequence, Submission, Ticket, write_bytes,
+    Node, RequestKind, Routing, SCRIPT_STATE_BYTES, Sequence, Submission, Ticket, overloaded,
+    write_bytes,
 };
-use crate::protocol::redis;
+use crate::protocol::redis::{self, Flag};
 use crate::server::admission::Admission;
 use crate::server::admission::in_flight::{InFlight, Lane};
 use crate::server::admission::memory::Charge;
@@ -26,6 +27,8 @@ const HEAVY_WORK: u64 = 64 * 1024;
 const ANSWER_BYTES: usize = 64;
 /// What a node keeps for a request besides its bytes, rounded up: its ticket, its slots and its entry.
 const REQUEST_STATE_BYTES: u16 = 1024;
+
+const PAUSED: &str = "an operator has paused all writes (CLIENT PAUSE)";
 
 /// Who waits for the answer to a request. A command that takes several requests has the same for each.
 #[derive(Debug, Clone, Copy)]
@@ -101,6 +104,9 @@ pub struct Requests {
     state: Charge,
     /// Work of all commands that cost more than their bytes. It only grows.
     pub work: u64,
+    /// The end of `CLIENT PAUSE`. Redis clients wait until then, and the writes of others are refused:
+    /// a connection of etcd's API carries other calls too, which must go on.
+    pub paused_until: Option<Instant>,
 }
 
 impl Requests {
@@ -108,7 +114,15 @@ impl Requests {
         let (asked, deferred) = (Slab::new(), BTreeMap::new());
         let (in_flight, state) =
             (admission.in_flight.clone(), Charge::new(&admission.request_state));
-        Requests { asked, deferred, awaited_bytes: 0, in_flight, state, work: 0 }
+        Requests {
+            asked,
+            deferred,
+            awaited_bytes: 0,
+            in_flight,
+            state,
+            work: 0,
+            paused_until: None,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -118,6 +132,21 @@ impl Requests {
     /// How many of them are writes.
     pub fn writes(&self) -> usize {
         self.writers().filter(|(_, it)| !matches!(it.reply, ReplyTo::Parked(_))).count()
+    }
+
+    /// Whether a command that had arrived at that time may still write. Some begin with a read.
+    pub fn has_writes_of(&self, time: Instant) -> bool {
+        self.asked.iter().any(|(_, Asked { recipient, is_write, .. })| {
+            recipient.arrived <= time
+                && !matches!(recipient.reply, ReplyTo::Parked(_))
+                && (*is_write || recipient.command.is_some_and(|row| row.has(Flag::Write)))
+        })
+    }
+
+    #[inline]
+    fn is_paused(&self, recipient: &Recipient) -> bool {
+        self.paused_until.is_some_and(|until| recipient.arrived < until)
+            && matches!(recipient.reply, ReplyTo::Request(_) | ReplyTo::Call(..))
     }
 
     /// Who waits for each write.
@@ -176,6 +205,10 @@ impl Requests {
         });
         let answer_bytes = ANSWER_BYTES
             + match submission {
+                Submission::Store(Request::Write { .. }) if self.is_paused(&recipient) => {
+                    node.refuse_request(ticket as Ticket, overloaded(PAUSED.to_owned()));
+                    0
+                }
                 Submission::Store(request) if login.must_defer(&request, node, &mut self.work) => {
                     self.defer(node, ticket as Ticket, login.clone(), request, routing)
                 }

@@ -14,7 +14,7 @@ pub(crate) use bodies::{
     Publication, SharedSetting, SubscriberCounts, Topic,
 };
 pub(crate) use counters::{Counter, CounterKind, Counters};
-pub(crate) use surveys::{Finding, ListenerEvent, Query, SlowEntry};
+pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::{forward, notice, peer};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
@@ -174,6 +174,9 @@ impl Message {
 
     /// The oldest protocol version whose peers may be sent this. The node checks its own messages.
     pub fn version(&self) -> FeatureLevel {
+        if let Message::Query { query: Query::Pause(_), .. } = self {
+            return PauseOrder::VERSION;
+        }
         self.kind().map_or(FIRST_LEVEL, NewerKind::version)
     }
 

@@ -1,11 +1,12 @@
 //! What members ask and tell each other about their Redis clients.
 
 use super::Counters;
-use crate::protocol::redis::{ClientKind, Clients};
+use crate::protocol::redis::{ClientKind, Clients, PauseScope};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_list, put_option, put_u8, put_u64,
     read_list,
 };
+use std::time::Duration;
 
 /// The part of a command that the other members execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +36,39 @@ pub(crate) enum Query {
     Scripts {
         hashes: Vec<Vec<u8>>,
     },
+    Pause(PauseOrder),
+}
+
+/// `CLIENT PAUSE` or `UNPAUSE`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PauseOrder {
+    /// Each `CLIENT UNPAUSE` raises it.
+    pub epoch: u64,
+    /// The time that is left, and which commands wait.
+    pub pause: Option<(Duration, PauseScope)>,
+}
+
+impl PauseOrder {
+    /// The first version of the peer protocol that has this query.
+    pub const VERSION: u16 = 13;
+
+    fn put(&self, out: &mut Vec<u8>) {
+        put_u64(out, self.epoch);
+        put_option(out, self.pause, |out, (time, scope)| {
+            put_u64(out, time.as_nanos().div_ceil(1_000_000) as u64);
+            put_bool(out, scope == PauseScope::All);
+        });
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let epoch = reader.u64("epoch of a pause")?;
+        let pause = reader.option("pause", |reader| {
+            let time = Duration::from_millis(reader.u64("time of a pause")?);
+            let is_total = reader.bool("scope of a pause")?;
+            Ok((time, if is_total { PauseScope::All } else { PauseScope::Writes }))
+        })?;
+        Ok(PauseOrder { epoch, pause })
+    }
 }
 
 /// One member's answer to a [`Query`].
@@ -155,6 +189,10 @@ impl Query {
                 put_u8(out, 9);
                 put_blobs(out, hashes);
             }
+            Query::Pause(order) => {
+                put_u8(out, 10);
+                order.put(out);
+            }
         }
     }
 
@@ -176,6 +214,7 @@ impl Query {
                 entries_max: reader.option("length", |reader| reader.u64("length"))?,
             },
             9 => Query::Scripts { hashes: read_blobs(reader)? },
+            10 => Query::Pause(PauseOrder::read(reader)?),
             _ => return Err(Malformed("kind of a query")),
         })
     }

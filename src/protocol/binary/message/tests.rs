@@ -148,6 +148,16 @@ fn older_peers_get_their_own_form_and_neither_long_channels_nor_shard_channels()
 }
 
 #[test]
+fn a_pause_has_its_documented_bytes_and_goes_to_no_older_peer() {
+    let pause = Some((Duration::from_millis(5), crate::protocol::redis::PauseScope::All));
+    let message = Message::Query { id: 7, query: Query::Pause(PauseOrder { epoch: 2, pause }) };
+    assert_eq!(message.version(), 13);
+    let long = u64::to_be_bytes;
+    let documented = [&[0x69][..], &long(7), &[10], &long(2), &[1], &long(5), &[1]].concat();
+    assert_only_encoding(message, &documented);
+}
+
+#[test]
 fn a_forward_names_its_client_before_the_older_fields() {
     let body = ForwardBody::Submission(Request::Get { key: b"a"[..].into() }.into());
     let forward = Forward { id: 41, client: 7, users: 12, term: None, body };

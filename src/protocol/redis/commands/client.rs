@@ -13,11 +13,10 @@ pub(super) const FAMILY: Family =
 const ROWS: &[Row] = &[
     command("client", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
-        .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the Redis clients of this node. So keys \
-            still change during a pause: at other nodes, by expiry, and for clients that were \
-            blocked. `REDIRECT` needs a client of the same node, and `BCAST` the permission to read \
-            its prefixes. A name has up to 255 bytes. At the standalone port, `LIST`, `KILL`, \
-            `UNBLOCK` and `REDIRECT` cover [all nodes](#all-nodes-as-one-server).")
+        .differs("`LIST`, `KILL` and `UNBLOCK` know the Redis clients of this node. `PAUSE` \
+            [needs all nodes](#pauses). `REDIRECT` needs a client of the same node, and `BCAST` the \
+            permission to read its prefixes. A name has up to 255 bytes. At the standalone port, \
+            `LIST`, `KILL`, `UNBLOCK` and `REDIRECT` cover [all nodes](#all-nodes-as-one-server).")
         .with_subcommands(CLIENT),
 ];
 
@@ -53,7 +52,7 @@ const CLIENT: &[Row] = &[
         |args| client(ClientCommand::NoTouch(on_or_off(args)?)))
         .doc("CLIENT NO-TOUCH ON|OFF", "its reads do not keep keys from being evicted"),
     command("client|pause", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[], pause)
-        .doc("CLIENT PAUSE milliseconds [WRITE|ALL]", "let the commands of this node's clients wait"),
+        .doc("CLIENT PAUSE milliseconds [WRITE|ALL]", "let the commands of all nodes' clients wait"),
     command("client|reply", exactly(1), NoScript, "@slow @connection", &[], reply)
         .doc("CLIENT REPLY ON|OFF|SKIP", "which commands get a reply"),
     command("client|setinfo", exactly(2), NoScript, "@slow @connection", &[], set_info)

@@ -19,8 +19,8 @@ const ROWS: &[Row] = &[
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Exec(None))))
         .doc("EXEC", "execute all queued commands as one")
-        .differs("If the replies do not fit into memory, nothing is done. Commands about the \
-            connection (`SELECT`) are done even if a watched key has changed."),
+        .differs("If the replies do not fit into memory, nothing is done. \
+            [Below](#transactions)."),
     command("discard", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Discard)))
         .doc("DISCARD", "forget queued commands and watched keys"),

@@ -8,6 +8,7 @@ use super::clients::CommandName;
 use super::pending::Pending;
 use super::scripts::leader_takes_notes;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
+use super::transactions::effects::Conclusion;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::redis::signature::Flag;
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
@@ -46,6 +47,9 @@ pub const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the clie
 impl RedisHandler {
     /// Takes in the next command of a Redis client.
     pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
+        if self.conclusion.is_some() {
+            return self.conclude(context);
+        }
         if self.is_leaving() {
             return Err(Pause::NeedMore);
         }
@@ -170,8 +174,15 @@ impl RedisHandler {
         Ok(())
     }
 
+    #[inline]
+    pub(super) fn note_flush(&self, context: &mut Context<'_>, name: &str) {
+        if matches!(name, "flushall" | "flushdb") {
+            self.announce_flush(context, name);
+        }
+    }
+
     #[cold]
-    fn note_flush(&self, context: &mut Context<'_>, name: &str) {
+    fn announce_flush(&self, context: &mut Context<'_>, name: &str) {
         if let Some(files) =
             context.shared.redis.saves.files.as_mut().filter(|_| name == "flushall")
         {
@@ -241,7 +252,13 @@ impl RedisHandler {
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
         }
-        self.consume_command(context, words, Some(call.command));
+        if self.collected.has_effects()
+            && matches!(action, Action::Transaction(TransactionCommand::Exec(_)))
+        {
+            self.begin_conclusion(context, words, call.command);
+        } else {
+            self.consume_command(context, words, Some(call.command));
+        }
         context.shared.counts.commands.of(call.row).calls += u64::from(self.unbundled.is_none());
         self.command = Some(call.row);
         if context.node.is_eviction_on() {
@@ -254,7 +271,7 @@ impl RedisHandler {
             None => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);
-        if matches!(call.row.name, "flushall" | "flushdb") && step.is_ok() {
+        if step.is_ok() && !self.collected.is_queueing() {
             self.note_flush(context, call.row.name);
         }
         if !is_caching && !self.collected.is_queueing() && self.unbundled.is_none() {
@@ -350,6 +367,18 @@ impl RedisHandler {
         self.shared_wait.note_command(words.bytes);
         context.shared.counts.requests += 1;
         context.is_silent = self.info.note_command(CommandName::new(row, &words.args), context.now);
+    }
+
+    /// Like `consume_command`, for an `EXEC` that stays in the inbox until its reply ends.
+    #[cold]
+    fn begin_conclusion(
+        &mut self,
+        context: &mut Context<'_>,
+        words: &Words<'_>,
+        row: &'static Row,
+    ) {
+        self.consume_command(context, &Words { args: Vec::new(), bytes: 0, ..*words }, Some(row));
+        self.conclusion = Some(Box::new(Conclusion::new(words.bytes, context.is_silent)));
     }
 
     pub(super) fn refuse_command(

@@ -34,6 +34,7 @@ pub mod tracking;
 pub mod transactions;
 mod write_runs;
 
+pub(crate) use admin::UnconfirmedPause;
 pub use admin::{FileSaves, Snapshots};
 pub use state::RedisState;
 pub(crate) use subscriptions::Outbound;
@@ -95,6 +96,7 @@ pub struct RedisHandler {
     /// What belongs to the next transaction.
     pub collected: Box<Collected>,
     unbundled: Option<Box<transactions::apart::Unbundled>>,
+    conclusion: Option<Box<transactions::effects::Conclusion>>,
     /// Replies that become parts of another reply are collected here.
     aside: Option<Vec<u8>>,
     pub stream: Option<ChangeStream>,
@@ -135,6 +137,7 @@ impl RedisHandler {
             info,
             collected: Box::default(),
             unbundled: None,
+            conclusion: None,
             aside: None,
             stream: None,
             subscriptions: Subscriptions::default(),
@@ -158,12 +161,13 @@ impl RedisHandler {
     pub fn recount(&mut self) {
         let stream = self.stream.as_ref().map_or(0, ChangeStream::kept_bytes);
         let others = self.info.bytes() + stream + self.subscriptions.kept_bytes();
-        self.kept.set(self.collected.kept_bytes() + others);
+        let concluding = self.conclusion.as_ref().map_or(0, |it| it.kept_bytes());
+        self.kept.set(self.collected.kept_bytes() + concluding + others);
     }
 
     /// Bytes of replies that wait for an earlier one.
     pub fn held_bytes(&self) -> usize {
-        self.slots.held_bytes()
+        self.slots.held_bytes() + self.conclusion.as_ref().map_or(0, |it| it.held_bytes())
     }
 
     pub fn owed(&self) -> Owed {
@@ -231,6 +235,9 @@ impl RedisHandler {
     pub(super) fn push_message(&mut self, message: Vec<u8>, outbox: &mut Vec<u8>) {
         if let Some(transaction) = &mut self.unbundled {
             return transaction.messages.extend(message);
+        }
+        if let Some(messages) = self.conclusion.as_mut().and_then(|it| it.messages()) {
+            return messages.extend(message);
         }
         match self.slots.len() == 1 && self.slots.waiter().is_some() {
             true => outbox.extend_from_slice(&message),

@@ -109,7 +109,7 @@ impl RedisHandler {
             self.await_received_entries(context).inspect_err(|_| self.caught_up = caught_up)?;
         }
         if kind == RequestKind::Alone
-            && self.info.port.is_standalone()
+            && (self.info.port.is_standalone() || matches!(action, Action::Local(Local::Admin(_))))
             && let Err(pause) = self.await_surveys(context, call, action)
         {
             // The command needs no second barrier after its surveys.

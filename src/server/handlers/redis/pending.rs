@@ -241,6 +241,9 @@ impl RedisHandler {
         form: Reply,
     ) {
         let Recipient { conn, is_silent, .. } = context.asked.recipient;
+        if self.take_effects(exec, &mut answer) {
+            return self.send_reply(context, Vec::new());
+        }
         match exec.long_reply(&mut answer, form, context.node) {
             None => self.send_reply(context, exec.reply(&answer, form)),
             Some(_) if is_silent || self.consumer.is_cut_off => {

@@ -155,22 +155,13 @@ impl RedisHandler {
         if !context.node.has(Feature::LoggedSettings) {
             report_settings(context, settings);
         } else if let Some(request) = entry_of(settings, context) {
-            if self.aside.is_none() {
-                self.submit(
-                    context,
-                    Pending::Configure(settings.into()),
-                    RequestKind::Alone,
-                    request,
-                );
-                return Ok(());
-            }
-            // The entry goes ahead of that of its transaction, whose reply tells if the leader is lost.
-            self.submit(context, Pending::Shared(Vec::new()), RequestKind::Alone, request);
+            self.submit(context, Pending::Configure(settings.into()), RequestKind::Alone, request);
+            return Ok(());
         }
         let Handlers { redis, counts, access, .. } = &mut *context.shared;
         redis.configure_node(settings, access, counts);
         let is_always = |it: &Setting| matches!(it, Setting::AppendFsync(AppendFsync::Always));
-        if settings.iter().any(is_always) && context.node.has_unsynced() && self.aside.is_none() {
+        if settings.iter().any(is_always) && context.node.has_unsynced() {
             return self.say_ok_after_sync(context);
         }
         context.say_ok(self)

@@ -1,6 +1,7 @@
 //! Tests of whole servers that wait for time to pass, or that measure it.
 
 mod abandoned;
+mod aborts;
 mod balancers;
 mod blocking;
 mod clocks;
@@ -16,6 +17,7 @@ mod maintenance;
 mod memory;
 mod messages;
 mod nesting;
+mod pauses;
 mod replica_reads;
 mod restarts;
 mod round_trips;

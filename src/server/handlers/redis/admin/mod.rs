@@ -7,6 +7,7 @@ mod file_saves;
 mod latency;
 mod monitor;
 pub(super) mod oversight;
+mod pause;
 mod rdb;
 mod replica;
 mod running_save;
@@ -18,6 +19,7 @@ pub use file_saves::FileSaves;
 pub use latency::Latency;
 pub use monitor::Monitors;
 pub(crate) use monitor::put_monitor_line;
+pub(crate) use pause::UnconfirmedPause;
 pub use rdb::{RdbOptions, RdbTransfers};
 pub use saves::{Saves, Snapshots};
 
@@ -42,13 +44,9 @@ impl RedisHandler {
         let state = &mut context.shared.redis;
         match command {
             Admin::Monitor => self.begin_monitor(context),
-            Admin::Pause { time, scope } => {
-                state.oversight.pause(context.now + time, scope);
-                context.say_ok(self)
-            }
-            Admin::Unpause => {
-                state.oversight.end_pause_at(context.now);
-                context.say_ok(self)
+            // Their surveys execute and answer these.
+            Admin::Pause { .. } | Admin::Unpause => {
+                context.say_error(self, "ERR the other nodes were not asked; nothing was done")
             }
             Admin::Save => self.save(context),
             Admin::BeginSave(reply) | Admin::BeginRewrite(reply) => {

@@ -1,8 +1,10 @@
 //! All that looks at each command before it is executed: the audit, `MONITOR` and `CLIENT PAUSE`.
 
 use super::monitor::Monitors;
+use super::pause::ClientPause;
 use crate::net::ConnId;
 use crate::protocol::acl;
+use crate::protocol::binary::message::PauseOrder;
 use crate::protocol::redis::{Action, Admin, Call, Flag, Local, PauseScope, TransactionCommand};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::Context;
@@ -15,12 +17,13 @@ pub struct Oversight {
     is_active: bool,
     is_audited: bool,
     pub monitors: Monitors,
-    pause: Option<(Instant, PauseScope)>,
+    pub(crate) pause: ClientPause,
 }
 
 impl Oversight {
     pub fn new(is_audited: bool) -> Self {
-        Oversight { is_active: is_audited, is_audited, monitors: Monitors::default(), pause: None }
+        let (monitors, pause) = Default::default();
+        Oversight { is_active: is_audited, is_audited, monitors, pause }
     }
 
     #[inline]
@@ -29,32 +32,28 @@ impl Oversight {
     }
 
     pub fn has_pause(&self) -> bool {
-        self.pause.is_some()
+        self.pause.scope().is_some()
     }
 
     /// The audit leaves out reads.
     pub fn sees_reads(&self) -> bool {
-        !self.monitors.is_empty() || self.pause.is_some()
+        !self.monitors.is_empty() || self.has_pause()
     }
 
     pub(super) fn update(&mut self) {
         self.is_active = self.is_audited || self.sees_reads();
     }
 
-    /// As in Redis, a further pause can only make the present one longer or stricter.
-    pub(super) fn pause(&mut self, until: Instant, scope: PauseScope) {
-        let (old_until, old_scope) = self.pause.unwrap_or((until, scope));
-        self.pause = Some((until.max(old_until), scope.max(old_scope)));
+    /// See [`ClientPause::obey`].
+    pub(crate) fn obey_pause(&mut self, order: PauseOrder, now: Instant) -> bool {
+        let is_obeyed = self.pause.obey(order, now);
         self.update();
-    }
-
-    pub(super) fn end_pause_at(&mut self, now: Instant) {
-        self.pause = self.pause.map(|_| (now, PauseScope::Writes));
+        is_obeyed
     }
 
     /// Returns whether a pause has just ended.
     pub(super) fn end_pause_if_due(&mut self, now: Instant) -> bool {
-        let has_ended = self.pause.take_if(|(until, _)| *until <= now).is_some();
+        let has_ended = self.pause.end_if_due(now);
         self.update();
         has_ended
     }
@@ -74,14 +73,17 @@ impl RedisHandler {
         call: &Call<'_>,
         action: &Action,
     ) -> Step {
-        // A command with surveys has been here before its first query.
-        if self.surveys.is_some() {
-            return Ok(());
-        }
-        let pause = context.shared.redis.oversight.pause;
-        if pause.is_some_and(|(_, scope)| self.is_paused(context, scope, call, action)) {
+        // A command with surveys has been here before its first query. A pause may have begun since,
+        // also by that command, and only a write must not pass it.
+        let is_back = self.surveys.is_some();
+        let scope = context.shared.redis.oversight.pause.scope();
+        let scope = scope.map(|scope| if is_back { PauseScope::Writes } else { scope });
+        if scope.is_some_and(|scope| self.is_paused(context, scope, call, action)) {
             context.shared.access.penalties.hold(context.conn);
             return Err(Pause::Stalled);
+        }
+        if is_back {
+            return Ok(());
         }
         context.audit(self.info.login.name(), || acl::audited_call(call));
         context.shared.redis.oversight.monitors.note(call, self.info.db, &self.info.remote);

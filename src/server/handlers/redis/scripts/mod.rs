@@ -32,7 +32,7 @@ use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
 use std::rc::Rc;
 
-const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+pub(super) const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const NO_MEMORY: &str = "OOM the loaded scripts would take more memory than is free (--memory-limit); \
     nothing was done, use SCRIPT FLUSH";
 const TOO_LONG: &str = "ERR the script and its arguments are too long together; nothing was done";
@@ -196,11 +196,11 @@ impl RedisHandler {
         }
     }
 
-    /// Replies once the leader knows of the change. A transaction cannot wait for that.
+    /// Replies once the leader knows of the change.
     fn say_when_shared(&mut self, context: &mut Context<'_>, put: impl Fn(&mut Vec<u8>)) -> Step {
         let mut reply = Vec::new();
         put(&mut reply);
-        if self.aside.is_some() || !follows_leader(context.node) {
+        if !follows_leader(context.node) {
             return context.said(self, reply);
         }
         self.submit(context, Pending::Shared(reply), RequestKind::Alone, Request::barrier());
@@ -253,7 +253,7 @@ fn follows_leader(node: &Node) -> bool {
 }
 
 /// The client pays for the time of compiling.
-fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), String> {
+pub(super) fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), String> {
     let began = host::now();
     let loaded = context.shared.redis.scripts.load(script);
     context.shared.requests.work +=

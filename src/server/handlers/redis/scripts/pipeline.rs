@@ -153,8 +153,10 @@ impl RedisHandler {
             return Progress::Ask(submission_of(with_texts(&call, &scripts)));
         }
         let ended = outcome.and_then(from_outcome);
-        let reply = match (&script.exec, &ended) {
-            (Some(exec), _) => exec_reply(exec, answer, ended.as_ref().map(|it| &**it.0), form),
+        let reply = match (&mut script.exec, &ended) {
+            (Some(exec), _) => {
+                self.exec_reply(exec, answer, ended.as_ref().map(|it| &**it.0), form)
+            }
             (None, Some((reply, _))) => reply.to_vec(),
             // The leader has forgotten the script, and later ones of the pipeline may have run.
             (None, None) if is_unknown => error_reply(NO_SCRIPT),
@@ -171,6 +173,24 @@ impl RedisHandler {
         }
         self.scripts.note_reply(reply.len());
         Progress::Reply(reply)
+    }
+
+    /// The reply to `EXEC`. `encoded` is its outcome, if the leader has run the transaction.
+    fn exec_reply(
+        &mut self,
+        exec: &mut PendingExec,
+        answer: &Answer,
+        encoded: Option<&[u8]>,
+        form: Reply,
+    ) -> Vec<u8> {
+        if matches!(answer, Answer::Failed(_)) {
+            return exec.reply(answer, form);
+        }
+        let outcome = encoded.and_then(|bytes| Outcome::decode(&mut Reader::new(bytes)).ok());
+        let outcome = outcome.unwrap_or_else(|| Outcome::reply(error_reply(UNEXPECTED)));
+        let index = if let Answer::Written { index, .. } = answer { *index } else { 0 };
+        let mut answer = Answer::Written { outcome, index, leader: 0 };
+        if self.take_effects(exec, &mut answer) { Vec::new() } else { exec.reply(&answer, form) }
     }
 
     fn take_notes(
@@ -211,14 +231,4 @@ pub(super) fn with_texts(call: &[u8], scripts: &[Rc<Script>]) -> Bytes {
     let mut call = Call::decode(call).expect("this node has encoded it");
     call.scripts_mut().into_iter().for_each(|eval| eval.text = texts.remove(eval.hash));
     call.to_bytes().into()
-}
-
-/// The reply to `EXEC`. `encoded` is its outcome, if the leader has run the transaction.
-fn exec_reply(exec: &PendingExec, answer: &Answer, encoded: Option<&[u8]>, form: Reply) -> Vec<u8> {
-    if matches!(answer, Answer::Failed(_)) {
-        return exec.reply(answer, form);
-    }
-    let outcome = encoded.and_then(|bytes| Outcome::decode(&mut Reader::new(bytes)).ok());
-    let outcome = outcome.unwrap_or_else(|| Outcome::reply(error_reply(UNEXPECTED)));
-    exec.reply(&Answer::Written { outcome, index: 0, leader: 0 }, form)
 }

@@ -36,6 +36,12 @@ fn query_of_info(sections: &[String]) -> Option<Query> {
         .then_some(Query::Statistics { with_commands })
 }
 
+/// Every node takes writes, so a pause concerns all nodes at any port.
+fn query_of_pause(context: &Context<'_>, local: &Local) -> Option<Query> {
+    let Local::Admin(command) = local else { return None };
+    context.shared.redis.oversight.pause.order_for(command).map(Query::Pause)
+}
+
 fn hash_of(call: &ScriptCall) -> Option<&String> {
     if let ScriptName::Hash(hash) = &call.script { Some(hash) } else { None }
 }
@@ -55,10 +61,7 @@ impl RedisHandler {
         call: &Call<'_>,
         action: &Action,
     ) -> Step {
-        // The last member of a cluster still shows what the former ones have counted.
-        if self.surveys.is_none()
-            && (self.sees_other_nodes(context.node) || context.shared.redis.ledger.is_shared())
-        {
+        if self.surveys.is_none() {
             let mut unasked = self.queries_of(context, action);
             if unasked.is_empty() {
                 return Ok(());
@@ -70,6 +73,19 @@ impl RedisHandler {
             unasked.reverse();
             self.surveys = Some(Box::new(CommandSurveys { unasked, ..CommandSurveys::default() }));
         }
+        self.await_findings(context)
+    }
+
+    /// Like `await_surveys`, for a deferred command of a transaction.
+    pub(crate) fn await_surveys_of(&mut self, context: &mut Context<'_>, local: &Local) -> Step {
+        if self.surveys.is_none() {
+            let unasked = self.queries_for(context, vec![local], Vec::new());
+            self.surveys = Some(Box::new(CommandSurveys { unasked, ..CommandSurveys::default() }));
+        }
+        self.await_findings(context)
+    }
+
+    fn await_findings(&mut self, context: &mut Context<'_>) -> Step {
         let Some(surveys) = &mut self.surveys else { return Ok(()) };
         if surveys.awaited.is_none() {
             let Some(query) = surveys.unasked.pop() else { return Ok(()) };
@@ -98,12 +114,29 @@ impl RedisHandler {
             Action::Local(local) => locals.push(local),
             Action::Script(call) => hashes.extend(hash_of(call)),
             Action::Transaction(TransactionCommand::Exec(_)) if self.may_exec(context) => {
-                locals.extend(self.collected.locals());
+                if !self.collected.has_effects() {
+                    locals.extend(self.collected.locals());
+                }
                 hashes.extend(self.collected.scripts().filter_map(hash_of));
             }
             _ => {}
         }
+        self.queries_for(context, locals, hashes)
+    }
+
+    fn queries_for<'a>(
+        &self,
+        context: &Context<'_>,
+        locals: Vec<&'a Local>,
+        mut hashes: Vec<&'a String>,
+    ) -> Vec<Query> {
         let mut queries = Vec::new();
+        // The last member of a cluster still shows what the former ones have counted.
+        let is_shared = self.info.port.is_standalone() && context.shared.redis.ledger.is_shared();
+        if !is_shared && !self.sees_other_nodes(context.node) {
+            queries.extend(locals.iter().filter_map(|local| query_of_pause(context, local)));
+            return queries;
+        }
         for local in locals {
             queries.extend(self.query_of(context, local));
             if let Local::Scripts(ScriptQuery::Exists(asked)) = local {
@@ -142,7 +175,7 @@ impl RedisHandler {
             Local::SlowLog(SlowLogQuery::Len) => Query::SlowEntries { count: 0 },
             Local::SlowLog(SlowLogQuery::Reset) => Query::ResetSlowLog,
             Local::Configure(settings) => self.query_of_settings(context, settings)?,
-            _ => return None,
+            _ => return query_of_pause(context, local),
         })
     }
 
@@ -171,6 +204,13 @@ impl RedisHandler {
     ) -> Option<Step> {
         let query = self.query_of(context, local)?;
         let surveys = self.surveys.as_mut()?;
+        // The survey has changed the pause, and with it the query that the command would need now.
+        if matches!(query, Query::Pause(_)) {
+            return Some(match surveys.findings.first()?.error.clone() {
+                Some(error) => context.say_error(self, &error),
+                None => context.say_ok(self),
+            });
+        }
         let found = Rc::clone(surveys.findings.get(surveys.used).filter(|it| it.query == query)?);
         surveys.used += 1;
         Some(match local {
@@ -183,7 +223,9 @@ impl RedisHandler {
                 self.kill_at(context, address, found.count)
             }
             Local::Unblock { .. } if found.count > 0 => context.say_number(self, 1),
-            Local::Tracking(options) => self.track(context, options, found.found_at),
+            Local::Tracking(options) => {
+                self.track(context, options, found.found_at.last().copied())
+            }
             Local::Info { sections } => {
                 context.say_about(self, &Question::InfoOfAll { sections, totals: &found.totals })
             }

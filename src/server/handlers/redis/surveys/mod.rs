@@ -6,6 +6,7 @@
 //!
 //! A survey needs no leader, and never fails: it leaves out a member that does not answer in time. That
 //! time runs from the member's oldest unanswered query, so a frozen member delays clients only once.
+//! Only `CLIENT PAUSE` and `UNPAUSE` fail without a member (`server/pauses.rs`).
 
 pub(super) mod commands;
 pub(crate) mod ledger;
@@ -35,6 +36,7 @@ pub(crate) struct Surveys {
     in_flight: Vec<Survey>,
     /// The other members that can be asked.
     members: Vec<Member>,
+    own_number: u64,
     next_id: u64,
     timeout: Duration,
     /// A new process has no counters until it meets a member. Surveys wait for that until this time.
@@ -63,8 +65,10 @@ pub(crate) struct Survey {
 pub(crate) struct Findings {
     pub query: Query,
     count: u64,
-    /// The last member whose count was not 0.
-    found_at: Option<NodeId>,
+    /// The members whose count was not 0.
+    pub found_at: Vec<NodeId>,
+    /// The reply, if the command has failed.
+    pub error: Option<String>,
     /// The lines of `CLIENT LIST`, in the order of the members' numbers.
     client_lists: Vec<(NodeId, String)>,
     slow_entries: Vec<SlowEntry>,
@@ -84,7 +88,7 @@ impl Findings {
             Finding::Count(0) | Finding::Scripts { .. } => {}
             Finding::Count(count) => {
                 self.count = self.count.saturating_add(count);
-                self.found_at = Some(from);
+                self.found_at.push(from);
             }
             Finding::Clients(lines) => {
                 self.kept.add(lines.len());
@@ -119,6 +123,7 @@ impl Surveys {
             unsent: VecDeque::new(),
             in_flight: Vec::new(),
             members: Vec::new(),
+            own_number: config.number,
             next_id: 0,
             timeout: config.election.max(SURVEY_TIMEOUT_MIN),
             held_until: Some(now + SURVEY_TIMEOUT_MIN * 3 / 2),
@@ -148,7 +153,8 @@ impl Surveys {
         let findings = Findings {
             query,
             count: 0,
-            found_at: None,
+            found_at: Vec::new(),
+            error: None,
             client_lists: Vec::new(),
             slow_entries: Vec::new(),
             totals: Counters::default(),
@@ -165,15 +171,20 @@ impl Surveys {
     }
 
     /// Puts the next survey in flight. The caller sends its query to the awaited members.
-    pub fn begin_next(&mut self, now: Instant) -> Option<&Survey> {
+    pub fn begin_next(&mut self, now: Instant) -> Option<&mut Survey> {
         self.held_until.take_if(|until| *until <= now);
-        if self.held_until.is_some() || self.in_flight.len() >= SURVEYS_IN_FLIGHT_MAX {
+        let is_pause = matches!(self.unsent.front()?.findings.query, Query::Pause(_));
+        if (self.held_until.is_some() && !is_pause) || self.in_flight.len() >= SURVEYS_IN_FLIGHT_MAX
+        {
             return None;
         }
         let mut survey = self.unsent.pop_front()?;
         let timeout = self.timeout_of(&survey.findings.query);
-        let must_arrive =
-            matches!(survey.findings.query, Query::ResetSlowLog | Query::ConfigureSlowLog { .. });
+        let must_arrive = is_pause
+            || matches!(
+                survey.findings.query,
+                Query::ResetSlowLog | Query::ConfigureSlowLog { .. }
+            );
         for member in self.members.iter_mut().filter(|it| concerns(&survey.findings.query, it.id)) {
             // Queries must not pile up for a late member. A few still go, in case an answer was lost.
             let is_late = now >= *member.owes_since.get_or_insert(now) + timeout;
@@ -184,7 +195,7 @@ impl Surveys {
         }
         survey.sent_at = now;
         self.in_flight.push(survey);
-        self.in_flight.last()
+        self.in_flight.last_mut()
     }
 
     pub fn note_finding(&mut self, from: NodeId, id: u64, finding: Finding) {
@@ -203,6 +214,11 @@ impl Surveys {
     pub fn take_finished(&mut self, read_at: Instant) -> Option<Survey> {
         let place = self.in_flight.iter().position(|survey| {
             let timeout = self.timeout_of(&survey.findings.query);
+            // A pause also waits for the writes of this node.
+            let awaits_itself = survey.awaited.iter().any(|it| number(*it) == self.own_number);
+            if awaits_itself && read_at < survey.sent_at + timeout {
+                return false;
+            }
             self.members.iter().filter(|it| survey.awaited.contains(&it.id)).all(|member| {
                 read_at >= member.owes_since.unwrap_or(read_at).min(survey.sent_at) + timeout
             })

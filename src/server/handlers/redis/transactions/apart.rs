@@ -3,7 +3,7 @@
 //! That is atomic only because at most one of them uses keys.
 
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, put_array, put_bulk};
-use crate::protocol::redis::{Action, Call, Flag, Local};
+use crate::protocol::redis::{Action, Call, Flag};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -17,15 +17,12 @@ pub(super) struct QueuedWords {
     commands_on_keys: usize,
     /// The first command that needs them.
     pub needed_by: Option<&'static str>,
-    /// `CONFIG SET` may be an entry of its own, whose outcome only a separate execution can report.
-    has_settings: bool,
 }
 
 impl QueuedWords {
     /// Returns how many bytes it has added.
     #[inline]
     pub fn push(&mut self, call: &Call<'_>, action: &Action) -> usize {
-        self.has_settings |= matches!(action, Action::Local(Local::Configure(_)));
         if call.runs_apart() {
             self.needed_by = self.needed_by.or(Some(call.row.name));
         } else if !matches!(action, Action::Local(_)) {
@@ -77,11 +74,7 @@ impl RedisHandler {
             collected.watches() + collected.keys_asked > 0 || collected.watch_has_failed;
         let queue = collected.queue.take_if(|queue| {
             let words = &queue.words;
-            let has_only_settings = words.has_settings && words.commands_on_keys == 0;
-            (words.needed_by.is_some() || has_only_settings)
-                && words.are_complete()
-                && !queue.has_failed
-                && !is_watching
+            words.needed_by.is_some() && words.are_complete() && !queue.has_failed && !is_watching
         });
         let Some(queue) = queue else { return false };
         let (encoded, messages) = (queue.words.encoded, Vec::new());

@@ -4,11 +4,12 @@
 //! the commands and the watched keys, each with the index at which it last changed. So every node
 //! that applies the entry decides alike. Only whether an absent key has existed meanwhile is decided
 //! here, before the entry is made. A transaction with scripts goes to the leader's runner instead
-//! ([`scripted`]).
+//! ([`scripted`]). What a transaction changes at this node waits for its outcome ([`effects`]).
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub mod apart;
+pub mod effects;
 pub mod long_reply;
 pub mod pending;
 pub mod queue;
@@ -22,7 +23,7 @@ use crate::kv::{
 };
 use crate::node::{Feature, RequestKind};
 use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
+use crate::protocol::redis::resp::{error_reply, put_array, put_integer, put_simple};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
@@ -30,6 +31,7 @@ use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
 use crate::server::handlers::redis::pending::Pending;
 use crate::server::handlers::redis::subscriptions::pubsub::{count_format, publishing_step};
+use effects::{CLOSING, Effects, has_effect};
 use pending::{PendingExec, PendingWatch};
 use queue::{
     Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, allocated_bytes, command_bytes,
@@ -204,22 +206,36 @@ impl RedisHandler {
             queue.commands[place] = Queued::Step(count_format(count));
         }
         let mut ordered = Ordered::default();
-        let commands = (queue.commands, queue.pattern_listeners);
-        let Some(mut exec) = self.plan(context, commands, &mut ordered) else {
+        let db = self.info.db;
+        let planned = self.plan(context, &mut queue, &mut ordered);
+        self.info.db = db;
+        let Some(mut exec) = planned else {
             let error = "ERR the answers of the transaction would be too long; nothing was done";
             return context.say_error(self, error);
         };
         if self.info.is_tracked() {
             let keys = queue.read_keys.iter().map(|key| &**key);
             context.shared.redis.tracking.track_read(context.conn, keys);
+        } else if let Some(effects) = exec.effects.as_mut().filter(|_| queue.has_effects) {
+            effects.untracked_keys = queue.read_keys;
         }
-        if ordered.has_scripts() {
-            return self.submit_ordered(context, request, &ordered, (&watched, &queue.steps), exec);
+        for row in &queue.rows {
+            self.note_flush(context, row.name);
         }
-        let (watched, steps) = split_watched(&watched, queue.steps);
-        let stamp = if queue.has_collections_level { 0 } else { MAY_BE_LOWERED };
-        exec.published = ordered.into_published();
-        self.submit_steps(context, request, (&watched, &steps, stamp), exec)
+        let has_effects = exec.effects.is_some();
+        let step = if ordered.has_scripts() {
+            self.submit_ordered(context, request, &ordered, (&watched, &queue.steps), exec)
+        } else {
+            let (watched, steps) = split_watched(&watched, queue.steps);
+            let stamp = if queue.has_collections_level { 0 } else { MAY_BE_LOWERED };
+            exec.published = ordered.into_published();
+            self.submit_steps(context, request, (&watched, &steps, stamp), exec)
+        };
+        // The next command depends on the outcome, for example for its database.
+        if has_effects && !self.sequence.is_empty() {
+            self.sequence.close();
+        }
+        step
     }
 
     /// A transaction without scripts becomes an entry as it is.
@@ -228,13 +244,16 @@ impl RedisHandler {
         context: &mut Context<'_>,
         request: Option<RequestId>,
         (watched, steps, stamp): (&WatchedBuffer, &StepBuffer, u64),
-        exec: PendingExec,
+        mut exec: PendingExec,
     ) -> Step {
         let steps = steps.steps();
         if steps.count() == 0 && watched.watched().count() == 0 {
-            for (channel, message) in exec.published {
+            for (channel, message) in std::mem::take(&mut exec.published) {
                 // The replies say for how many it is, not how many are told.
                 context.shared.redis.announce(channel, message, context.admission);
+            }
+            if self.begin_effects(&mut exec, &mut Vec::new(), 0) {
+                return Ok(());
             }
             return context.say(self, |out, _| {
                 put_array(out, exec.parts.len());
@@ -262,16 +281,18 @@ impl RedisHandler {
         Ok(())
     }
 
-    /// Executes the local commands, before any step runs. `None`: their replies would be too long.
+    /// Executes the local commands before any step runs, unless they are deferred. The caller undoes
+    /// `SELECT`. `None`: their replies would be too long.
     fn plan(
         &mut self,
         context: &mut Context<'_>,
-        (commands, pattern_listeners): (Vec<Queued>, Vec<usize>),
+        queue: &mut Queue,
         ordered: &mut Ordered,
     ) -> Option<PendingExec> {
-        let (mut planned, mut bytes) = (Vec::new(), 0);
-        let mut pattern_listeners = pattern_listeners.into_iter();
-        for command in commands {
+        let (mut planned, mut deferred, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut pattern_listeners = std::mem::take(&mut queue.pattern_listeners).into_iter();
+        let db = queue.db.filter(|db| *db != self.info.db && !queue.has_effects);
+        for command in std::mem::take(&mut queue.commands) {
             let command = match command {
                 Queued::Step(format) => {
                     planned.push(ExecPart::Step(format));
@@ -290,6 +311,10 @@ impl RedisHandler {
                 let by_name = context.shared.redis.pubsub.count_by_name(&channel);
                 put_integer(&mut reply, (by_name + pattern_listeners.next().unwrap_or(0)) as i64);
                 ordered.push(OrderedPart::Publish((channel, message)));
+            } else if queue.has_effects {
+                ordered.note_deferred(&command);
+                deferred.push((planned.len(), command));
+                reply = error_reply(CLOSING);
             } else {
                 self.aside = Some(reply);
                 let ended = self.answer_locally(context, command);
@@ -302,7 +327,11 @@ impl RedisHandler {
             }
             planned.push(ExecPart::Ready(reply));
         }
-        Some(PendingExec { parts: planned, ready_bytes: bytes, published: Vec::new() })
+        let effects = (db.is_some() || queue.has_effects).then(|| {
+            let kept_bytes = queue.bytes + queue.allocated_bytes + queue.read_keys_bytes;
+            Box::new(Effects { db, deferred, kept_bytes, untracked_keys: Vec::new() })
+        });
+        Some(PendingExec { parts: planned, ready_bytes: bytes, published: Vec::new(), effects })
     }
 }
 
@@ -373,6 +402,7 @@ fn push_queued(
         Action::Local(local) => {
             check_size()?;
             queue.has_dependent_commands |= !is_independent(&local);
+            queue.has_effects |= has_effect(&local);
             if let Local::Select(db) = local {
                 queue.db = Some(db);
             }

@@ -1,5 +1,6 @@
 //! `WATCH` and `EXEC` while they wait for the node's answer.
 
+use super::effects::Effects;
 use super::long_reply::LongReply;
 use super::queue::{Collected, HELD_TIMES, WATCH_BYTES};
 use crate::kv::{Answer, CreationWatch, Found, Outcome};
@@ -59,9 +60,14 @@ pub struct PendingExec {
     pub(super) ready_bytes: usize,
     /// What goes to subscribers if the transaction takes effect.
     pub(super) published: Vec<Published>,
+    pub(super) effects: Option<Box<Effects>>,
 }
 
 impl PendingExec {
+    pub(super) fn steps(&self) -> usize {
+        self.parts.iter().filter(|part| matches!(part, ExecPart::Step(_))).count()
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.ready_bytes
     }
@@ -71,6 +77,7 @@ impl PendingExec {
             |(channel, message): &Published| size_of::<Published>() + channel.len() + message.len();
         self.parts.capacity() * size_of::<ExecPart>()
             + self.published.iter().map(bytes).sum::<usize>()
+            + self.effects.as_ref().map_or(0, |effects| effects.kept_bytes)
     }
 
     /// Its messages, if the answer says that it has taken effect.
@@ -90,8 +97,7 @@ impl PendingExec {
         let Answer::Written { outcome, .. } = answer else { return None };
         let is_long = node.prefers_pieces(outcome.value_bytes());
         let Outcome::Transaction(Some(steps)) = outcome else { return None };
-        let queued = self.parts.iter().filter(|part| matches!(part, ExecPart::Step(_)));
-        (is_long && queued.count() == steps.len()).then(|| {
+        (is_long && self.steps() == steps.len()).then(|| {
             LongReply::new(std::mem::take(&mut self.parts), std::mem::take(steps), form.version)
         })
     }

@@ -7,7 +7,7 @@ use crate::kv::{
     CreationWatch, Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
 };
 use crate::node::{Node, RequestKind};
-use crate::protocol::acl::{readmit_ops, readmit_row};
+use crate::protocol::acl::{readmit_declared, readmit_ops, readmit_row};
 use crate::protocol::redis::shard_channels::channel_name;
 use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
 use crate::raft::Index;
@@ -72,6 +72,8 @@ pub(super) struct Queue {
     pub(super) db: Option<Db>,
     /// See [`Collected::has_dependent_commands`].
     pub(super) has_dependent_commands: bool,
+    /// A queued command changes the connection or the node ([`super::effects`]).
+    pub(super) has_effects: bool,
     /// A command was queued while this node knew of feature level 7, so its step has only one form.
     pub(super) has_collections_level: bool,
     /// The leader has to run it.
@@ -97,14 +99,20 @@ impl Queue {
 
     /// Checks the commands again, after the user's permissions have changed.
     fn is_allowed_for(&self, user: &User) -> bool {
-        let may_publish = |command: &Queued| {
-            let Queued::Local(local) = command else { return true };
-            let Local::Publish { channel, .. } = &**local else { return true };
-            user.rule_sets().any(|rules| rules.may_use_channel(channel_name(channel)))
+        let may_use_names = |command: &Queued| match command {
+            Queued::Step(_) => true,
+            Queued::Script(_, call) => {
+                let keys: Vec<&[u8]> = call.keys.iter().map(|key| &**key).collect();
+                user.rule_sets().any(|rules| readmit_declared(rules, &keys, call.may_write))
+            }
+            Queued::Local(local) => {
+                let Local::Publish { channel, .. } = &**local else { return true };
+                user.rule_sets().any(|rules| rules.may_use_channel(channel_name(channel)))
+            }
         };
         self.rows.iter().all(|row| readmit_row(user, row))
             && self.steps.steps().iter().all(|step| readmit_ops(user, &step.ops()))
-            && self.commands.iter().all(may_publish)
+            && self.commands.iter().all(may_use_names)
     }
 
     /// The error if its commands cannot be one entry or one call of a script.
@@ -180,7 +188,7 @@ impl Collected {
         let is_alone =
             self.keys_asked > 0 || self.watches_absent_keys() || self.has_dependent_commands();
         let has_scripts = self.queue.as_ref().is_some_and(|queue| queue.has_scripts);
-        if is_alone {
+        if is_alone || self.has_effects() {
             RequestKind::Alone
         } else if has_scripts {
             kind_of_script
@@ -196,6 +204,12 @@ impl Collected {
     /// Whether this node executes a queued command that has to follow the commands before `MULTI`.
     pub fn has_dependent_commands(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
+    }
+
+    /// Whether this node executes the queued local commands only after the outcome.
+    #[inline]
+    pub fn has_effects(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.has_effects)
     }
 
     /// Whether `EXEC` may change a key or publish, apart from its scripts.

@@ -5,12 +5,17 @@ use crate::kv::redis::Db;
 use crate::kv::{RequestId, StepBuffer, WatchedBuffer};
 use crate::protocol::binary::scripts::{Body, Part};
 use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{ExecPart, Published, ScriptCall, Shape};
+use crate::protocol::redis::{
+    ExecPart, Local, Published, ScriptCall, ScriptName, ScriptQuery, Shape,
+};
 use crate::script::Script;
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::scripts::{eval_of, resolve_script, take_name};
+use crate::server::handlers::redis::scripts::{
+    NO_SCRIPT, eval_of, load_script, resolve_script, take_name,
+};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// What lies between the steps of a transaction.
@@ -20,6 +25,10 @@ pub(super) struct Ordered {
     parts: Vec<(usize, OrderedPart)>,
     /// The steps so far.
     pub steps: usize,
+    /// The scripts of deferred `SCRIPT LOAD`s by their hashes, which later commands may use.
+    loaded: BTreeMap<String, Rc<Script>>,
+    /// A deferred `SCRIPT FLUSH` hides the scripts of this node from later commands.
+    is_flushed: bool,
 }
 
 pub(super) enum OrderedPart {
@@ -32,6 +41,30 @@ impl Ordered {
         self.parts.push((self.steps, part));
     }
 
+    pub fn note_deferred(&mut self, command: &Local) {
+        if let Local::Scripts(ScriptQuery::Load(text)) = command {
+            let script = Rc::new(Script::new(text.clone()));
+            self.loaded.insert(script.hash.clone(), script);
+        } else if matches!(command, Local::Scripts(ScriptQuery::Flush)) {
+            self.loaded.clear();
+            self.is_flushed = true;
+        }
+    }
+
+    fn resolve(&self, context: &mut Context<'_>, name: ScriptName) -> Result<Rc<Script>, String> {
+        if let ScriptName::Hash(hash) = &name {
+            if !self.loaded.is_empty()
+                && let Some(script) = self.loaded.get(&hash.to_ascii_lowercase())
+            {
+                return load_script(context, script).map(|()| Rc::clone(script));
+            }
+            if self.is_flushed && Script::of_function(hash).is_none() {
+                return Err(NO_SCRIPT.to_owned());
+            }
+        }
+        resolve_script(context, name)
+    }
+
     /// A script that is unknown or does not compile is an error in its place of the reply.
     pub fn push_script(
         &mut self,
@@ -39,7 +72,7 @@ impl Ordered {
         db: Db,
         mut call: Box<ScriptCall>,
     ) -> ExecPart {
-        match resolve_script(context, take_name(&mut call)) {
+        match self.resolve(context, take_name(&mut call)) {
             Ok(script) => {
                 self.push(OrderedPart::Script(db, script, call));
                 ExecPart::Step(Shape::Plain.into())
