@@ -167,3 +167,24 @@ async fn remove(run: &Run, node: usize) {
     run.is_stopping.set(false);
     run.restarting.borrow_mut().remove(&node);
 }
+
+#[test]
+fn a_voter_that_is_to_be_removed_returns_after_all_voters_have_ended() {
+    let mut runs = (1..).map(|seed| Run::draw(seed, false));
+    let run = &runs.find(|it| it.plan.holds_everywhere() && it.members.get() == 3).unwrap();
+    let (cluster, spare) = (&run.cluster, 3);
+    cluster.run(async {
+        set_level(run, NEWEST_LEVEL).await;
+        cluster.start_node(spare);
+        cluster.await_condition("a new node to vote", async || is_voting(run, spare)).await;
+        let have_unsynced = async || {
+            insist(run, "SET a 1").await;
+            cluster.nodes.iter().all(|it| it.has_unsynced.get())
+        };
+        cluster.await_condition("unsynced writes at all voters", have_unsynced).await;
+        (0..=spare).for_each(|node| cluster.kill(node));
+        (0..spare).for_each(|node| cluster.start_node(node));
+        remove(run, spare).await;
+    });
+    assert!(run.counts.borrow().contains_key("a stopped voter is needed again"));
+}
