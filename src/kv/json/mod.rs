@@ -32,4 +32,4 @@ pub(crate) use path::Path;
 pub(crate) use pretty::Style;
 pub(crate) use scan::{Kind, Value};
 pub(crate) use select::PathRules;
-pub(crate) use strings::quoted;
+pub(crate) use strings::{order_of_escaped, quoted};

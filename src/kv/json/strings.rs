@@ -1,5 +1,7 @@
 //! The escapes in strings, and their one spelling.
 
+use std::cmp::Ordering;
+
 /// Appends one character. Only what JSON forbids is escaped, as briefly as possible.
 pub(super) fn put_escaped(out: &mut Vec<u8>, character: char) {
     match character {
@@ -65,6 +67,27 @@ pub(super) fn unescape_some(rest: &mut &[u8], bytes: usize, out: &mut Vec<u8>) {
         }
         *rest = &rest[length..];
     }
+}
+
+/// The order by UTF-8 of what stands between the quotes of two strings. Only the place of their first
+/// difference is decoded, so this is as fast as a comparison of bytes.
+pub(crate) fn order_of_escaped(left: &[u8], right: &[u8]) -> Ordering {
+    const BLOCK_BYTES: usize = 256;
+    const ESCAPE_BYTES_MAX: usize = "\\u0000".len();
+    let blocks = left.chunks_exact(BLOCK_BYTES).zip(right.chunks_exact(BLOCK_BYTES));
+    let mut common = BLOCK_BYTES * blocks.take_while(|(a, b)| a == b).count();
+    common += left[common..].iter().zip(&right[common..]).take_while(|(a, b)| a == b).count();
+    // The difference may lie within an escape. The last of an odd number of backslashes begins one.
+    let mut near = common.saturating_sub(ESCAPE_BYTES_MAX)..common;
+    let start = near
+        .rfind(|at| left[*at] == b'\\')
+        .filter(|at| left[..=*at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1);
+    let [left, right] = [left, right].map(|text| {
+        let mut decoded = Vec::new();
+        unescape_some(&mut &text[start.unwrap_or(common)..], 2 * ESCAPE_BYTES_MAX, &mut decoded);
+        decoded
+    });
+    left.cmp(&right)
 }
 
 /// How many bytes at the start of `text` are no quote, no backslash and no control character.

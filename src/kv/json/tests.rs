@@ -157,3 +157,22 @@ fn paths_have_limits() {
     let selected = finish(pairs.select(zeros.as_bytes(), PathRules::Current, &Unpaced));
     assert_eq!(selected.err(), Some(TooCostly));
 }
+
+#[test]
+fn escaped_strings_have_the_order_of_their_characters() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut any = |length_max: usize| -> String {
+        let characters = ['\\', '\\', '"', '\n', '\u{1}', '\u{1f}', 'n', 'u', '0', 'A', 'é'];
+        (0..rng.usize(..=length_max)).map(|_| rng.choice(characters).unwrap()).collect()
+    };
+    for round in 0..5000 {
+        let start = any(if round % 10 == 0 { 400 } else { 3 });
+        let (left, right) = (start.clone() + &any(3), start + &any(3));
+        let [a, b] = [&left, &right].map(|text| {
+            let escapes: String = text.chars().map(|it| format!("\\u{:04x}", it as u32)).collect();
+            compacted(&format!("\"{escapes}\"")).unwrap()
+        });
+        let [a, b] = [&a, &b].map(|it| Value::root(it.as_bytes()).inside());
+        assert_eq!(order_of_escaped(a, b), left.cmp(&right), "{left:?} {right:?}");
+    }
+}

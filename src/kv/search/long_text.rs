@@ -2,7 +2,7 @@
 //! memory as the keys themselves.
 
 use super::source::Content;
-use crate::kv::json::{Unpaced, Value, finish};
+use crate::kv::json::{Value, order_of_escaped};
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -22,16 +22,13 @@ impl LongText {
     fn stored(&self) -> &[u8] {
         match &self.place {
             Place::HashField(name) => self.content.field(name).unwrap_or_default(),
-            Place::Document(span) => &self.content.document()[span.clone()],
+            Place::Document(span) => Value::root(&self.content.document()[span.clone()]).inside(),
         }
     }
 
     /// The most work of one comparison.
     pub fn work(&self) -> usize {
-        match &self.place {
-            Place::HashField(_) => self.stored().len() / 8,
-            Place::Document(span) => span.len(),
-        }
+        self.stored().len() / 8
     }
 }
 
@@ -40,9 +37,7 @@ impl Ord for LongText {
         let (own, partner) = (self.stored(), other.stored());
         match self.place {
             Place::HashField(_) => own.cmp(partner),
-            Place::Document(_) => {
-                finish(Value::root(own).compare_strings(Value::root(partner), &Unpaced))
-            }
+            Place::Document(_) => order_of_escaped(own, partner),
         }
     }
 }
