@@ -155,6 +155,11 @@ impl Path {
         are_single(&self.steps)
     }
 
+    pub fn has_filter(&self) -> bool {
+        let mut selectors = self.steps.iter().flat_map(|step| &step.selectors);
+        selectors.any(|it| matches!(it, Selector::Filter(_)))
+    }
+
     /// Whether a filter in it compares an operand that may have several matches, or asks whether such an
     /// operand exists in the whole document.
     pub fn compares_several(&self) -> bool {

@@ -51,11 +51,12 @@ pub(super) fn keeping_empty_roots<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
     }
 }
 
-/// Whether `JSON.*` in this version of Redis may have the older rules for filters. Each branch before
-/// 8.8 has got the new ones with some patch of its module, whose version no file names.
+/// Whether `JSON.*` in this version of Redis, or in an unknown one, may have the older rules for
+/// filters. Each branch before 8.8 has got the new ones with some patch of its module, whose version no
+/// file names.
 pub(super) fn may_have_older_filters(redis_version: &str) -> bool {
     let mut parts = redis_version.split('.').map(|part| number(part.as_bytes()));
-    parts.next().flatten().zip(parts.next().flatten()).is_some_and(|version| version < (8, 8))
+    parts.next().flatten().zip(parts.next().flatten()).is_none_or(|version| version < (8, 8))
 }
 
 /// The keys and the paths of a write to documents, as far as those paths have filters.

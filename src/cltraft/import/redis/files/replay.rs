@@ -70,7 +70,7 @@ impl Replay {
             left_out: Vec::new(),
             db: 0,
             deletes_empty_roots: false,
-            may_have_older_filters: false,
+            may_have_older_filters: true,
             now_ms,
         }
     }
@@ -216,7 +216,7 @@ mod tests {
         let (several, scalar) = ("$.a[?(@[*]!=1)]", "$.n[?(@==1)]");
         for (version, path, left) in [
             ("8.8.0", several, Some(r#"{"a":[[1,2]],"n":1}"#)),
-            ("", several, Some(r#"{"a":[[1,2]],"n":1}"#)),
+            ("", several, None),
             ("7.4.2", "$.a[-3]", Some(r#"{"a":[[2]],"n":1}"#)),
             ("7.4.2", "$.a[?(@[0]==2)]", Some(r#"{"a":[[1,2]],"n":1}"#)),
             ("7.4.2", several, None),

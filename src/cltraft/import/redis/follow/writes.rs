@@ -444,11 +444,11 @@ impl Writes {
                 }
                 if self.may_have_older_filters
                     && name.starts_with(b"json.")
-                    && filtered_paths(words).any(|(_, path)| path.compares_several())
+                    && filtered_paths(words).any(|(_, path)| path.has_filter())
                 {
                     return self.leave_out(format!(
-                        "Redis has run {} with a filter that compares several matches, whose meaning \
-                         depends on the patch level of its JSON module",
+                        "Redis has run {} with a filter, whose meaning depends on the patch level of \
+                         its JSON module",
                         in_words(words)
                     ));
                 }
@@ -517,7 +517,7 @@ mod tests {
     #[test]
     fn a_filter_whose_meaning_in_the_source_is_unknown_is_not_followed() {
         for (version, test, is_followed) in
-            [("8.10.0", "@[*]==1", true), ("7.4.2", "@[0]==1", true), ("7.4.2", "@[*]==1", false)]
+            [("8.10.0", "@[*]==1", true), ("7.4.2", "@==1", false), ("7.4.2", "@[*]==1", false)]
         {
             let mut writes = writes_of(&format!("JSON.DEL a $[?({test})]"));
             writes.may_have_older_filters = super::super::may_have_older_filters(version);
