@@ -81,7 +81,7 @@ impl Net {
         self.connections.iter().filter(|(_, connection)| connection.tls().is_some()).count()
     }
 
-    /// Clients that `--tls-clients required` would refuse.
+    /// Plain connections of clients at the ports for which `--tls-clients` holds.
     pub(crate) fn unencrypted_clients(&self) -> usize {
         let is_counted = |it: &Connection| {
             let is_client = it.is_open() && it.peer.is_none() && !it.is_http_only;
