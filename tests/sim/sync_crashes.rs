@@ -22,7 +22,7 @@ impl World {
             return false;
         }
         // Further turns meanwhile begin the next batch.
-        if process.crash_point == Some(CrashPoint::AtCompletion) {
+        if process.crash_point == Some(CrashPoint::AtCompletion) && self.is_worth_a_crash(id) {
             let (now, lasts) = (self.now, self.nemesis.u64(0..=STALL_MAX));
             self.host(id).disk.device().stall(now, now + lasts);
         }
@@ -33,12 +33,18 @@ impl World {
         crashes
     }
 
+    /// Whether a sync is in flight. Under `everysec` it has to be one beside which turns go on: most
+    /// syncs are those of barriers, and would use up the crashes.
+    fn is_worth_a_crash(&self, id: Number) -> bool {
+        let replica = &self.process_ref(id).expect("it is its turn").replica;
+        replica.sync_in_flight().is_some() && !(self.swarm.everysec && replica.is_persisting())
+    }
+
     /// Call this before a turn. Returns whether the process has to end.
     pub fn crashes_at_completion(&mut self, id: Number) -> bool {
         let is_woken = self.host_ref(id).disk.device().wakes_at().is_some_and(|at| at <= self.now);
-        let crashes = self.crashes_at(id, CrashPoint::AtCompletion, |process| {
-            is_woken && process.replica.sync_in_flight().is_some()
-        });
+        let is_time = is_woken && self.is_worth_a_crash(id);
+        let crashes = self.crashes_at(id, CrashPoint::AtCompletion, |_| is_time);
         if crashes {
             self.faults.add(Fault::CrashAtCompletion);
         }
