@@ -2,7 +2,7 @@
 //! before the write of its first batch had reached the log.
 
 use super::packed::{pack, unpack};
-use super::{RELEASE_6CDF30F8, Version};
+use super::{RELEASE_6CDF30F8, RELEASE_9B733330, Version};
 use crate::cluster::everysec::is_tail_idle;
 use crate::cluster::slow_disk::one_node;
 use crate::cluster::slow_disk::shim::Fault;
@@ -59,6 +59,24 @@ fn a_node_that_was_killed_with_an_idle_tail_knows_that_nothing_is_lost() {
         check_keys(&mut started(&mut cluster, Version::Current));
         assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], is_unclean);
     }
+}
+
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn release_9b733330_takes_an_idle_tail_for_one_in_use_and_leaves_no_stale_mark() {
+    let mut cluster = Cluster::stopped(1, &["--appendfsync", "everysec"]);
+    unpack(IDLE_FIXTURE.as_ref(), &cluster.data_dir(0));
+    let mut client = started(&mut cluster, Version::Released(RELEASE_9B733330));
+    check_keys(&mut client);
+    assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 1.0);
+    await_condition("the node skips syncs", || {
+        client.expect(&[("SET third 3", "+OK")]);
+        let info = cluster.info(0).expect("it runs");
+        info["raft_log_synced_index"] != info["raft_last_log_index"]
+    });
+    cluster.kill(0);
+    assert_ne!(is_tail_idle(&cluster, 0), Some(true));
+    started(&mut cluster, Version::Current).expect(&[("GET third", "3")]);
 }
 
 #[test]
