@@ -1,4 +1,4 @@
-//! The examples of `wire-protocol.md`, `docs/internals/wire-examples.md` and
+//! The examples of `wire-protocol.md`, `wire-examples.md` beside this file, and
 //! `docs/internals/peer-protocol.md` as bytes.
 
 use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame};
@@ -6,7 +6,7 @@ use raftkv::protocol::binary::hello::HELLO_BYTES_MAX;
 
 /// Between clients and nodes.
 pub const CLIENTS: &str = include_str!("../../wire-protocol.md");
-const MORE_EXAMPLES: &str = include_str!("../../docs/internals/wire-examples.md");
+const MORE_EXAMPLES: &str = include_str!("wire-examples.md");
 /// Between nodes.
 pub const PEERS: &str = include_str!("../../docs/internals/peer-protocol.md");
 
