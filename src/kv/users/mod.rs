@@ -176,12 +176,12 @@ impl Users {
 
     /// Leaves only what the `other` users allow too. No entry has the version of the result.
     pub(crate) fn restrict_to(&mut self, other: &Users) {
-        let common = |(name, user): (&Box<str>, &User)| {
+        let common = self.by_name.iter().filter_map(|(name, user)| {
             let known =
                 other.by_name.get(name).filter(|it| it.created_at() == user.created_at())?;
             Some((name.clone(), user.common_with(known)))
-        };
-        self.by_name = self.by_name.iter().filter_map(common).collect();
+        });
+        self.by_name = common.collect();
         self.changed(INDEX_MAX);
     }
 

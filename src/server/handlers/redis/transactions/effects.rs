@@ -110,14 +110,13 @@ impl RedisHandler {
         exec: &mut PendingExec,
         answer: &mut Answer,
     ) -> bool {
-        match answer {
-            Answer::Written { outcome: Outcome::Transaction(Some(steps)), index, .. }
-                if exec.effects.is_some() && exec.steps() == steps.len() =>
-            {
-                self.begin_effects(exec, steps, *index)
-            }
-            _ => false,
-        }
+        let Answer::Written { outcome: Outcome::Transaction(Some(steps)), index, .. } = answer
+        else {
+            return false;
+        };
+        exec.effects.is_some()
+            && exec.steps() == steps.len()
+            && self.begin_effects(exec, steps, *index)
     }
 
     /// Like `take_effects`, for a transaction that is known to be done.
