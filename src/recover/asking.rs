@@ -26,10 +26,11 @@ pub type Ask<'a> = &'a dyn Fn(&str, &Hello) -> Result<HelloReply, String>;
 
 /// Returns a note for each member that gives no reply. `after` has this node as its only member.
 ///
-/// This node does not count towards the majority: two survivors of three may be unable to elect
-/// (`raft/stretch.rs`), and the other one stops voting when it meets the recovered cluster.
+/// This node counts towards the majority if it `is_whole`. One that may have lost writes in a crash
+/// elects nobody with a bare majority (`raft/stretch.rs`).
 pub(super) fn check_that_cluster_is_lost(
     identity: &Identity,
+    is_whole: bool,
     before: &Membership,
     after: &Membership,
     ask: Ask<'_>,
@@ -45,6 +46,7 @@ pub(super) fn check_that_cluster_is_lost(
             name: identity.name.clone(),
             standing: Standing::Member { cluster_id: after.cluster_id },
             address: after.members[&own].address.clone(),
+            // This also tells the question from the hello of a node.
             limits: None,
             nonce: None,
         },
@@ -66,7 +68,8 @@ pub(super) fn check_that_cluster_is_lost(
             Err(why) => notes.push(format!("{name} does not answer at {}: {why}", member.address)),
         }
     }
-    if with_data.len() >= quorum::majority(before.voter_count()) {
+    let answering = with_data.len() + usize::from(is_whole && before.is_voter(own));
+    if !with_data.is_empty() && answering >= quorum::majority(before.voter_count()) {
         return Err(RecoverError::MajorityAnswers { names: with_data });
     }
     Ok(notes)

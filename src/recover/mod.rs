@@ -136,6 +136,7 @@ pub fn recover<D: Disk>(
     let config =
         WalConfig { segment_bytes: request.segment_bytes, salt_seed: identity.incarnation };
     let (mut wal, recovered) = Wal::open_within(disk, config, REREAD_BYTES)?;
+    let is_whole = !wal.has_tail() && recovered.damaged.is_none();
     let loss = recovered.damaged.clone().filter(|what| !what.starts_with(LOG_BEGINS_ANEW));
     let (mut machine, changed_at) = replay(&mut wal, &recovered)?;
     let last = last(&recovered);
@@ -163,7 +164,7 @@ pub fn recover<D: Disk>(
         Some(_) => Membership { cluster_id, ..Membership::clone(&before) },
         None => alone(&before, own, request, cluster_id)?,
     });
-    let mut notes = asking::check_that_cluster_is_lost(&identity, &before, &after, ask)?;
+    let mut notes = asking::check_that_cluster_is_lost(&identity, is_whole, &before, &after, ask)?;
 
     let term = if is_spent { FOUNDING_TERM } else { newest_term + 1 };
     let position = Position { index: machine.revision_of(last.index) + INDEX_JUMP, term };
@@ -387,9 +388,9 @@ impl fmt::Display for RecoverError {
             ),
             RecoverError::MajorityAnswers { names } => write!(
                 f,
-                "{} answer with their data, and are a majority, so a recovery would make a second \
-                 cluster. Start this node as before. If their data are to be given up, stop them \
-                 first; nothing was changed",
+                "a majority of the voters has its data, so a recovery would make a second cluster: \
+                 besides this node, {} answered. Start this node as before. If the others' data are to \
+                 be given up, stop them first; nothing was changed",
                 names.join(" and ")
             ),
         }

@@ -232,15 +232,16 @@ fn recover_needs_the_name_of_every_lost_member() {
 
 /// Promise: `recover` refuses while a majority answers.
 #[test]
-fn one_sign_of_a_live_cluster_or_a_majority_of_other_voters_prevents_a_recovery() {
+fn one_sign_of_a_live_cluster_or_a_majority_of_voters_prevents_a_recovery() {
     use RefusedCode::{Busy, Cluster, HasLeader, Recovered, Secret, Version};
     let others = ["raft-1", "raft-2", "raft-3"];
     // The replies of two voters and a learner.
     for (codes, refusal) in [
-        ([Some(Cluster), Some(Version), None], Some("raft-1 and raft-2 answer with their data")),
+        ([Some(Cluster), Some(Version), None], Some("raft-1 and raft-2 answered")),
         ([None, None, Some(HasLeader)], Some("raft-3 answers that the cluster has a leader")),
         ([None, Some(Recovered), None], Some("raft-2 answers for a cluster that was recovered")),
-        ([Some(Cluster), None, Some(Cluster)], None),
+        ([Some(Cluster), None, None], Some("besides this node, raft-1 answered")),
+        ([None, None, Some(Cluster)], None),
         ([Some(Secret), Some(Busy), None], None),
     ] {
         let disk = folder(members(&[0, 1, 2], &[3]));
@@ -252,7 +253,7 @@ fn one_sign_of_a_live_cluster_or_a_majority_of_other_voters_prevents_a_recovery(
         match (recover(disk.clone(), &request(&others), NEW, &ask), refusal) {
             (Ok(report), None) => assert!(report.to_string().contains(":6000: it is off")),
             (Err(error), Some(refusal)) => {
-                assert!(error.to_string().starts_with(refusal), "{error}");
+                assert!(error.to_string().contains(refusal), "{error}");
                 assert_eq!(
                     run(&disk, &others).expect("nothing was changed").before.cluster_id,
                     OLD

@@ -3,6 +3,7 @@
 use super::call_back::CALLING_BACK;
 use super::logins::ALREADY_CONNECTED;
 use super::secret::new_nonce;
+use super::superseded::ASKING_VERSION;
 use super::{Evidence, Peers};
 use crate::kv::Limits;
 use crate::net::{ConnId, Net};
@@ -145,7 +146,12 @@ impl Peers {
                 Speaker::Peer { node, .. } => Some(node),
                 Speaker::Client { .. } => None,
             };
-            self.note_refused(net, conn, claimed, &refused, now);
+            // `srvraft recover` only asks, and has made no second cluster.
+            let is_question = hello.version_max >= ASKING_VERSION
+                && matches!(hello.speaker, Speaker::Peer { limits: None, .. });
+            if !is_question {
+                self.note_refused(net, conn, claimed, &refused, now);
+            }
             put_hello(net, conn, |out| HelloReply::Refused(refused).encode(out));
             Pause::CloseAfterFlush
         })

@@ -18,8 +18,8 @@ use log::{info, warn};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// From this version on, nodes know [`RefusedCode::HasLeader`].
-const HAS_LEADER_VERSION: u16 = 13;
+/// From this version on, `srvraft recover` asks, and nodes know [`RefusedCode::HasLeader`].
+pub(super) const ASKING_VERSION: u16 = 13;
 
 #[derive(Debug)]
 pub(crate) struct Superseded {
@@ -168,7 +168,7 @@ impl Peers {
         let is_own_member = refused.code == RefusedCode::Cluster
             && hello.cluster_id == self.identity.cluster_id
             && self.membership.contains(caller);
-        if is_own_member && hello.version_max >= HAS_LEADER_VERSION {
+        if is_own_member && hello.version_max >= ASKING_VERSION {
             if self.leader.0.is_some_and(|leader| leader != caller) {
                 refused.code = RefusedCode::HasLeader;
             } else if self.is_damaged {

@@ -129,14 +129,15 @@ fn a_majority_without_a_leader_prevents_the_recovery_of_a_stopped_or_a_running_n
         await_why(&cluster, node, "There is no leader");
     }
     let refusal = recover(&cluster, 2, &[]).expect_err("the others live");
-    assert!(refusal.contains("raft-0 and raft-1 answer with their data"), "{refusal}");
+    assert!(refusal.contains("raft-0 and raft-1 answered"), "{refusal}");
+    assert!(!cluster.log(0).contains("move its directory aside"), "there is no second cluster");
 
     start_with_secret(&mut cluster, 2, 2);
     await_why(&cluster, 2, "There is no leader");
     recover(&cluster, 2, &[]).expect("the node knows no leader, and stops");
     assert!(cluster.await_exit(2).success());
     cluster.start_node(2);
-    cluster.await_log(2, "has failed: raft-0 and raft-1 answer with their data");
+    cluster.await_log(2, "has failed: a majority of the voters has its data");
     await_why(&cluster, 2, "There is no leader");
     assert_eq!(cluster.info(2).expect("it answers")["raft_cluster_id"], founded);
 }
