@@ -246,6 +246,8 @@ impl<D: Disk> Server<D> {
         self.peers.superseded.look(raft);
         let leaderless = self.records.log_lines.leaderless_for(now);
         let is_stuck = leaderless >= config.election * 2 * STUCK_ELECTIONS;
+        // A voter that returns fenced follows only a leader that commits, and clients may be idle.
+        let commits = raft.is_leader() && !self.peers.superseded.record().recovered.is_empty();
         match while_running::decide(config, raft, is_stuck) {
             Ok(None | Some(Decision::Accepted)) => {}
             Ok(Some(Decision::Refused(why))) => warn!("'srvraft recover' was refused: {why}"),
@@ -255,6 +257,9 @@ impl<D: Disk> Server<D> {
             }
             Ok(Some(Decision::Stops)) => {}
             Err(error) => warn!("'srvraft recover' cannot be carried out: {error}"),
+        }
+        if commits && !self.has_own_write && self.stopping.is_none() {
+            self.submit_own_write(SettingChange::to_entry(&[]));
         }
     }
 

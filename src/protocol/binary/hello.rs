@@ -11,7 +11,7 @@ use crate::kv::{FeatureLevel, Limits, USERS_LEVEL};
 use crate::node::Standing;
 use crate::raft::payload::read_text;
 pub use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
-use crate::raft::{Membership, NUMBER_MAX, node_id};
+use crate::raft::{Membership, NUMBER_MAX, node_id, number};
 use crate::util::characters::is_harmful;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_option, put_u8, put_u16, put_u32, put_u64,
@@ -489,8 +489,12 @@ fn judge_peer(
              aside",
             us.name
         );
-        // Only a recovery leaves a new cluster that knows the members of another one.
-        let code = if was_removed { RefusedCode::Recovered } else { RefusedCode::Cluster };
+        // Only a recovery leaves a new cluster that knows the members of another one. The caller may
+        // have got a new disk since the survivor last heard of it.
+        let is_former = us.membership.numbered(node).is_none()
+            && us.committed.removed.iter().any(|id| number(*id) == node);
+        let code =
+            if was_removed || is_former { RefusedCode::Recovered } else { RefusedCode::Cluster };
         return refuse(code, reason);
     }
     if was_removed {

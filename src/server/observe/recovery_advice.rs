@@ -9,11 +9,11 @@ use crate::recover::superseded::Record;
 use crate::server::peers::Peers;
 
 /// No node knows which side has the writes that matter, so the advice keeps the data of both.
-fn choice(recovered: &str, earlier: &str) -> String {
+fn choice(one: &str, other: &str) -> String {
     format!(
-        "the recovered cluster of {recovered} and the earlier cluster of {earlier} may each have writes \
-         that the other lacks. Choose one. Stop all nodes of the other, move their data directories \
-         aside, and start them again, so that they join the chosen one"
+        "{one} and {other} may each have writes that the other lacks. Choose one. Stop all nodes of the \
+         other, move their data directories aside, and start them again, so that they join the chosen \
+         one"
     )
 }
 
@@ -26,7 +26,10 @@ fn choice_at_earlier_cluster(config: &Config, node: &Node, record: &Record) -> S
     let earlier = members_without(node, &|name| record.recovered.contains(name));
     format!(
         "{}. If the recovered cluster is gone for good, delete {}",
-        choice(&record.names(", "), &earlier),
+        choice(
+            &format!("the recovered cluster of {}", record.names(", ")),
+            &format!("the earlier cluster of {earlier}")
+        ),
         record.path(&config.data_dir).display()
     )
 }
@@ -38,11 +41,12 @@ pub fn waits_beside_recovered(config: &Config, node: &Node, record: &Record) -> 
 
 /// Both sides of a recovery have gone on. This node is on either side.
 pub fn two_clusters(config: &Config, node: &Node, peers: &Peers) -> Option<String> {
-    let (record, earlier) = (peers.superseded.record(), peers.led_elsewhere());
+    let (record, others) = (peers.superseded.record(), peers.led_elsewhere());
     let choice = if record.has_gone_on && !record.recovered.is_empty() {
         choice_at_earlier_cluster(config, node, record)
-    } else if !earlier.is_empty() {
-        choice(&members_without(node, &|_| false), &earlier.join(", "))
+    } else if !others.is_empty() {
+        let own = format!("this cluster of {}", members_without(node, &|_| false));
+        choice(&own, &format!("the cluster of {}", others.join(", ")))
     } else {
         return None;
     };

@@ -53,7 +53,7 @@ pub struct Link {
     /// Why the handshake of this node's own connection failed last. If both nodes dial and refuse each
     /// other, `last_trouble` alternates, so it cannot tell what has been logged.
     pub last_refusal: String,
-    /// It has last answered that the cluster from which this node was recovered has a leader.
+    /// Its last answer came from a cluster that goes on at the other side of a recovery.
     pub has_other_leader: bool,
     pub attached_at: Instant,
     /// When the last connection ended, or was first wanted.

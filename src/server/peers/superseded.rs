@@ -135,17 +135,18 @@ impl Superseded {
 impl Peers {
     /// A dialled node has refused this one.
     pub(super) fn learn_of_recovery(&mut self, peer: u64, code: RefusedCode) {
+        let member = self.membership.numbered(peer);
         if let Some(link) = self.peers.get_mut(&peer) {
-            link.has_other_leader = code == RefusedCode::HasLeader;
+            // After two recoveries, each side has removed the other.
+            let is_rival = code == RefusedCode::Recovered && member.is_none();
+            link.has_other_leader = code == RefusedCode::HasLeader || is_rival;
         }
-        if code == RefusedCode::Recovered
-            && let Some(id) = self.membership.numbered(peer)
-        {
+        if let Some(id) = member.filter(|_| code == RefusedCode::Recovered) {
             self.superseded.note_refusal(&self.membership.members[&id].name);
         }
     }
 
-    /// At a recovered node: the members of its earlier cluster that have a leader.
+    /// Former members whose cluster goes on beside this node's.
     pub(crate) fn led_elsewhere(&self) -> Vec<&str> {
         let links = self.peers.values().filter(|link| link.has_other_leader);
         links.map(|link| link.name.as_str()).collect()

@@ -208,11 +208,13 @@ fn a_cluster_that_has_gone_on_survives_restarts_and_both_sides_name_both() {
         Resp::connect(&cluster, leader).expect(&[("SET later 1", "+OK")]);
         // No client writes from here on.
         cluster.start_node(survivor);
-        let both = format!(
-            "the recovered cluster of raft-{survivor} and the earlier cluster of raft-{}, raft-{} may",
-            old[0], old[1]
-        );
+        let earlier = format!("cluster of raft-{}, raft-{} may", old[0], old[1]);
         for node in ALL {
+            let both = if node == survivor {
+                format!("this cluster of raft-{survivor} and the {earlier}")
+            } else {
+                format!("the recovered cluster of raft-{survivor} and the earlier {earlier}")
+            };
             await_why(&cluster, node, "two clusters have gone on");
             let why = await_why(&cluster, node, &both);
             assert!(!why.contains("empty"), "{why}");
@@ -244,6 +246,31 @@ fn a_voter_that_was_away_follows_a_cluster_that_commits_without_it() {
         has_file(&cluster, 4, DIVERGED)
     });
     cluster.await_leader_among(&[1, 2, 3, 4]);
+}
+
+#[test]
+fn a_voter_that_returns_fenced_follows_an_idle_cluster_that_has_gone_on() {
+    let mut cluster = recovered(5, 0, &STEADY);
+    (1..4).for_each(|node| cluster.start_node(node));
+    cluster.await_leader_among(&[1, 2, 3]);
+    cluster.start_node(0);
+    await_condition("the old voters to go on", || {
+        (1..4).all(|it| has_file(&cluster, it, DIVERGED))
+    });
+    fs::write(cluster.data_dir(4).join(SUPERSEDED), "raft-0").expect("the file is written");
+    cluster.start_node(4);
+    cluster.await_leader_among(&[1, 2, 3, 4]);
+}
+
+#[test]
+fn two_recovered_nodes_name_each_other() {
+    let mut cluster = recovered(3, 2, &QUICK);
+    recover(&cluster, 1, &[]).expect("nobody answers");
+    [1, 2].into_iter().for_each(|node| cluster.start_node(node));
+    for (node, other) in [(1, 2), (2, 1)] {
+        let both = format!("this cluster of raft-{node} and the cluster of raft-{other} may");
+        await_why(&cluster, node, &both);
+    }
 }
 
 /// Release 0.8.0 wrote one name without a line end, and a crash could leave the file empty.
