@@ -62,6 +62,8 @@ impl<D: Disk> Server<D> {
         let oversight = &mut self.handlers.redis.oversight;
         let is_obeyed = oversight.obey_pause(order, now);
         self.handlers.requests.paused_until = oversight.pause.until();
+        self.handlers.redis.blocking.note_pause();
+        let oversight = &mut self.handlers.redis.oversight;
         if is_obeyed && order.pause.is_some() && id != UNAWAITED {
             oversight.pause.unconfirmed.push(UnconfirmedPause { from, id, arrived: now });
             self.confirm_pauses(now);
@@ -110,7 +112,7 @@ impl<D: Disk> Server<D> {
             ),
             None => format!(
                 "INDETERMINATE {names} did not confirm the end of the pause, and may hold clients \
-                 until the nodes are connected again; the other nodes go on"
+                 until it is connected again or gets this command itself; the other nodes go on"
             ),
         })
     }

@@ -138,9 +138,13 @@ impl Requests {
     pub fn has_writes_of(&self, time: Instant) -> bool {
         self.asked.iter().any(|(_, Asked { recipient, is_write, .. })| {
             recipient.arrived <= time
-                && !matches!(recipient.reply, ReplyTo::Parked(_))
                 && (*is_write || recipient.command.is_some_and(|row| row.has(Flag::Write)))
         })
+    }
+
+    /// Whether `CLIENT PAUSE` holds this request of a blocked client.
+    pub fn holds_waiter(&self, request: &Request, now: Instant) -> bool {
+        self.paused_until.is_some_and(|until| now < until) && request.is_write()
     }
 
     #[inline]

@@ -69,6 +69,35 @@ fn a_pause_says_ok_only_after_the_writes_in_flight() {
 }
 
 #[test]
+fn a_pause_holds_blocked_clients_that_write_and_lets_leases_live() {
+    let (cluster, leader, mut operator) = start();
+    for line in
+        ["XGROUP CREATE s g $ MKSTREAM", "XADD s 1-1 a 1", "XREADGROUP GROUP g old STREAMS s >"]
+    {
+        assert!(!operator.ask(line).starts_with('-'), "{line}");
+    }
+    operator.expect(&[("LEASE GRANT 3 7", ":7"), ("SET lock 1 LEASE 7", "+OK")]);
+    let [mut claimer, mut first, mut second] =
+        [0, 1, 2].map(|distance| Resp::connect(&cluster, (leader + distance) % 3));
+    claimer.send_line("XREADGROUP GROUP g new BLOCK 0 CLAIM 2000 STREAMS s >");
+    for waiter in [&mut first, &mut second] {
+        waiter.send_line("BLPOP q 0");
+        sleep(Duration::from_millis(100));
+    }
+    operator.expect(&[("CLIENT PAUSE 600000 WRITE", "+OK")]);
+    for _ in 0..6 {
+        sleep(Duration::from_secs(1));
+        assert!(!operator.ask("LEASE KEEPALIVE 7").starts_with('-'));
+    }
+    operator.expect(&[("XPENDING s g", "[:1 1-1 1-1 [[old 1]]]"), ("GET lock", "1")]);
+    operator.expect(&[("CLIENT UNPAUSE", "+OK")]);
+    assert!(claimer.hear().contains("1-1"));
+    sleep(Duration::from_secs(1));
+    operator.expect(&[("RPUSH q a b", ":2")]);
+    assert_eq!([first.hear(), second.hear()], ["[q a]", "[q b]"]);
+}
+
+#[test]
 fn a_pause_fails_without_a_member() {
     let (mut cluster, leader, mut operator) = start();
     let third = (leader + 2) % 3;

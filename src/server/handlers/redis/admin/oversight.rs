@@ -107,6 +107,8 @@ impl RedisHandler {
                     || self.collected.scripts().any(|script| !self.only_reads(context, script))
             }
             (_, Action::Script(script)) => !self.only_reads(context, script),
+            // Leases go on expiring, so their holders must be able to renew them.
+            _ if call.row.name == "lease|keepalive" => false,
             _ => {
                 acl::audited_call(call).is_some_and(|it| !it.is_admin)
                     || call.row.categories.contains("write")

@@ -195,6 +195,11 @@ impl Blocking {
         }
     }
 
+    /// `CLIENT PAUSE` has begun, so parked waiters that write are withdrawn. They keep their order.
+    pub fn note_pause(&mut self) {
+        self.due.extend(self.waiters.keys());
+    }
+
     /// The connection has ended.
     pub fn forget(&mut self, conn: ConnId, node: &mut Node) {
         if let Some(&id) = self.by_conn.get(&conn) {
@@ -238,7 +243,8 @@ impl Blocking {
     ) {
         let Some(waiter) = self.waiters.get_mut(&id) else { return };
         let has_waited = std::mem::replace(&mut waiter.has_waited, true);
-        if self.is_paused || self.has_no_leader || !node.reaches_leader() {
+        let is_held = requests.holds_waiter(waiter.command.as_request(), now);
+        if is_held || self.is_paused || self.has_no_leader || !node.reaches_leader() {
             waiter.stage = Stage::Due(what);
             self.postponed.insert(id);
             return;

@@ -211,7 +211,9 @@ impl Serving<'_> {
         let blocking = &mut *self.waking.blocking;
         let waiter = &blocking.waiters[&id];
         let (conn, has_left) = (waiter.conn, self.net.has_hung_up(waiter.conn));
-        if !(has_left || blocking.has_no_leader || waiter.is_polled || waiter.end.is_some()) {
+        let is_held = self.waking.requests.holds_waiter(waiter.command.as_request(), self.now);
+        let is_interrupted = is_held || waiter.is_polled || waiter.end.is_some();
+        if !(has_left || blocking.has_no_leader || is_interrupted) {
             return;
         }
         let needs_leader = !self.node.withdraw(id);
