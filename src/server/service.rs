@@ -37,18 +37,20 @@ impl<D: Disk> Server<D> {
         let (version, upto) =
             (node.machine().users().version(), logged.map_or(0, |it| it.committed_at));
         let mut users = logged.map_or_else(|| node.users().clone(), LoggedUsers::certain_users);
-        let names = logged.iter().flat_map(|it| it.users.iter()).map(|(name, _)| name);
-        let uncertain = names.filter(|it| users.get(it).is_none()).map(str::to_owned).collect();
+        let enabled = logged.iter().flat_map(|it| it.users.iter()).filter(|(_, user)| user.is_on());
+        let uncertain = enabled.filter(|(name, _)| users.get(name).is_none_or(|it| !it.is_on()));
+        let uncertain = uncertain.map(|(name, _)| name.to_owned()).collect();
         self.noted_users = NotedUsers { version, upto, uncertain };
         // If the end of the log may open the cluster, the start waits for the password of the flag.
         let opened =
             logged.and_then(|it| it.users.get(DEFAULT_USER)).filter(|it| it.needs_no_password());
         let mut until = PresumedUntil::LogApplied;
         let access = &self.handlers.access;
-        if let Some(hashes) =
-            opened.or(users.get(DEFAULT_USER)).and_then(|it| access.expected_passwords(it))
-        {
+        if let Some(hashes) = users.get(DEFAULT_USER).and_then(|it| access.expected_passwords(it)) {
             presume_passwords(&mut users, &hashes);
+            until = PresumedUntil::PasswordSet;
+        } else if opened.is_some_and(|it| access.expected_passwords(it).is_some()) {
+            // Until then only the committed passwords count, which may have replaced the flag's.
             until = PresumedUntil::PasswordSet;
         }
         if let Some(declared) = &self.declared_users {

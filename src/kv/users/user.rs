@@ -86,7 +86,7 @@ impl User {
     }
 
     /// A user that admits and allows nothing that one of two versions of a user does not. Rules have no
-    /// intersection, so it may run no command unless one version clearly includes the other.
+    /// intersection, so it cannot log in unless one version clearly includes the other.
     pub(super) fn common_with(&self, other: &User) -> User {
         let is_same = self.permissions_hash == other.permissions_hash;
         let mut common = if is_same || other.may_do_everything() {
@@ -94,7 +94,7 @@ impl User {
         } else if self.may_do_everything() {
             other.clone()
         } else {
-            User::new(self.created_at)
+            return User::new(self.created_at);
         };
         common.is_on = self.is_on && other.is_on;
         common.needs_no_password = self.needs_no_password && other.needs_no_password;

@@ -62,13 +62,35 @@ fn a_login_needs_a_committed_password_that_the_log_does_not_take_away() {
 
 #[test]
 fn an_uncommitted_permission_stops_no_node() {
-    for grant in ["+@all ~* &*", "+shutdown"] {
-        let change = format!("ACL SETUSER eye {grant}");
-        let (cluster, node) = restart_after(&["ACL SETUSER eye on >one +info"], Some(&change));
-        let mut eye = Resp::connect(&cluster, node);
-        eye.expect(&[("AUTH eye one", "+OK")]);
-        assert!(eye.ask("SHUTDOWN").starts_with("-NOPERM"), "{grant}");
-    }
+    let committed = ["ACL SETUSER eye on >one +info"];
+    let (cluster, node) = restart_after(&committed, Some("ACL SETUSER eye +@all ~* &*"));
+    let mut eye = Resp::connect(&cluster, node);
+    eye.expect(&[("AUTH eye one", "+OK")]);
+    assert!(eye.ask("SHUTDOWN").starts_with("-NOPERM"));
+    // Neither version is known to include the other, and `NOPERM` would be wrong for `INFO`.
+    let (cluster, node) = restart_after(&committed, Some("ACL SETUSER eye +shutdown"));
+    assert!(!admits(&cluster, node, "eye one"));
+}
+
+#[test]
+fn an_uncommitted_opening_brings_no_replaced_password_back() {
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &["--requirepass", "old"]].concat());
+    sleep(Duration::from_secs(5));
+    let (leader, mut root) = (0..3)
+        .map(|node| (node, Resp::connect(&cluster, node)))
+        .find_map(|(node, mut client)| {
+            client.expect(&[("AUTH old", "+OK")]);
+            client.ask("INFO").contains("raft_role:leader").then_some((node, client))
+        })
+        .expect("one node leads");
+    root.expect(&[("ACL SETUSER default resetpass >new", "+OK")]);
+    (1..3).for_each(|distance| cluster.kill((leader + distance) % 3));
+    root.send_line("ACL SETUSER default nopass");
+    sleep(Duration::from_millis(50));
+    cluster.kill(leader);
+    cluster.start_node(leader);
+    sleep(Duration::from_secs(1));
+    assert!(!admits(&cluster, leader, "old"));
 }
 
 #[test]
