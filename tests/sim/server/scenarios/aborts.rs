@@ -165,3 +165,13 @@ fn a_script_with_a_denied_key_aborts_its_transaction() {
         admin.expect(&[("DBSIZE", ":0")]);
     });
 }
+
+#[test]
+fn a_script_flush_in_a_transaction_keeps_the_scripts_after_it() {
+    let cluster = Cluster::start(3, &[]);
+    let mut client = Resp::connect(&cluster, (cluster.await_voters(&[0, 1, 2]) + 1) % 3);
+    let by_hash = format!("EVALSHA {} 0", client.ask("SCRIPT LOAD return(7)"));
+    let said =
+        client.pipeline(&["MULTI", "SCRIPT FLUSH", "EVAL return(7) 0", &by_hash, "EXEC", &by_hash]);
+    assert_eq!(said[4..], ["[+OK :7 :7]", ":7"]);
+}

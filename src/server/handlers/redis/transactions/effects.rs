@@ -15,10 +15,12 @@ use crate::protocol::binary::scripts::KeyRead;
 use crate::protocol::redis::resp::{error_reply, put_array};
 use crate::protocol::redis::{ClientCommand, ExecPart, Local, Replies, ScriptQuery, SlowLogQuery};
 use crate::raft::Index;
+use crate::script::Script;
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
+use crate::server::handlers::redis::scripts::load_script;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -56,6 +58,8 @@ pub(super) struct Effects {
     pub db: Option<Db>,
     /// Each with its place among the queued commands.
     pub deferred: Vec<(usize, Local)>,
+    /// The scripts that follow a deferred `SCRIPT FLUSH`.
+    pub scripts: Vec<Rc<Script>>,
     /// The keys of its reads, if they are not tracked. A deferred command may turn tracking on.
     pub untracked_keys: Vec<Rc<[u8]>>,
     pub kept_bytes: usize,
@@ -75,6 +79,7 @@ pub(in crate::server::handlers::redis) struct Conclusion {
     /// The rest of the reply. It stays empty unless the transaction is done.
     parts: VecDeque<Part>,
     kept_bytes: usize,
+    scripts: Vec<Rc<Script>>,
     untracked_keys: Vec<Rc<[u8]>>,
     /// The log index at which those keys were read.
     read_at: Index,
@@ -158,6 +163,7 @@ impl RedisHandler {
         }
         state.parts.push_back(Part::Reply(reply));
         state.untracked_keys = effects.untracked_keys;
+        state.scripts = effects.scripts;
         state.read_at = index;
         self.has_popped |= index > 0;
         self.recount();
@@ -238,6 +244,10 @@ impl RedisHandler {
         let Some(state) = self.conclusion.take() else { return };
         context.consume(state.exec_bytes);
         self.caught_up = None;
+        for script in &state.scripts {
+            // The script has run. If the cache has no room for it, `EVALSHA` says `NOSCRIPT`.
+            let _ = load_script(context, script);
+        }
         if self.info.is_tracked() {
             let machine = context.node.machine();
             let version = machine.revision_of(state.read_at);

@@ -329,7 +329,8 @@ impl RedisHandler {
         }
         let effects = (db.is_some() || queue.has_effects).then(|| {
             let kept_bytes = queue.bytes + queue.allocated_bytes + queue.read_keys_bytes;
-            Box::new(Effects { db, deferred, kept_bytes, untracked_keys: Vec::new() })
+            let scripts = ordered.scripts_after_flush();
+            Box::new(Effects { db, deferred, scripts, kept_bytes, untracked_keys: Vec::new() })
         });
         Some(PendingExec { parts: planned, ready_bytes: bytes, published: Vec::new(), effects })
     }

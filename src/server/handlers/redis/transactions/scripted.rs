@@ -25,7 +25,8 @@ pub(super) struct Ordered {
     parts: Vec<(usize, OrderedPart)>,
     /// The steps so far.
     pub steps: usize,
-    /// The scripts of deferred `SCRIPT LOAD`s by their hashes, which later commands may use.
+    /// The scripts of deferred `SCRIPT LOAD`s, and of `EVAL`s after a flush, by their hashes. Later
+    /// commands may use them.
     loaded: BTreeMap<String, Rc<Script>>,
     /// A deferred `SCRIPT FLUSH` hides the scripts of this node from later commands.
     is_flushed: bool,
@@ -51,6 +52,11 @@ impl Ordered {
         }
     }
 
+    /// The scripts that have to be loaded again after a deferred `SCRIPT FLUSH`.
+    pub fn scripts_after_flush(&self) -> Vec<Rc<Script>> {
+        self.loaded.values().filter(|_| self.is_flushed).cloned().collect()
+    }
+
     fn resolve(&self, context: &mut Context<'_>, name: ScriptName) -> Result<Rc<Script>, String> {
         if let ScriptName::Hash(hash) = &name {
             if !self.loaded.is_empty()
@@ -72,8 +78,13 @@ impl Ordered {
         db: Db,
         mut call: Box<ScriptCall>,
     ) -> ExecPart {
-        match self.resolve(context, take_name(&mut call)) {
+        let name = take_name(&mut call);
+        let is_text = matches!(name, ScriptName::Text(_));
+        match self.resolve(context, name) {
             Ok(script) => {
+                if is_text && self.is_flushed {
+                    self.loaded.insert(script.hash.clone(), Rc::clone(&script));
+                }
                 self.push(OrderedPart::Script(db, script, call));
                 ExecPart::Step(Shape::Plain.into())
             }
