@@ -95,8 +95,9 @@ fn recovery_may_be_cut_short_at_every_operation_and_repeated() {
         disk.fail_after(1);
         wal.sync().unwrap_err();
         disk.heal();
-        let mut first_sector = true;
-        let torn = disk.after_power_cut(|| !std::mem::take(&mut first_sector) && rng.bool());
+        // The write repeats the two sectors of the header. The batch's first sector is always lost.
+        let mut sectors = 1..;
+        let torn = disk.after_power_cut(|| sectors.next() > Some(3) && rng.bool());
         let mut passing = 0;
         loop {
             let disk = MemDisk::holding(&torn.files());
