@@ -119,9 +119,11 @@ fn is_allowed(user: &UserKind, operation: usize, protocol: Protocol, prefix: usi
         "ranges of theirs" => prefix == 0 || !commands.contains(&"range"),
         command => !commands.contains(&command),
     };
+    // As in Redis, `EVAL` needs both rights to the keys that it declares.
+    let access = if protocol == Protocol::Script && operation != Get { "RW" } else { access };
     has_commands
         && has(prefix, access)
-        && (operation != Attach || has(0, "W"))
+        && (operation != Attach || has(0, access))
         && (operation != Leases || has(1 - prefix, "R"))
 }
 
@@ -187,7 +189,8 @@ impl<'a> Session<'a> {
                 let count = keys.len().to_string();
                 // A script knows only the leases of keys that it has looked at.
                 let script = "redis.call('EXISTS', KEYS[1]) return redis.call(unpack(ARGV))";
-                let mut words = vec!["EVAL", script, &count];
+                let command = if *operation == Get { "EVAL_RO" } else { "EVAL" };
+                let mut words = vec![command, script, &count];
                 words.extend(keys.into_iter().chain(line.split(' ')));
                 self.resp.send(&words);
                 vec![self.resp.hear()]
