@@ -147,7 +147,9 @@ impl Peers {
                 Speaker::Client { .. } => None,
             };
             // `srvraft recover` only asks, and has made no second cluster.
+            use RefusedCode::{Busy, Cluster, HasLeader, Recovered};
             let is_question = hello.version_max >= ASKING_VERSION
+                && matches!(refused.code, Busy | Cluster | HasLeader | Recovered)
                 && matches!(hello.speaker, Speaker::Peer { limits: None, .. });
             if !is_question {
                 self.note_refused(net, conn, claimed, &refused, now);
