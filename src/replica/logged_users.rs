@@ -9,9 +9,8 @@ use super::Replica;
 use crate::kv::{Command, DEFAULT_USER, Envelope, PasswordHash, Users};
 use crate::node::REREAD_BYTES;
 use crate::raft::{Entry, Index, Position};
-use crate::wal::Disk;
+use crate::wal::{Disk, WalError};
 use std::collections::BTreeSet;
-use std::io;
 
 pub(crate) struct LoggedUsers {
     pub users: Users,
@@ -86,7 +85,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// Tells the next process that this applied entry is committed.
-    pub(crate) fn note_committed_users(&mut self, index: Index) -> io::Result<()> {
+    pub(crate) fn note_committed_users(&mut self, index: Index) -> Result<(), WalError> {
         let raft = self.node.raft();
         // Otherwise a snapshot has the users.
         let Some(term) = raft.log().term_at(index) else { return Ok(()) };

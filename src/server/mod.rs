@@ -369,7 +369,7 @@ impl<D: Disk> Server<D> {
         self.look_for_stall(now, flushed);
         self.send_unasked(flushed);
         self.follow_settings();
-        self.follow_committed_users();
+        self.follow_committed_users().map_err(ServerError::Wal)?;
         self.follow_service();
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {

@@ -7,7 +7,7 @@ use crate::net::ConnId;
 use crate::node::{PresumedUntil, Service};
 use crate::raft::{INDEX_MAX, Index};
 use crate::replica::LoggedUsers;
-use crate::wal::Disk;
+use crate::wal::{Disk, WalError};
 use log::{info, warn};
 use std::net::IpAddr;
 use std::time::Instant;
@@ -74,27 +74,29 @@ impl<D: Disk> Server<D> {
 
     /// Once a turn. An operator can then log in after a restart, also without a majority.
     #[inline]
-    pub(super) fn follow_committed_users(&mut self) {
+    pub(super) fn follow_committed_users(&mut self) -> Result<(), WalError> {
         let version = self.replica.node().machine().users().version();
         if std::mem::replace(&mut self.noted_users.version, version) != version {
-            self.note_committed_users();
+            self.note_committed_users()?;
         }
+        Ok(())
     }
 
     #[cold]
-    fn note_committed_users(&mut self) {
+    fn note_committed_users(&mut self) -> Result<(), WalError> {
         let NotedUsers { version, upto, .. } = &mut self.noted_users;
         // Users that are the initial ones again have no version.
         let index = if *version > 0 { *version } else { self.replica.node().machine().applied() };
         if index > *upto {
             *upto = index;
-            if let Err(error) = self.replica.note_committed_users(index) {
-                warn!(
-                    "cannot note a change of users in the data directory: {error}; after a restart, \
-                     changed users may have to wait for a majority"
-                );
+            match self.replica.note_committed_users(index) {
+                Err(error) if error.is_full() => {
+                    warn!("{error}; after a restart, changed users may have to wait for a majority")
+                }
+                noted => noted?,
             }
         }
+        Ok(())
     }
 
     /// Once a tick. A login outlasts its password, so a replaced password must not work even briefly.

@@ -9,7 +9,7 @@
 //! The file fits into a sector, and is overwritten without a sync. Any content that it has ever had
 //! stays true, so a lost write only makes a starting node admit fewer users.
 
-use super::{Disk, Wal};
+use super::{Disk, Wal, WalError};
 use crate::raft::Position;
 use std::io;
 
@@ -33,12 +33,21 @@ impl<D: Disk> Wal<D> {
         decode(&self.disk.read(FILE).ok()?, cluster_id)
     }
 
+    /// Any error but a full disk is final.
     pub(crate) fn note_committed_users(
         &mut self,
         cluster_id: u64,
         entry: Position,
-    ) -> io::Result<()> {
-        let text = encode(cluster_id, entry);
+    ) -> Result<(), WalError> {
+        self.check_running()?;
+        let written = self.write_committed_users(&encode(cluster_id, entry));
+        match written.map_err(|e| WalError::io("write", self.disk.path(FILE), e)) {
+            Err(error) if error.is_full() => Err(error),
+            written => self.or_stop(written),
+        }
+    }
+
+    fn write_committed_users(&mut self, text: &str) -> io::Result<()> {
         let mut file = match self.disk.list()?.iter().any(|name| name == FILE) {
             true => self.disk.open(FILE, text.len() as u64)?,
             false => self.disk.create(FILE, text.len() as u64)?,
