@@ -28,7 +28,7 @@ cargo_install git "$(git rev-parse HEAD)" --git "file://$ROOT"
 
 cargo package --locked --no-verify --allow-dirty --target-dir "$work"
 crate=$(echo "$work"/package/raftkv-*.crate)
-if tar --list --file "$crate" | grep -E '^[^/]*/(tests|tools|fuzz|bench)/'; then
+if tar --list --file "$crate" | grep -E '^[^/]*/(tests|scripts|fuzz|bench)/'; then
     fail "The crate has files that a user does not need."
 fi
 # The files of a crate have a fixed time, with which cargo would take an earlier build for this one.

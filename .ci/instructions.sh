@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The instructions per request of the static release build, against the figures in tools/instructions.json.
+# The instructions per request of the static release build, against the figures in scripts/instructions.json.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -14,5 +14,5 @@ need_debian python3 valgrind
 step "the release build"
 programs=$(build_static)
 
-step "tools/instructions.py"
-tools/instructions.py "$programs/srvraft"
+step "scripts/instructions.py"
+scripts/instructions.py "$programs/srvraft"

@@ -33,7 +33,7 @@ step "ruff"
 ruff check --no-cache
 
 step "mypy"
-mypy --strict --cache-dir=/dev/null tools/*.py
+mypy --strict --cache-dir=/dev/null scripts/*.py
 
 step "actionlint"
 actionlint

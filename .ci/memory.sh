@@ -16,11 +16,11 @@ step "the release build"
 programs=$(build_static)
 
 # At this limit, the overhead of an aged heap is a larger part than at 256 MiB (bench/results.md).
-step "tools/churn.py"
-tools/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --share 0.75
+step "scripts/churn.py"
+scripts/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --share 0.75
 
-step "tools/writes.py"
-PYTHONDONTWRITEBYTECODE=1 tools/writes.py "$programs/srvraft" --short
+step "scripts/writes.py"
+PYTHONDONTWRITEBYTECODE=1 scripts/writes.py "$programs/srvraft" --short
 
-step "tools/mixed.py"
-PYTHONDONTWRITEBYTECODE=1 tools/mixed.py "$programs/srvraft" --short
+step "scripts/mixed.py"
+PYTHONDONTWRITEBYTECODE=1 scripts/mixed.py "$programs/srvraft" --short

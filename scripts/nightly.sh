@@ -85,7 +85,7 @@ search_load() {
     ((failures == 0))
 }
 
-search_planted() { tools/planted/run.sh; }
+search_planted() { scripts/planted/run.sh; }
 
 search_fuzz() {
     local targets=(fuzz/fuzz_targets/*.rs)

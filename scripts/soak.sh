@@ -5,7 +5,7 @@
 #
 # Nodes are killed, paused, stopped, cut off, deaf on one side, without room on their disk, and wiped. Other
 # nodes join and leave. The seed chooses all of that; without one, it is drawn and printed. Meanwhile,
-# `cltraft verify` checks that what clients see is linearizable, tools/all_types.py checks keys of all types,
+# `cltraft verify` checks that what clients see is linearizable, scripts/all_types.py checks keys of all types,
 # and the nodes compare their states.
 #
 # raft-0 is never restarted, so it shows what grows without end. A line each minute has the memory (MiB), the
@@ -357,7 +357,7 @@ prepare() {
     wait_until "$RECOVERY_SECONDS" is_well || die "the cluster does not start" "see $WORK"
     "${CLIENT[@]}" verify --seed "$SEED" >"$WORK/verify" 2>"$WORK/verify.progress" &
     VERIFY=$!
-    "${FROM[@]}" python3 -B "$ROOT/tools/all_types.py" "$(addresses "${FOUNDERS[@]}")" &>"$WORK/all-types" &
+    "${FROM[@]}" python3 -B "$ROOT/scripts/all_types.py" "$(addresses "${FOUNDERS[@]}")" &>"$WORK/all-types" &
     ALL_TYPES=$!
     # It ends if nobody answers its first question.
     wait_until "$RECOVERY_SECONDS" grep operations "$WORK/verify.progress" >/dev/null ||

@@ -56,11 +56,11 @@ fn none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n  {}", found.join("\n  "));
 }
 
-/// `tools/planted/run.sh` takes too long for each change.
+/// `scripts/planted/run.sh` takes too long for each change.
 #[test]
 fn planted_bugs_fit_the_source() {
     let check = |patch: &Path| Command::new("git").args(["apply", "--check"]).arg(patch).output();
-    let patches = fs::read_dir("tools/planted").expect("a folder").flatten();
+    let patches = fs::read_dir("scripts/planted").expect("a folder").flatten();
     let patches = patches.map(|entry| entry.path());
     let patches: Vec<_> =
         patches.filter(|path| path.extension().is_some_and(|it| it == "patch")).collect();

@@ -136,7 +136,7 @@ fn script(target: SocketAddr, calls: u64, text: &str) -> Result<Sent, String> {
 }
 
 fn bullmq(target: SocketAddr, jobs: u64, options: &Options) -> Result<Sent, String> {
-    let program = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bullmq_rate.py"));
+    let program = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/bullmq_rate.py"));
     let said = output(program, &[target.to_string(), jobs.to_string()], options)?;
     let mut figures = said.split_whitespace().filter_map(|word| word.parse().ok());
     let (per_second, mean_ms) =

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Takes jobs through BullMQ, for the row `three-bullmq` of `bench table`.
 
-    tools/bullmq_rate.py HOST:PORT JOBS
+    scripts/bullmq_rate.py HOST:PORT JOBS
 
 Adds the jobs one by one while a worker completes them. Prints the jobs per second, and the mean time in
 milliseconds from adding a job to running it. Needs BullMQ's package for Python, which runs the same scripts

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs valkey-benchmark on raftkv and on Valkey, and prints the table of docs/reference/performance.md.
 
-    tools/standard.py target/release/srvraft [ANOTHER_BUILD...]
+    scripts/standard.py target/release/srvraft [ANOTHER_BUILD...]
 
 It needs valkey-server and valkey-benchmark 9 on PATH. All servers run as `redis-server --appendonly yes --save ""`.
 They take turns, and begin empty in each round. A ratio is the median of its rounds.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures JSON documents and search on one node, beside its own SET and GET.
 
-    tools/documents.py target/release/srvraft [--documents 100000]
+    scripts/documents.py target/release/srvraft [--documents 100000]
 
 It needs valkey-benchmark 9 on PATH. The node runs as in standard.py. A rate is the median of its rounds.
 """

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Counts the instructions that srvraft spends on a request, and compares them with tools/instructions.json.
+"""Counts the instructions that srvraft spends on a request, and compares them with scripts/instructions.json.
 
-    tools/instructions.py SRVRAFT            fails if a count is more than 5 % above its figure
-    tools/instructions.py SRVRAFT --update   rewrites the figures
+    scripts/instructions.py SRVRAFT            fails if a count is more than 5 % above its figure
+    scripts/instructions.py SRVRAFT --update   rewrites the figures
 
 One node runs under valgrind's callgrind, with timers so slow that they hardly fire. One client sends it
 batches of a fixed size, each in one packet, so that every run has the same turns. The counters are read after a

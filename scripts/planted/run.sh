@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Can the tests fail? Plants each bug of tools/planted/*.patch into a copy of this tree, one by one. Then
+# Can the tests fail? Plants each bug of scripts/planted/*.patch into a copy of this tree, one by one. Then
 # it runs the tests that must find it. The header of each patch names them:
 #
 #   Bug:        what it breaks
@@ -7,7 +7,7 @@
 #   Test:       BINARY NAME of a test that finds it; lib: one beside the sources (no such line: only the simulator)
 #   Simulator:  yes, or "no: REASON" if it cannot or need not find it
 #
-# tools/planted/run.sh [BUG...]     all of them if none is named
+# scripts/planted/run.sh [BUG...]     all of them if none is named
 #
 #   PLANTED_RUNS=n   seeds that the simulator may use for each (3000; 0: it is not asked)
 #   PLANTED_SEED=n   the first of them (1)
@@ -169,10 +169,10 @@ look() {
 main() {
     local patches=() bug patch failed=0
     for bug in "$@"; do
-        patches+=("$ROOT/tools/planted/${bug%.patch}.patch")
+        patches+=("$ROOT/scripts/planted/${bug%.patch}.patch")
         [[ -e ${patches[-1]} ]] || die "there is no ${patches[-1]}"
     done
-    (($# > 0)) || patches=("$ROOT"/tools/planted/*.patch)
+    (($# > 0)) || patches=("$ROOT"/scripts/planted/*.patch)
     prepare
     check_without_bugs "${patches[@]}"
     has_simulator || say "the simulator is not asked"
