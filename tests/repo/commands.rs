@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/COMMANDS.md");
-const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/upgrades.md");
 const REDIS_COMMANDS: &str = include_str!("redis_commands.txt");
 const VALKEY_COMMANDS: &str = include_str!("valkey_commands.txt");
 /// Every command is in one of them.
@@ -27,7 +26,6 @@ struct Tables {
     /// Commands that a user of Redis knows, without their syntax.
     different: String,
     other: String,
-    levels: String,
 }
 
 fn tables() -> Tables {
@@ -36,26 +34,15 @@ fn tables() -> Tables {
         same: "| group | commands |\n|---|---|\n".to_owned(),
         different: "| command | what differs from Redis |\n|---|---|\n".to_owned(),
         other: all.split_inclusive('\n').take(2).collect(),
-        levels: "| from level | commands |\n|---|---|\n".to_owned(),
     };
     let group_of: BTreeMap<String, &str> = GROUPS
         .rsplit(' ')
         .flat_map(|group| names_in(group).into_iter().map(move |name| (name, group)))
         .collect();
     let mut same: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    let mut levels: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
     for row in all.lines().skip(2) {
         let name = row["| `".len()..].split([' ', '`']).next().expect("a name");
-        let mut row = row.strip_suffix(" |").expect("a row");
-        if let Some((rest, level)) =
-            row.split_once(" Needs [feature level](docs/guides/upgrades.md) ")
-        {
-            levels
-                .entry(level.trim_end_matches('.').parse().expect("a level"))
-                .or_default()
-                .push(name);
-            row = rest;
-        }
+        let row = row.strip_suffix(" |").expect("a row");
         let is_in_redis = REDIS_COMMANDS.lines().any(|it| it.eq_ignore_ascii_case(name));
         match group_of.get(&name.to_lowercase()) {
             Some(group) if row.ends_with('|') && is_in_redis => {
@@ -70,9 +57,6 @@ fn tables() -> Tables {
     }
     for group in GROUPS.split(' ') {
         tables.same += &format!("| {group} | {} |\n", listed(&same[group]));
-    }
-    for (level, names) in levels {
-        tables.levels += &format!("| {level} | {} |\n", listed(&names));
     }
     tables
 }
@@ -102,11 +86,10 @@ fn missing_commands(header: &str, list: &str) -> String {
 /// One test writes all, because two would overwrite each other's page.
 #[test]
 fn the_page_has_the_tables_of_the_code() {
-    let Tables { same, different, other, levels } = tables();
+    let Tables { same, different, other } = tables();
     let of_redis = missing_commands("missing", REDIS_COMMANDS);
     let of_valkey = missing_commands("also missing of Valkey 9.1", VALKEY_COMMANDS);
     check_tables(PAGE, &[same, different, other, of_redis, of_valkey]);
-    check_tables(UPGRADES, &[levels]);
 }
 
 fn check_tables(path: &str, tables: &[String]) {

@@ -2,7 +2,6 @@
 
 use super::args::{Keyword, SHOWN_BYTES_MAX, start_of};
 use super::table::{self, Row, find, rows, rows_of_group};
-use crate::kv::{COLLECTIONS_LEVEL, FIRST_LEVEL};
 
 /// The reply to `HELP` without arguments: one line for each command.
 pub fn help() -> String {
@@ -73,13 +72,6 @@ pub fn markdown_table() -> String {
         text.push_str(&format!("| `{}` | {} |", row.usage.replace('|', "\\|"), row.summary));
         if !row.differences.is_empty() {
             text.push_str(&format!(" {}", row.differences));
-        }
-        // The text around the table says once that collections need level 7.
-        if row.level > FIRST_LEVEL && row.level != COLLECTIONS_LEVEL {
-            text.push_str(&format!(
-                " Needs [feature level](docs/guides/upgrades.md) {}.",
-                row.level
-            ));
         }
         text.push_str(" |\n");
     }
