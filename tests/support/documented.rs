@@ -1,5 +1,4 @@
-//! The examples of `wire-protocol.md`, `wire-examples.md` beside this file, and
-//! `docs/internals/peer-protocol.md` as bytes.
+//! The examples of `wire-protocol.md`, and of `wire-examples.md` beside this file, as bytes.
 
 use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame};
 use raftkv::protocol::binary::hello::HELLO_BYTES_MAX;
@@ -22,7 +21,7 @@ pub fn payload_of(bytes: &[u8]) -> &[u8] {
 /// The bytes of every block that begins with ```` ```hex name=... ````, page by page.
 pub fn documented() -> Vec<(&'static str, Vec<u8>)> {
     let mut examples = Vec::new();
-    let mut lines = [CLIENTS, MORE_EXAMPLES, PEERS].into_iter().flat_map(str::lines);
+    let mut lines = [CLIENTS, MORE_EXAMPLES].into_iter().flat_map(str::lines);
     while let Some(line) = lines.next() {
         let Some(marks) = line.strip_prefix("```hex") else { continue };
         let name = marks.trim().strip_prefix("name=").expect("an example has a name");

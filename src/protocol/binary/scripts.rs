@@ -381,9 +381,9 @@ pub(crate) fn from_outcome(outcome: &Outcome) -> Option<(&Value, Notes)> {
 mod tests {
     use super::*;
 
-    /// The bytes of an example in `docs/internals/peer-protocol.md`.
+    /// The bytes of an example in `tests/support/wire-examples.md`.
     fn documented(name: &str) -> Vec<u8> {
-        let lines = include_str!("../../../docs/internals/peer-protocol.md").lines();
+        let lines = include_str!("../../../tests/support/wire-examples.md").lines();
         let lines = lines.skip_while(|line| *line != format!("```hex name={name}")).skip(1);
         let digits =
             lines.take_while(|line| *line != "```").flat_map(|line| line.split('#').next());
