@@ -6,9 +6,9 @@ use raftkv::kv::{
     Answer, AuthAction, AuthChange, BackupPart, BackupRequest, Blobs, Change, Command, Condition,
     EndedLeases, EtcdError, EtcdTxn, Expiry, Failure, FailureCode, Found, FoundLease, Key, KeyStat,
     LeaderHint, LeaseChange, LeaseRequest, Machine, MemberRequest, Outcome, READ_KEYS_MAX, Range,
-    ReadOp, Refusal, Request, RequestId, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, STEPS_MAX, Stay,
-    StepBuffer, StepOutcome, TimeCondition, TimedOp, Transaction, TransactionStep, UserError,
-    UsersChange, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
+    ReadOp, Refusal, Request, RequestId, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Stay, StepBuffer,
+    StepOutcome, TimeCondition, TimedOp, Transaction, TransactionStep, UserError, UsersChange,
+    WatchedBuffer, WriteOp,
 };
 use raftkv::node::{Applicant, DiskSpace, PeerMessage, Standing};
 use raftkv::protocol::Limits;
@@ -21,9 +21,7 @@ use raftkv::protocol::binary::hello::{
 };
 use raftkv::protocol::binary::proof::{Greetings, Proof, Secrets};
 use raftkv::protocol::binary::{MessageKind, peer};
-use raftkv::protocol::binary::{
-    PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max,
-};
+use raftkv::protocol::binary::{PEER_FRAME_BYTES_MAX, client_frame_bytes_max};
 use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_COUNT_MAX};
 use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, node_id};
 use std::collections::BTreeMap;
@@ -898,17 +896,8 @@ fn unwrapped(page: &str) -> String {
 
 #[test]
 fn the_limits_are_those_of_the_code() {
-    let default = Limits::default();
     let [clients, peers, text] = [CLIENTS, PEERS, TEXT].map(unwrapped);
     for row in [
-        format!(
-            "| key | key_bytes_max of `Welcome`; {} bytes below feature level 8 |",
-            default.key_bytes_max
-        ),
-        format!(
-            "| value, expected value | value_bytes_max of `Welcome`; {} bytes below feature level 8 |",
-            default.value_bytes_max
-        ),
         format!("| payload before the hello is accepted | {HELLO_BYTES_MAX} bytes |"),
         format!("| payload that is skipped | {SKIP_BYTES_MAX} bytes |"),
         format!("| payload to a client | {SKIP_BYTES_MAX} bytes |"),
@@ -917,19 +906,10 @@ fn the_limits_are_those_of_the_code() {
         format!("its answer was longer than {SESSION_VALUE_BYTES_MAX} bytes"),
         format!("The cluster remembers {SESSIONS_MAX} sessions"),
         format!("| number `u32`, up to {READ_KEYS_MAX}; keys"),
-        format!(
-            "of the watched keys that follow, up to {WATCHED_KEYS_MAX} below feature level 8 |"
-        ),
-        format!("of the steps that follow, up to {STEPS_MAX} below feature level 8 |"),
     ] {
         assert!(clients.contains(&row), "{row}");
     }
-    for row in [
-        format!("has up to {PEER_FRAME_BYTES_MAX} bytes of payload"),
-        format!("frame_bytes_max of its `Welcome` and {PEER_BATCH_BYTES_MAX} bytes"),
-    ] {
-        assert!(peers.contains(&row), "{row}");
-    }
+    assert!(peers.contains(&format!("has up to {PEER_FRAME_BYTES_MAX} bytes of payload")));
     for row in [
         format!("| line of a text command | {INLINE_BYTES_MAX} bytes |"),
         format!("| arguments of a text command without keys or channels | {ARGUMENTS_MAX} |"),

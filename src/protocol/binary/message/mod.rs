@@ -1,7 +1,7 @@
 //! Every message between two nodes that have finished their handshake, with its bytes.
 //!
 //! The messages of the pure node have their codec in `peer.rs`. The others concern the server around it,
-//! and the log has none of them. docs/internals/peer-protocol.md describes each.
+//! and the log has none of them. docs/internals/peer-protocol.md lists each.
 
 mod bodies;
 mod counters;
