@@ -30,10 +30,6 @@ pub fn compare(options: &Options) -> Result<(), String> {
         let mut cluster =
             Cluster::start(*kind, kind.nodes(), options.program(*kind), &options.data)?;
         for loss in [Loss::Stopped, Loss::Killed, Loss::Paused] {
-            // By default, ZooKeeper notices a silent leader only after 10 s or more.
-            if matches!((kind, loss), (Kind::ZooKeeper, Loss::Paused)) {
-                continue;
-            }
             let mut times = Vec::new();
             for _ in 0..options.trials {
                 times.push(trial(&mut cluster, loss)?);

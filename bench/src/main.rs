@@ -17,20 +17,13 @@
 //! - Overload: refusing as much as possible. Refusing a small write costs half as much as executing it.
 
 mod collections;
-mod costs;
-mod crowd;
 mod data;
 mod delay;
 mod failover;
-mod fairness;
 mod large;
-mod limits;
 mod load;
 mod memory;
 mod options;
-mod overload;
-mod phases;
-mod plot;
 mod process;
 mod redis;
 mod rejoin;
@@ -39,7 +32,6 @@ mod scale;
 mod servers;
 mod snapshot;
 mod suite;
-mod sweep;
 mod table;
 mod turns;
 mod watch;
@@ -49,7 +41,7 @@ use options::Options;
 use std::process::{Child, Command, ExitCode};
 
 const HELP: &str = "\
-raftkv-bench: raftkv, Valkey or Redis, etcd and ZooKeeper under the same load
+raftkv-bench: raftkv, Valkey or Redis, and etcd under the same load
 
 Usage: raftkv-bench COMMAND [OPTIONS]
 
@@ -61,18 +53,12 @@ Commands:
   failover  stops, kills or pauses the leader: time until the next acknowledged write
   rejoin    wipes the disk of a follower: time until it is a voter again
   memory    memory and restart: idle, strings, small hashes, one sorted set (--elements)
-  sweep     how raftkv grows: --by values|clients|nodes|keys
   snapshot  SET at a fixed rate (--rate), with and without a snapshot of all keys, and the longest
             turns; for a GiB: --keys 1000000 --value-bytes 1024 --rate 6000 --seconds 60
   large     a list, a count and a deletion of very many keys, under a writer; for 2 GB:
             --keys 2000000 --value-bytes 1000
   collections
             commands that touch all elements of one large key of each type (--elements)
-  fairness  63 ordinary clients of raftkv, alone and beside one greedy client of each kind
-  costs     what scripts and reads at a follower cost the leader, beside SET and GET
-  overload  raftkv under twice the load that it can take, alone and beside clients that misbehave
-  phases    how raftkv's loops spend their time, by the number of clients
-  limits    what the machine allows: syncs and round trips
 Servers that are not installed are left out, with a message.
 
 Options:
@@ -81,7 +67,7 @@ Options:
   --redis FILE       Valkey's or Redis's server [valkey-server on PATH, else redis-server]
   --benchmark FILE   table: its load generator [redis-benchmark on PATH, else valkey-benchmark]
   --data DIR         where servers keep their data [the system's temporary folder]
-  --server NAME      raftkv, redis, etcd or zookeeper; may be repeated [all]
+  --server NAME      raftkv, redis or etcd; may be repeated [all]
   --rounds N         number of rounds; the median counts [3]
   --seconds N        length of a round, after a warm-up of a quarter; memory, scale: the pause
                      before memory is read [8]
@@ -90,10 +76,8 @@ Options:
   --elements N       memory, collections: keys, or elements of one key [1000000]
   --clients N, --pipeline N, --keys N, --value-bytes N, --reads PERCENT, --nodes N
   --rate N           an open loop with N requests a second; scale: [5000]
-  --only WORD,...    table, memory: only the rows whose names contain one of the words;
-                     fairness, overload: the same with one word
+  --only WORD,...    table, memory: only the rows whose names contain one of the words
   --trials N         number of failovers [20]
-  --plot FILE        sweep: write an SVG
   --awake            keep idle cores awake with a busy loop of the lowest priority
 ";
 
@@ -126,16 +110,10 @@ fn run() -> Result<(), String> {
         "load" => suite::load(&options),
         "failover" => failover::compare(&options),
         "memory" => memory::run(&options),
-        "sweep" => sweep::run(&options),
         "rejoin" => rejoin::run(&options),
         "snapshot" => snapshot::run(&options),
         "large" => large::run(&options),
         "collections" => collections::run(&options),
-        "fairness" => fairness::run(&options),
-        "phases" => phases::run(&options),
-        "limits" => limits::run(&options),
-        "costs" => costs::run(&options),
-        "overload" => overload::run(&options),
         other => Err(format!("{other} is no command; see --help")),
     }
 }

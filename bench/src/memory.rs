@@ -29,7 +29,7 @@ pub fn run(options: &Options) -> Result<(), String> {
     for (name, fill) in parts.into_iter().filter(|(name, _)| options.is_chosen(name)) {
         let elements = figure(fill.map_or(0.0, |_| count as f64), 0);
         let mut peer_mib = 0.0;
-        // etcd and ZooKeeper need minutes for a million keys, and have no collections.
+        // etcd needs minutes for a million keys, and has no collections.
         for &kind in kinds.iter().filter(|kind| fill.is_none() || kind.speaks_resp()) {
             let cells = match measure(kind, fill, options) {
                 Ok((mib, seconds)) => {

@@ -1,7 +1,7 @@
 //! The command line, and the programs that it names.
 
 use crate::load::{self, Work};
-use crate::servers::{Cluster, Kind, Setup, ZOOKEEPER_CLASSES};
+use crate::servers::{Cluster, Kind, Setup};
 use lexopt::prelude::*;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,8 +21,6 @@ pub struct Options {
     pub sizes: Vec<u64>,
     pub elements: u64,
     pub nodes: Option<usize>,
-    pub by: String,
-    pub plot: Option<PathBuf>,
     pub work: Work,
     pub only: String,
     pub awake: bool,
@@ -44,8 +42,6 @@ impl Default for Options {
             sizes: vec![1_000_000, 10_000_000],
             elements: 1_000_000,
             nodes: None,
-            by: "values".to_string(),
-            plot: None,
             work: load::usual(),
             only: String::new(),
             awake: false,
@@ -60,7 +56,6 @@ impl Options {
             (Kind::Raftkv | Kind::Before, _) => &self.raftkv,
             (Kind::Redis, _) => &self.redis,
             (Kind::Etcd, _) => &self.etcd,
-            (Kind::ZooKeeper, _) => Path::new("java"),
         }
     }
 
@@ -97,7 +92,6 @@ impl Options {
     fn has(&self, kind: Kind) -> bool {
         match kind {
             Kind::Before if self.before.is_none() => false,
-            Kind::ZooKeeper => Path::new(ZOOKEEPER_CLASSES).exists(),
             _ => self.program(kind).exists(),
         }
     }
@@ -148,8 +142,6 @@ pub fn parse() -> Result<(String, Options), lexopt::Error> {
             }
             Long("elements") => options.elements = parser.value()?.parse_with(count)?,
             Long("nodes") => options.nodes = Some(parser.value()?.parse_with(count)?),
-            Long("by") => options.by = parser.value()?.string()?,
-            Long("plot") => options.plot = Some(parser.value()?.into()),
             Long("seconds") => {
                 work.duration = Duration::from_secs_f64(parser.value()?.parse_with(amount)?);
                 work.warmup = work.duration / 4;

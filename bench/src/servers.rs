@@ -3,7 +3,7 @@
 
 use crate::delay::Forwarder;
 use crate::process;
-use crate::wire::{Etcd, Received, Resp, Wire, ZooKeeper};
+use crate::wire::{Etcd, Received, Resp, Wire};
 use raftkv::client::{Client, ClientConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
@@ -18,7 +18,6 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 /// How long nodes may take for what grows with their data, and how often they are asked meanwhile.
 const DATA_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-pub const ZOOKEEPER_CLASSES: &str = "/usr/share/java/zookeeper.jar";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -28,12 +27,10 @@ pub enum Kind {
     /// Valkey or Redis.
     Redis,
     Etcd,
-    ZooKeeper,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 5] =
-        [Kind::Raftkv, Kind::Before, Kind::Redis, Kind::Etcd, Kind::ZooKeeper];
+    pub const ALL: [Kind; 4] = [Kind::Raftkv, Kind::Before, Kind::Redis, Kind::Etcd];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -41,7 +38,6 @@ impl Kind {
             Kind::Before => "before",
             Kind::Redis => "redis",
             Kind::Etcd => "etcd",
-            Kind::ZooKeeper => "zookeeper",
         }
     }
 
@@ -62,7 +58,6 @@ impl Kind {
         match self {
             Kind::Raftkv | Kind::Before | Kind::Redis => Box::new(Resp::default()),
             Kind::Etcd => Box::new(Etcd::default()),
-            Kind::ZooKeeper => Box::new(ZooKeeper::default()),
         }
     }
 }
@@ -172,15 +167,6 @@ impl Cluster {
         self.nodes.iter().filter_map(|node| node.child.as_ref()).map(Child::id).collect()
     }
 
-    /// The lines of all logs that contain these words, node by node.
-    pub fn logged(&self, words: &str) -> Vec<String> {
-        let logs = self.nodes.iter().map(|node| fs::read_to_string(&node.log).unwrap_or_default());
-        let with_words = |log: String| {
-            log.lines().filter(|line| line.contains(words)).map(String::from).collect()
-        };
-        logs.flat_map::<Vec<String>, _>(with_words).collect()
-    }
-
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.client).collect()
     }
@@ -283,7 +269,7 @@ impl Cluster {
         let fields: &[&str] = match self.kind {
             Kind::Raftkv | Kind::Before => &["raft_snapshot_in_progress"],
             Kind::Redis => &["aof_rewrite_in_progress", "aof_rewrite_scheduled"],
-            Kind::Etcd | Kind::ZooKeeper => &[],
+            Kind::Etcd => &[],
         };
         let is_busy = |node| fields.iter().any(|field| info(node, field).as_deref() == Some("1"));
         await_that("the snapshots end", || !self.addresses().into_iter().any(is_busy))
@@ -308,10 +294,6 @@ impl Cluster {
             Kind::Redis => true,
             Kind::Raftkv | Kind::Before => {
                 ask(client, b"INFO raft\r\nQUIT\r\n").contains("role:leader")
-            }
-            Kind::ZooKeeper => {
-                let said = ask(client, b"srvr");
-                said.contains("Mode: leader") || said.contains("Mode: standalone")
             }
             Kind::Etcd => metrics(client).contains("\netcd_server_is_leader 1"),
         }
@@ -346,7 +328,7 @@ pub fn try_put(
     let mut buffer = [0; 4096];
     loop {
         if wire.is_ready() && !asked {
-            wire.create(key, b"value", &mut out);
+            wire.put(key, b"value", &mut out);
             asked = true;
         }
         stream.write_all(&out).map_err(|error| error.to_string())?;
@@ -441,7 +423,7 @@ fn command(
         Kind::Raftkv | Kind::Before => {
             let peers: Vec<String> =
                 (0..nodes).map(|n| format!("raft-{n}=127.0.0.1:{}", dialled(n))).collect();
-            // The limit is for the clients of the sweep, and for the connections that observe the nodes.
+            // The limit is for a large `--clients`, and for the connections that observe the nodes.
             let flags = format!(
                 "raft-{number} --listen 127.0.0.1:{client} --peers {} --connections-max 10100",
                 peers.join(",")
@@ -472,35 +454,7 @@ fn command(
                 "--log-level=error".into(),
             ]
         }
-        Kind::ZooKeeper => {
-            fs::write(data.join("myid"), format!("{}\n", number + 1)).expect("myid");
-            let config = folder.join(format!("{number}.cfg"));
-            fs::write(&config, zookeeper_config(client, &data, ports)).expect("configuration");
-            vec![
-                "-Dzookeeper.admin.enableServer=false".into(),
-                "-Dzookeeper.log.threshold=WARN".into(),
-                "-cp".into(),
-                ZOOKEEPER_CLASSES.into(),
-                "org.apache.zookeeper.server.quorum.QuorumPeerMain".into(),
-                config.display().to_string(),
-            ]
-        }
     };
     let flags = setup.flags.iter().map(|flag| flag.to_string());
     [program.display().to_string()].into_iter().chain(arguments).chain(flags).collect()
-}
-
-/// Debian's sample values. All clients have the same address here.
-fn zookeeper_config(client: u16, data: &Path, ports: &[u16]) -> String {
-    let mut text = format!(
-        "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={client}\n\
-         clientPortAddress=127.0.0.1\nmaxClientCnxns=0\n4lw.commands.whitelist=srvr\n",
-        data.display()
-    );
-    let servers = ports.len() / 3;
-    for n in (0..servers).filter(|_| servers > 1) {
-        let (peer, election) = (ports[n * 3 + 1], ports[n * 3 + 2]);
-        text.push_str(&format!("server.{}=127.0.0.1:{peer}:{election}\n", n + 1));
-    }
-    text
 }

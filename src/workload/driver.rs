@@ -149,7 +149,7 @@ impl<'a> Driver<'a> {
             buffer: vec![0; READ_BYTES],
             counts_from: None,
             first: 0,
-            measured: Measured::new(work.clients),
+            measured: Measured::new(),
             recent: Recent::default(),
             last_answer: now,
             last_error: None,
@@ -236,7 +236,7 @@ impl<'a> Driver<'a> {
                 }
             }
             Source::Fill(next) if *next < work.keys => {
-                wire.create(&(work.key)(*next), value, outbox);
+                wire.put(&(work.key)(*next), value, outbox);
                 *next += 1;
             }
             Source::Fill(_) => return,
@@ -278,14 +278,14 @@ impl<'a> Driver<'a> {
         let now = Instant::now();
         for (request, answer) in answers {
             match answer {
-                Ok(()) => self.answered(at, request, now),
-                Err(error) => self.failed(request, &error, now),
+                Ok(()) => self.answered(request, now),
+                Err(error) => self.failed(request, &error),
             }
         }
         result
     }
 
-    fn answered(&mut self, at: usize, request: SentRequest, now: Instant) {
+    fn answered(&mut self, request: SentRequest, now: Instant) {
         let took = now.saturating_duration_since(request.due);
         self.recent.latency.saturating_record(microseconds(took));
         let Some(from) = self.counts_from else { return };
@@ -295,7 +295,6 @@ impl<'a> Driver<'a> {
             measured.longest_gap = measured.longest_gap.max(now - self.last_answer);
             self.last_answer = now;
             measured.operations += 1;
-            measured.per_client[at] += 1;
         }
         if request.due < from {
             return;
@@ -307,12 +306,10 @@ impl<'a> Driver<'a> {
         latency.saturating_record(microseconds(took));
     }
 
-    fn failed(&mut self, request: SentRequest, error: &str, now: Instant) {
+    fn failed(&mut self, request: SentRequest, error: &str) {
         self.recent.errors += 1;
         self.last_error = Some(error.to_owned());
         if self.counts_from.is_some_and(|from| request.due >= from) {
-            let took = now.saturating_duration_since(request.due);
-            self.measured.error_latency.saturating_record(microseconds(took));
             self.measured.error(error);
         }
     }
@@ -323,7 +320,7 @@ impl<'a> Driver<'a> {
         let under_way = self.connections[at].close(now + RETRY);
         self.connections[at].server += 1;
         self.last_error = Some(what.clone());
-        under_way.into_iter().for_each(|request| self.failed(request, &what, now));
+        under_way.into_iter().for_each(|request| self.failed(request, &what));
     }
 
     /// A server that hangs closes no connection.
@@ -359,7 +356,7 @@ impl<'a> Driver<'a> {
         let now = Instant::now();
         for at in 0..self.connections.len() {
             let late = self.connections[at].close(now);
-            late.into_iter().for_each(|request| self.failed(request, "no answer", now));
+            late.into_iter().for_each(|request| self.failed(request, "no answer"));
         }
         Ok(())
     }

@@ -37,11 +37,6 @@ pub trait Wire {
         true
     }
 
-    /// Creates a key for later `put`s, if the server needs that.
-    fn create(&mut self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        self.put(key, value, out);
-    }
-
     fn put(&mut self, key: &[u8], value: &[u8], out: &mut Vec<u8>);
 
     /// The strictest read of the server.
@@ -127,12 +122,8 @@ pub struct Measured {
     pub writes: Histogram<u64>,
     /// Every request of an open loop. The one that was answered first stands first.
     pub each: Vec<Timed>,
-    /// Valid answers for each client.
-    pub per_client: Vec<u64>,
     /// Errors by their text.
     pub errors: BTreeMap<String, u64>,
-    /// Latencies of errors, in microseconds.
-    pub error_latency: Histogram<u64>,
     /// Requests that were due, but found no free connection in time.
     pub unsent: u64,
     /// The longest time without a valid answer.
@@ -154,16 +145,14 @@ impl Default for Recent {
 }
 
 impl Measured {
-    fn new(clients: usize) -> Self {
+    fn new() -> Self {
         Measured {
             seconds: 0.0,
             operations: 0,
             reads: new_histogram(),
             writes: new_histogram(),
             each: Vec::new(),
-            per_client: vec![0; clients],
             errors: BTreeMap::new(),
-            error_latency: new_histogram(),
             unsent: 0,
             longest_gap: Duration::ZERO,
         }

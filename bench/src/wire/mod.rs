@@ -1,12 +1,10 @@
 //! The protocol of each kind of server. raftkv and Redis share one.
 
 mod etcd;
-mod zookeeper;
 
 pub use etcd::Etcd;
 pub use raftkv::workload::resp::{Resp, command};
 pub use raftkv::workload::{Received, Wire};
-pub use zookeeper::ZooKeeper;
 
 fn be32(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(bytes[..4].try_into().expect("four bytes"))
