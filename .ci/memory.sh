@@ -15,7 +15,7 @@ need_debian python3
 step "the release build"
 programs=$(build_static)
 
-# At this limit, the overhead of an aged heap is a larger part than at 256 MiB (bench/results.md).
+# At this limit, the overhead of an aged heap is a larger part than at 256 MiB.
 step "scripts/churn.py"
 scripts/churn.py "$programs/srvraft" --limit 128 --turnovers 8 --clients 900 --share 0.75
 

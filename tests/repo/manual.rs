@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 fn pages() -> Vec<PathBuf> {
-    let directories = ["", "bench", "docs", "docs/guides", "docs/reference", "docs/internals"]
+    let directories = ["", "docs", "docs/guides", "docs/reference", "docs/internals"]
         .map(|it| Path::new(ROOT).join(it));
     let entries = directories.iter().flat_map(|directory| fs::read_dir(directory).unwrap());
     let paths = entries.map(|entry| entry.unwrap().path());
