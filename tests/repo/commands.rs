@@ -123,8 +123,8 @@ fn an_acl_rule_may_name_every_command_of_redis() {
 }
 
 #[test]
-fn the_notes_of_the_charts_name_the_command_for_the_newest_level() {
-    let command = format!("cltraft member level {}\n", raftkv::kv::NEWEST_LEVEL);
+fn the_notes_of_the_charts_name_the_command_for_the_previous_level() {
+    let command = format!("cltraft member level {}\n", raftkv::kv::NEWEST_LEVEL - 1);
     for notes in [
         include_str!("../../kubernetes/chart/templates/NOTES.txt"),
         include_str!("../../kubernetes/redis-chart/templates/_notes.tpl"),

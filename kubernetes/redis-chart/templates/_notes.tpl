@@ -12,7 +12,7 @@ These commands are disabled: {{ join ", " . }}.
 {{- end }}
 {{- if and .Release.IsUpgrade (include "raftkvRedis.clusterExists" $raftkv) }}
 
-A new release keeps the old feature level. Once you no longer want to roll back, raise it: cltraft member level 13
+The feature level rises by itself. Lower it before you roll back to the previous release: cltraft member level 12
 {{- end }}
 {{- with include "raftkvRedis.withoutEffect" . }}
 
