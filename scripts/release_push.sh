@@ -57,7 +57,8 @@ sed --in-place --expression "s|^  registry: .*|  registry: ${repository%%/*}|" \
     --expression "s|^  repository: .*|  repository: ${repository#*/}/redis|" "$work/redis-chart/values.yaml"
 helm package --destination "$work" "$work"/{chart,redis-chart}
 for chart in raftkv:server raftkv:client raftkv-redis:redis; do
-    helm template "$work/${chart%:*}-$version.tgz" | grep -F "image: $repository/${chart#*:}:$version" >/dev/null ||
+    [[ $chart == raftkv-redis:* ]] && values=(--set takeover.skip=true) || values=()
+    helm template "$work/${chart%:*}-$version.tgz" "${values[@]}" | grep -F "image: $repository/${chart#*:}:$version" >/dev/null ||
         die "the chart ${chart%:*} does not name the image ${chart#*:}"
 done
 

@@ -8,7 +8,7 @@ image:
   tag: "" # empty: the chart's version
   pullPolicy: IfNotPresent
 
-# While Redis's volume exists, a new cluster needs one of these two.
+# While Redis's volume exists, a new cluster needs one of these two. Argo CD and `helm template` always need one.
 takeover:
   claim: "" # start with the data of this claim, such as redis-data-shop-redis-master-0
   skip: false # true: start without them, but with the data of the nodes' own claims if there are any

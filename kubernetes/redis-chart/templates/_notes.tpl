@@ -25,10 +25,7 @@ WARNING: maxmemory is lowered to {{ . }}mb, which is all that fits into the node
 {{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "") }}
 {{- if .Values.takeover.claim }}
 
-WARNING: no node runs while takeover.claim is set. Remove it once the job {{ include "raftkv.name" $raftkv }}-takeover is complete.
-{{- else }}
-
-WARNING: Helm did not see the cluster, and so could not look for Redis's volume. A new cluster starts empty.
+WARNING: no node runs while takeover.claim is set. Replace it with takeover.skip=true once the job {{ include "raftkv.name" $raftkv }}-takeover is complete.
 {{- end }}
 {{- if and .Values.auth.enabled (not (include (print .Template.BasePath "/access.yaml") . | contains "kind: Secret")) (not .Values.auth.existingSecret) }}
 

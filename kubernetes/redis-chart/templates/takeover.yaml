@@ -9,12 +9,15 @@
 {{- $isNew := not (include "raftkvRedis.clusterExists" $raftkv) }}
 {{- $value := print (ternary (print .Chart.Name ".") "" (contains "/charts/" .Template.BasePath)) "takeover" }}
 
-{{- if and $isNew (or $claim .Values.takeover.skip) }}{{ include "raftkvRedis.checkSwap" (list . $raftkv) }}{{ end }}
+{{- if and $isNew (or $claim (and $claims .Values.takeover.skip)) }}{{ include "raftkvRedis.checkSwap" (list . $raftkv) }}{{ end }}
 
 {{- if and $claim .Values.takeover.skip }}
 {{- fail (printf "set only one of %s.claim and %s.skip" $value $value) }}
 
 {{- else if and $isNew (not $claim) (not .Values.takeover.skip) }}
+{{- if not (or $claims $values.storage.ephemeral .Values.takeover.check) }}
+{{- fail (printf "Helm does not see the cluster, so a new one could start empty beside Redis's data. To take those over, set %s.claim to the master's claim. For a new release, or if the nodes have their data already, set %s.skip=true" $value $value) }}
+{{- end }}
 {{- $old := list }}
 {{- range $claims.items }}
 {{- $isOfRelease := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name }}

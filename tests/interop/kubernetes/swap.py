@@ -49,6 +49,8 @@ data:
 
 def render(values, alias="redis", cluster=None, shared=None):
     """The objects of the release `shop`, by kind and name. `cluster`: the objects that Helm sees."""
+    if cluster is None:
+        values = {"takeover": {"skip": True}, **values}
     dependency = {"name": "raftkv-redis", "version": "*", "alias": alias}
     parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
     with tempfile.TemporaryDirectory() as directory, api(cluster) as flags:
@@ -425,7 +427,6 @@ class Values(unittest.TestCase):
         replica = {"replicaCount": 1, "disableCommands": ["FLUSHDB", "FLUSHALL"]}
         notes = notes_of(render({"replica": replica, "sysctl": {"enabled": True}}))
         self.assertIn("nodes: replica.disableCommands, replica.replicaCount, sysctl.enabled.\n", notes)
-        self.assertIn("A new cluster starts empty", notes)
         self.assertIn("there is no password", notes)
         notes = notes_of(render({}, cluster=[]))
         self.assertNotRegex(notes, "no effect|WARNING|member level")
@@ -501,6 +502,7 @@ class Takeover(unittest.TestCase):
         for values, cluster, advice in [
             ({}, [self.CLAIM], f"start empty beside Redis's data in {OLD_CLAIM}.*redis.takeover.claim"),
             ({"nameOverride": "other"}, [self.CLAIM], "start empty"),
+            ({"takeover": {}}, None, "does not see the cluster.*redis.takeover.claim.*redis.takeover.skip"),
             (take, [self.CLAIM, redis], "the pod shop-redis-master-0 still uses"),
             (take, [self.CLAIM, earlier], "the data of an earlier cluster"),
             (take, [], "there is no claim"),
