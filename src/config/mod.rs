@@ -36,7 +36,7 @@ pub(crate) use password::Password;
 pub(crate) use ports::{BindAddress, RedisPorts};
 pub use process::ProcessSettings;
 pub use recover::RecoverRequest;
-pub(crate) use redis::warn_of_other_store;
+pub(crate) use redis::DATA_SUBDIRECTORY;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
 pub use tuning::Tuning;

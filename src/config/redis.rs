@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A node keeps its files in this subdirectory of `dir`, apart from those of Redis.
-const DATA_SUBDIRECTORY: &str = "raftkv";
+pub(crate) const DATA_SUBDIRECTORY: &str = "raftkv";
 
 /// The values that no flag of ours holds.
 #[derive(Debug, Default)]
@@ -205,26 +205,6 @@ fn data_subdirectory(redis: &RedisValues) -> String {
     match unusual("dbfilename", "dump.rdb").or(unusual("appendfilename", "appendonly.aof")) {
         Some(file) => format!("{DATA_SUBDIRECTORY}-{file}"),
         None => DATA_SUBDIRECTORY.to_owned(),
-    }
-}
-
-/// Warns if a new store begins beside another one, because a renamed file looks like a second server.
-#[cold]
-pub(crate) fn warn_of_other_store(dir: &Path, data_dir: &Path) {
-    if data_dir.exists() {
-        return;
-    }
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let rest = name.as_encoded_bytes().strip_prefix(DATA_SUBDIRECTORY.as_bytes());
-        if matches!(rest, Some([] | [b'-', ..])) && entry.path().is_dir() {
-            log::warn!(
-                "a new store begins in {}. If you have only changed dbfilename or appendfilename, \
-                 your data may be in {}: change the setting back",
-                data_dir.display(),
-                entry.path().display()
-            );
-        }
     }
 }
 

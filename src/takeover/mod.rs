@@ -6,10 +6,12 @@
 
 mod file_hashes;
 mod known_files;
+mod other_stores;
 mod plan;
 mod redis_files;
 mod saving;
 mod sent_file;
+mod stamp;
 mod syncs;
 
 pub(crate) use file_hashes::FileHashes;
@@ -20,7 +22,7 @@ pub(crate) use saving::{COMMENT_START, FileKinds, FileSave, comment_on_base};
 pub(crate) use sent_file::{SentFile, UnlistedFiles};
 pub(crate) use syncs::Syncs;
 
-use crate::config::{Config, Tuning, warn_of_other_store};
+use crate::config::{Config, Tuning};
 use crate::wal::{Disk, FileDisk, holds_snapshot};
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
 use rustix::process::{Pid, WaitOptions, waitpid};
@@ -41,7 +43,7 @@ pub(crate) const EXIT_REFUSED: u8 = 3;
 #[cold]
 pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
     let files = RedisFiles::of(config, tuning);
-    warn_of_other_store(&files.dir, &config.data_dir);
+    other_stores::check(&files.dir, &config.data_dir)?;
     let Some(found) = files.any_existing() else { return Ok(()) };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
     let why = match execute(&plan::command_line(&program, config, &files)) {

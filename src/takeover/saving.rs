@@ -10,6 +10,7 @@
 //! before the next one. Abandoning a save between two methods leaves what a crash would.
 
 use super::known_files::KnownFile;
+use super::stamp::stamp_of;
 use super::syncs::release;
 use super::{FileHashes, KnownFiles, RedisFiles, Syncs};
 use crate::host::aio::SyncKind;
@@ -178,7 +179,12 @@ impl FileSave {
         for NewFile { file, path, hash, .. } in &self.new {
             syncs.add(file, SyncKind::All);
             hashes.add(file, hash.digest())?;
-            self.listed.push(KnownFile::own(path, hash.digest(), Some(state)));
+            self.listed.push(KnownFile::own(
+                path,
+                hash.digest(),
+                Some(state),
+                Some(stamp_of(file)?),
+            ));
         }
         self.known.write_next(&self.listed, data_dir, syncs)
     }

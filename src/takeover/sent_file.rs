@@ -2,6 +2,7 @@
 //! own directory. That file is no restore, because the node has written each of its bytes.
 
 use super::known_files::KnownFile;
+use super::stamp::stamp_at;
 use super::{KnownFiles, RedisFiles, Syncs};
 use std::fs::File;
 use std::io;
@@ -51,7 +52,9 @@ impl UnlistedFiles {
         // A client that writes to `dump.rdb` also writes to the file's other name.
         let mut paths = vec![files.snapshot(), files.part("1.base.rdb"), files.append_only_file()];
         paths.retain(|path| sent.seems_to_be_at(path).unwrap_or(false));
-        self.files.extend(paths.iter().map(|path| KnownFile::own(path, sent.hash.digest(), None)));
+        for path in &paths {
+            self.files.push(KnownFile::own(path, sent.hash.digest(), None, stamp_at(path)));
+        }
         !paths.is_empty()
     }
 

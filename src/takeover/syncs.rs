@@ -59,6 +59,12 @@ impl Syncs {
             self.error = request.wait().err().or(self.error.take());
         }
     }
+
+    /// Blocks, and returns the result.
+    pub(super) fn finish(&mut self) -> io::Result<()> {
+        self.wait();
+        self.error.take().map_or(Ok(()), Err)
+    }
 }
 
 /// Runs a call that removes or replaces `path`. If the file is large, the kernel frees it afterwards.

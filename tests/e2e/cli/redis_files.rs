@@ -139,41 +139,58 @@ fn a_save_outlasts_flushes_and_the_client_of_shutdown_waits_for_the_last_one() {
 }
 
 #[test]
-fn the_times_and_the_mode_of_a_file_make_no_restore() {
-    let (mut dir, flags) = (RedisDir::with("unrelated", ""), ["--save", ""]);
-    dir.serve(&flags).expect(&[("SET n 0", "+OK"), ("SAVE", "+OK")]);
-    let copy_of_volume = "mkdir moved; cp -r raftkv dump.rdb moved; rm -r raftkv; mv moved/* .";
-    for (count, job) in (1..).zip(["chmod 640 dump.rdb", "touch dump.rdb", copy_of_volume]) {
-        dir.serve(&flags).expect(&[("INCR n", &format!(":{count}"))]);
+fn the_mode_and_the_owner_of_a_file_and_a_move_of_the_volume_make_no_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&[]).expect(&[("SET n 0", "+OK"), ("SAVE", "+OK")]);
+    let moved =
+        |cp| format!("mkdir to; {cp} raftkv dump.rdb to; rm -r raftkv; mv to/* .; rmdir to");
+    let jobs = ["chmod 640 dump.rdb", "chown -R $(id -u) .", &moved("cp -r"), &moved("cp -a")];
+    for (count, job) in (1..).zip(jobs) {
+        dir.serve(&[]).expect(&[("INCR n", &format!(":{count}"))]);
         dir.cluster.kill(0);
         shell(&dir.path, job);
     }
-    let mut client = dir.serve(&flags);
-    client.expect(&[("GET n", "3"), ("SAVE", "+OK")]);
-    shell(&dir.path, "cp dump.rdb copy; mv copy dump.rdb");
-    client.expect(&[("SAVE", "+OK")]);
+    dir.serve(&[]).expect(&[("GET n", "4")]);
+    shell(&dir.path, "cp -p dump.rdb copy; mv copy dump.rdb");
+    dir.refuses(&[], "dump.rdb is new or has changed");
 }
 
+/// Promise: A restore is never ignored, not even that of the latest save.
 #[test]
-fn a_copy_of_the_latest_save_is_a_restore_after_a_stop_that_saves_and_else_the_log_has_advice() {
-    for (flags, is_noticed) in [(&[][..], true), (&["--save", ""], false)] {
+fn a_copy_of_the_latest_save_is_a_restore_however_the_node_has_ended() {
+    for (flags, files, ending, copy_back) in [
+        (&[][..], "dump.rdb", "SHUTDOWN", "cp copy dump.rdb"),
+        (&[], "dump.rdb", "SHUTDOWN NOSAVE", "cp copy dump.rdb"),
+        (&[], "dump.rdb", "PING", "mv copy dump.rdb"),
+        (&APPEND_ONLY, "appendonlydir", "PING", "cp -rT copy appendonlydir"),
+        (&APPEND_ONLY, "appendonlydir", "CONFIG SET appendonly no", "cp -rT copy appendonlydir"),
+    ] {
         let mut dir = RedisDir::with("unrelated", "");
         let mut client = dir.serve(flags);
         client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
-        shell(&dir.path, "cp dump.rdb copy");
+        shell(&dir.path, &format!("cp -a {files} copy"));
         client.expect(&[("SET a mistake", "+OK")]);
-        stop(&mut dir);
-        shell(&dir.path, "cp copy dump.rdb");
-        if is_noticed {
-            dir.refuses(flags, "run: mv ");
+        if ending.starts_with("SHUTDOWN") {
+            client.send_line(ending);
+            assert!(dir.cluster.await_exit(0).success());
         } else {
-            dir.serve(flags).expect(&[("GET a", "mistake")]);
-            dir.cluster.await_log(0, "If you meant to restore it, stop the node, run: mv ");
-            stop(&mut dir);
+            assert!(client.ask(ending).starts_with('+'));
+            dir.cluster.kill(0);
         }
+        shell(&dir.path, copy_back);
+        dir.refuses(flags, "To keep the node's data, move Redis's files away");
         shell(&dir.path, "mv raftkv raftkv.old");
         dir.serve(flags).expect(&[("GET a", "backup")]);
     }
+}
+
+#[test]
+fn a_copy_of_the_present_data_needs_no_choice() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&[]).expect(&[("SET a 1", "+OK")]);
+    stop(&mut dir);
+    shell(&dir.path, "cp dump.rdb copy; mv copy dump.rdb");
+    dir.serve(&[]).expect(&[("INCR a", ":2"), ("SAVE", "+OK")]);
 }
 
 #[test]

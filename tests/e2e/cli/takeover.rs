@@ -230,8 +230,6 @@ fn a_stray_file_in_a_data_directory_only_gets_a_warning() {
 fn after_redis_has_written_again_a_person_chooses() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&[]).expect(&[("INCR a", ":2")]);
-    // A copy of the volume is no write of Redis.
-    dir.write("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&APPEND_ONLY).expect(&[("INCR a", ":3")]);
     dir.serve(&[]).expect(&[("INCR a", ":4")]);
     dir.write("appendonly.aof", rdb(&[("a", "9")]));
@@ -287,12 +285,27 @@ fn without_cltraft_only_a_node_that_has_data_starts() {
 fn servers_that_share_a_directory_have_a_store_each() {
     let mut dir = RedisDir::with("a.rdb", rdb(&[("n", "10")]));
     dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":11")]);
-    for flags in [&["--dbfilename b.rdb"][..], &["--appendfilename c.aof"], &[]] {
+    for (flags, own) in [
+        (&["--dbfilename b.rdb"][..], "raftkv-b.rdb"),
+        (&["--appendfilename c.aof"], "raftkv-c.aof"),
+        (&[], "raftkv"),
+    ] {
+        dir.refuses(flags, "To begin a second store, run: mkdir ");
+        fs::create_dir(dir.path.join(own)).unwrap();
         dir.serve(flags).expect(&[("INCR n", ":1")]);
-        dir.cluster.await_log(0, "raftkv-a.rdb: change the setting back");
     }
     dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":12")]);
     dir.serve(&["--dbfilename", "dump.rdb"]).expect(&[("INCR n", ":2")]);
+}
+
+#[test]
+fn a_new_dbfilename_begins_no_older_store() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET n 1"]));
+    dir.serve(&APPEND_ONLY).expect(&[("INCR n", ":2")]);
+    let renamed = ["--appendonly", "yes", "--dbfilename", "new.rdb"];
+    dir.refuses(&renamed, "To go on with them, run: mv ");
+    fs::rename(dir.path.join("raftkv"), dir.path.join("raftkv-new.rdb")).unwrap();
+    dir.serve(&renamed).expect(&[("INCR n", ":3")]);
 }
 
 /// Redis 8.8 has written these. The first has two hashes and the index `books`. The second also has two

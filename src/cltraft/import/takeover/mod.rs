@@ -67,5 +67,6 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     };
     directory.begin_cluster(&mut machine, &plan.address)?;
     complain(&format!("{} keys taken over from {name}", machine.store().total_keys()));
-    Ok(())
+    // The node has left these files from now on, so their stamps are noted.
+    restart::check(plan).map_err(CliError::Input)
 }

@@ -1,6 +1,4 @@
 //! What Redis's files held when the node took them over: a line with the hash and the name of each.
-//!
-//! Times would be cheaper to compare, but a copy of the volume changes them.
 
 use super::source::all_files;
 use crate::takeover::{KnownFiles, RECEIPT_FILE, RedisFiles, SAVED_FILES};

@@ -290,21 +290,6 @@ impl FileSaves {
         self.aof.note_caught_up(node);
         // A start applies old entries again.
         self.flushes.take(node);
-        let SaveTarget { files, data_dir, .. } = &self.target;
-        let (loaded, path) = if files.appendonly {
-            (&self.aof, files.append_only_entry())
-        } else {
-            (&self.rdb, files.snapshot())
-        };
-        // A copy of the last save looks like that save, although somebody may expect a restore.
-        if loaded.is_older && path.exists() && node.raft().membership().members.len() == 1 {
-            let (path, own) = (path.display(), data_dir.display());
-            warn!(
-                "{path} is not loaded, because the node's own data have every write. If you meant to \
-                 restore it, stop the node, run: mv {own} {own}.old, and put \
-                 your copy in place again"
-            );
-        }
     }
 
     /// Takes one short step. Each turn has at least one.

@@ -150,7 +150,8 @@ fn a_power_cut_at_any_step_of_a_save_leaves_each_file_old_or_new_and_listed() {
             let known = directory.known_files(list.as_ref());
             for (at, (path, content)) in directory.paths.iter().zip(contents).enumerate() {
                 assert!(*content == old[at] || *content == new[at], "{path:?} is torn");
-                let is_listed = content.as_ref().is_none_or(|it| known.has(path, xxh3_64(it)));
+                let is_listed =
+                    content.as_ref().is_none_or(|it| known.has_contents(path, xxh3_64(it)));
                 assert!(is_listed, "{path:?} passes for a restore");
             }
         }

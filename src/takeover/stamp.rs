@@ -1,0 +1,22 @@
+//! Tells a file from a copy of it. `chmod`, `chown`, a link and a rename keep a file's stamp.
+
+use rustix::fs::{AtFlags, StatxFlags, statx};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// A hash of the inode, and of the times of birth and of the last write.
+pub(super) fn stamp_of(file: &File) -> io::Result<u64> {
+    let metadata = file.metadata()?;
+    // A new file often gets the inode of one that was just removed. Not every system knows the birth.
+    let born = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME)
+        .map_or([0, 0], |it| [it.stx_btime.tv_sec, it.stx_btime.tv_nsec.into()]);
+    let parts = [metadata.ino() as i64, born[0], born[1], metadata.mtime(), metadata.mtime_nsec()];
+    Ok(xxh3_64(parts.map(i64::to_be_bytes).as_flattened()))
+}
+
+pub(super) fn stamp_at(path: &Path) -> Option<u64> {
+    stamp_of(&File::open(path).ok()?).ok()
+}
