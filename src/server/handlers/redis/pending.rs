@@ -241,7 +241,7 @@ impl RedisHandler {
         form: Reply,
     ) {
         let Recipient { conn, is_silent, .. } = context.asked.recipient;
-        if self.take_effects(exec, &mut answer) {
+        if self.take_effects(exec, &mut answer, &context.redis.slow_log) {
             return self.send_reply(context, Vec::new());
         }
         match exec.long_reply(&mut answer, form, context.node) {

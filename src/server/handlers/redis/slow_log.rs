@@ -172,6 +172,15 @@ impl SlowLog {
         self.trim();
     }
 
+    pub(super) fn next_id(&self) -> i64 {
+        self.next_id
+    }
+
+    fn forget_before(&mut self, id: i64) {
+        self.entries = self.entries.drain(..).take_while(|entry| entry.id >= id).collect();
+        self.bytes = self.entries.iter().map(Entry::bytes).sum();
+    }
+
     pub(crate) fn length(&self) -> u64 {
         self.entries.len() as u64
     }
@@ -211,7 +220,7 @@ impl SlowLog {
             }
             SlowLogQuery::Len => put_integer(&mut reply, self.entries.len() as i64),
             SlowLogQuery::Reset => {
-                (self.entries, self.bytes) = (VecDeque::new(), 0);
+                self.forget_before(self.next_id);
                 put_simple(&mut reply, "OK");
             }
         }
@@ -329,7 +338,14 @@ impl Unanswered {
 
 impl RedisHandler {
     pub(super) fn ask_slow_log(&mut self, context: &mut Context<'_>, query: SlowLogQuery) -> Step {
-        let reply = context.shared.redis.slow_log.answer(query);
+        let log = &mut context.shared.redis.slow_log;
+        if let SlowLogQuery::Reset = query
+            && let Some(id) = self.conclusion.as_ref().and_then(|it| it.next_slow_id())
+        {
+            log.forget_before(id);
+            return context.say_ok(self);
+        }
+        let reply = log.answer(query);
         context.said(self, reply)
     }
 

@@ -387,3 +387,21 @@ fn a_consumer_that_polls_is_seen() {
         client.ask("XINFO STREAM x FULL") != before
     });
 }
+
+#[test]
+fn a_slowlog_reset_in_a_transaction_keeps_the_pop_that_it_has_served() {
+    let (cluster, nodes) = three_nodes(&STEADY);
+    for node in nodes {
+        let [mut waiter, mut writer] = [node; 2].map(|it| Resp::connect(&cluster, it));
+        writer.expect(&[
+            ("CONFIG SET slowlog-log-slower-than 0", "+OK"),
+            ("ECHO earlier", "earlier"),
+        ]);
+        waiter.send_line("BLPOP jobs 0");
+        await_blocked(&cluster, node, 1);
+        writer.pipeline(&["MULTI", "LPUSH jobs a", "SLOWLOG RESET", "EXEC"]);
+        waiter.hear();
+        let logged = writer.ask("SLOWLOG GET");
+        assert!(logged.contains("BLPOP") && !logged.contains("earlier"), "{logged}");
+    }
+}

@@ -155,7 +155,7 @@ impl RedisHandler {
         let ended = outcome.and_then(from_outcome);
         let reply = match (&mut script.exec, &ended) {
             (Some(exec), _) => {
-                self.exec_reply(exec, answer, ended.as_ref().map(|it| &**it.0), form)
+                self.exec_reply(context, exec, answer, ended.as_ref().map(|it| &**it.0), form)
             }
             (None, Some((reply, _))) => reply.to_vec(),
             // The leader has forgotten the script, and later ones of the pipeline may have run.
@@ -178,6 +178,7 @@ impl RedisHandler {
     /// The reply to `EXEC`. `encoded` is its outcome, if the leader has run the transaction.
     fn exec_reply(
         &mut self,
+        context: &AnswerContext<'_>,
         exec: &mut PendingExec,
         answer: &Answer,
         encoded: Option<&[u8]>,
@@ -190,7 +191,11 @@ impl RedisHandler {
         let outcome = outcome.unwrap_or_else(|| Outcome::reply(error_reply(UNEXPECTED)));
         let index = if let Answer::Written { index, .. } = answer { *index } else { 0 };
         let mut answer = Answer::Written { outcome, index, leader: 0 };
-        if self.take_effects(exec, &mut answer) { Vec::new() } else { exec.reply(&answer, form) }
+        if self.take_effects(exec, &mut answer, &context.redis.slow_log) {
+            Vec::new()
+        } else {
+            exec.reply(&answer, form)
+        }
     }
 
     fn take_notes(

@@ -21,6 +21,7 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
 use crate::server::handlers::redis::scripts::load_script;
+use crate::server::handlers::redis::slow_log::SlowLog;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -83,6 +84,9 @@ pub(in crate::server::handlers::redis) struct Conclusion {
     untracked_keys: Vec<Rc<[u8]>>,
     /// The log index at which those keys were read.
     read_at: Index,
+    /// The first id of the slow log after the outcome. A pop that the transaction has served ends before
+    /// a deferred `SLOWLOG RESET` runs, although it comes later.
+    next_slow_id: Option<i64>,
     /// Messages for the client, which must not come between the parts of a reply.
     messages: Vec<u8>,
 }
@@ -100,6 +104,10 @@ impl Conclusion {
         self.messages.len()
     }
 
+    pub fn next_slow_id(&self) -> Option<i64> {
+        self.next_slow_id
+    }
+
     /// Where messages wait, once the reply has begun.
     pub fn messages(&mut self) -> Option<&mut Vec<u8>> {
         (!self.parts.is_empty()).then_some(&mut self.messages)
@@ -114,11 +122,15 @@ impl RedisHandler {
         &mut self,
         exec: &mut PendingExec,
         answer: &mut Answer,
+        slow_log: &SlowLog,
     ) -> bool {
         let Answer::Written { outcome: Outcome::Transaction(Some(steps)), index, .. } = answer
         else {
             return false;
         };
+        if let Some(state) = &mut self.conclusion {
+            state.next_slow_id = Some(slow_log.next_id());
+        }
         exec.effects.is_some()
             && exec.steps() == steps.len()
             && self.begin_effects(exec, steps, *index)
