@@ -80,10 +80,10 @@ pub(crate) use entry::durability::needs_disk;
 pub(crate) use entry::envelope::Envelope;
 pub(crate) use entry::kind::EntryKind;
 pub(crate) use entry::level::{
-    COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, LEVELS,
+    COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13,
 };
 pub use entry::level::{
-    FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
+    FIRST_LEVEL, FLOOR_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
     check_members,
 };
 pub(crate) use entry::opcode::Opcode;

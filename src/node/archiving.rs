@@ -12,8 +12,8 @@
 //! stopped archive, and every later leader expects the reports.
 
 use super::answers::overloaded;
-use super::{BackupTicket, Feature, Node, Origin};
-use crate::kv::{Answer, BackupPart, ClusterSetting, Command, LEVEL_10, Override, SettingChange};
+use super::{BackupTicket, Node, Origin};
+use crate::kv::{Answer, BackupPart, ClusterSetting, Command, Override, SettingChange};
 use crate::raft::payload::put_payload;
 use crate::raft::{Entry, Index, Payload, Term, number};
 use crate::util::codec::{put_sized, put_u64};
@@ -130,11 +130,10 @@ impl Node {
     /// If the entry cannot be proposed now, its cause remains, and leads here again.
     fn propose_archive(&mut self, change: fn(Override) -> SettingChange, value: u64) {
         let change = change(Override { setting: ClusterSetting::Archive, value, node: 0, flag: 0 });
-        if self.has(Feature::LoggedSettings)
+        if !self.is_below_floor()
             && let Ok(position) =
                 self.raft.propose(Payload::Command(SettingChange::to_entry(&[change]).into()))
         {
-            self.newer.proposed(position.index, LEVEL_10);
             self.archiving.proposed = position.index;
         }
     }
@@ -168,9 +167,8 @@ impl Node {
         // The time may have been set back since the last date.
         let is_due =
             |next_ms: &&mut u64| !(1..=DATE_INTERVAL_MS).contains(&next_ms.wrapping_sub(now_ms));
-        let has_dates = self.has(Feature::DatedEntries);
         let next_ms = self.archiving.next_date_ms.as_mut().filter(is_due)?;
-        if !has_dates || Command::stamp_in(command).is_some() {
+        if Command::stamp_in(command).is_some() {
             return None;
         }
         *next_ms = now_ms + DATE_INTERVAL_MS;
@@ -281,7 +279,7 @@ mod tests {
         config.initial = [(0, config.name.clone())].into();
         let mut node = Node::new(config, Restored::default(), Machine::default());
         (0..300).for_each(|_| pass_to(&mut node, BEGIN_MS));
-        assert!(node.raft().is_leader() && node.has(Feature::LoggedSettings));
+        assert!(node.raft().is_leader());
         node
     }
 

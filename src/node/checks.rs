@@ -2,9 +2,8 @@
 
 use crate::kv::entry::op::Op;
 use crate::kv::{
-    BackupRequest, Command, EntryKind, Failure, FailureCode, FeatureLevel, FunctionsChange,
-    LeaseRequest, MemberRequest, NEVER_MS, Needs, NeedsSum, ReadOp, Request, RequestId,
-    STORE_IS_FULL, SettingChange, USERS_LEVEL,
+    BackupRequest, Command, EntryKind, Failure, FailureCode, FunctionsChange, LeaseRequest,
+    NEVER_MS, Needs, NeedsSum, Request, RequestId, STORE_IS_FULL, SettingChange,
 };
 use crate::node::answers::{failure, incomplete};
 use crate::node::memory::growth::counted_bytes;
@@ -21,8 +20,6 @@ pub(super) struct Checked {
     pub answer_bytes: usize,
     /// The work of a write that may cost more than its bytes tell.
     pub heavy_work: u64,
-    /// See [`Command::level`].
-    pub level: FeatureLevel,
     /// The id of a write in a session, which must be carried out only once.
     pub id: Option<RequestId>,
     pub needs: Needs,
@@ -161,13 +158,8 @@ impl Node {
         match request {
             Request::Write { command } => return self.check_write(command),
             Request::Read(op) => self.check_agreed_level(op.redis_level())?,
-            Request::Lease(request) => self.check_level(request.level())?,
-            Request::Member(MemberRequest::Level { .. }) => self.check_level(USERS_LEVEL)?,
             Request::Backup(BackupRequest::Begin) => self.check_complete()?,
             _ => {}
-        }
-        if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = request {
-            self.check_versions()?;
         }
         self.config.limits.check_with(request, self.counts())?;
         Ok(Checked { answer_bytes: self.answer_bytes(request), ..Checked::default() })
@@ -200,7 +192,7 @@ impl Node {
             | EntryKind::TimeShift => return self.check_command(command, Writer::Client),
         }
         let heavy_work = if Command::may_be_heavy(command) { checked.needs.work } else { 0 };
-        Ok(Checked { level: Command::level(command), heavy_work, ..checked })
+        Ok(Checked { heavy_work, ..checked })
     }
 
     /// Refuses a write that needs space if this node's store is beyond its configured limit.
@@ -265,7 +257,7 @@ impl Node {
                 earliest_ms = earliest_ms.min(step.op.earliest_expiry(times));
             }
         })?;
-        let level = self.check_admission(&command, bytes, writer)?;
+        self.check_admission(&command, bytes, writer)?;
         // A follower needs them only to charge the client for its work.
         let is_heavy = Command::may_be_heavy(bytes);
         let needs = match command {
@@ -275,7 +267,7 @@ impl Node {
         };
         let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
         let heavy_work = if is_heavy { needs.work } else { 0 };
-        let checked = Checked { level, needs, heavy_work, growth_bytes, ..Checked::default() };
+        let checked = Checked { needs, heavy_work, growth_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 // Nobody waits for the answer to the effects of a script.
@@ -299,14 +291,14 @@ impl Node {
         })
     }
 
-    /// Refuses a command for the present state, memory or members. Returns its feature level.
+    /// Refuses a command for the present state, memory or members.
     #[inline]
     fn check_admission(
         &self,
         command: &Command<'_>,
         bytes: &[u8],
         writer: Writer,
-    ) -> Result<FeatureLevel, Failure> {
+    ) -> Result<(), Failure> {
         // Apply would refuse it too. A node that is behind may have missed the cut-over.
         if let Some(refusal) = self.machine.refusal_by_load(command)
             && let Some(failure) = Failure::of_refusal(&refusal)
@@ -333,15 +325,8 @@ impl Node {
         if self.judges_space() && (!may_pass_limit || self.capacity.is_disk_low()) {
             self.capacity.check(command, &self.machine, self.writes.growth_bytes())?;
         }
-        let level = Command::level(bytes);
-        let of_entry = self.level_of_entry(bytes, level);
-        self.check_agreed_level(of_entry)?;
-        self.check_level(of_entry)?;
-        if Command::needs_versions(bytes) {
-            self.check_versions()?;
-            self.check_complete()?;
-        }
-        Ok(level)
+        self.check_agreed_level(Command::level(bytes))?;
+        if Command::needs_versions(bytes) { self.check_complete() } else { Ok(()) }
     }
 
     fn check_load(&self, bytes: &[u8]) -> Result<Checked, Failure> {
@@ -359,8 +344,6 @@ impl Node {
             self.cluster_limits().limits.check_functions(change)?;
         }
         self.check_agreed_level(Command::level(bytes))?;
-        self.check_level(Command::level(bytes))?;
-        self.check_versions()?;
         let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
         let earliest_expiry_ms = Some(load.earliest_expiry());
         Ok(Checked { needs, growth_bytes, earliest_expiry_ms, ..Checked::default() })

@@ -168,7 +168,7 @@ impl Node {
             self.compare_clocks(0);
         }
         self.wall_ms = self.clocks.time_at(self.clocks.offset());
-        if self.raft.is_leader() {
+        if self.raft.is_leader() && !self.is_below_floor() {
             self.correct_log_time();
         }
     }
@@ -214,7 +214,7 @@ impl Node {
     fn compare_clocks(&mut self, since_ms: i64) {
         let (clocks, mut voters) = (&mut self.clocks, 0);
         let (mut walls, mut bounds) = (Vec::new(), Vec::new());
-        // An older release never answers. It counts all the same, or one clock would be a majority.
+        // A voter that does not answer counts all the same, or one clock would be a majority.
         for id in self.raft.membership().voters() {
             voters += 1;
             if id == self.raft.id() {

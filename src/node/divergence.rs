@@ -4,7 +4,7 @@
 use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::audit::Point;
 use super::process_state::ProcessState;
-use super::{Node, NodeMessage, Peer, PresumedUntil, TurnOutput};
+use super::{Node, NodeMessage, PresumedUntil, TurnOutput};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};
 use std::fmt;
@@ -92,7 +92,7 @@ impl Node {
         let leader_term = self.raft.term();
         let mut found = Vec::new();
         for (id, Position { index, term }) in self.raft.take_forgetful() {
-            if self.peers.get(id).is_some_and(Peer::tells_standing) {
+            if self.peers.contains(id) {
                 let message = NodeMessage::Acknowledged { leader_term, index, term };
                 self.messages.push((id, message));
             }

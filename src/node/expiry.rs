@@ -11,9 +11,9 @@
 //! A page of `SCAN` names no keys. It waits for one entry that advances the log's time, and leaves out
 //! what is due by that time. A node's own clock would not do: a write in flight may still renew the key.
 
+use super::Node;
 use super::log_time::LeaderTime;
 use super::snapshot::entry_at;
-use super::{Feature, Node};
 use crate::kv::{
     Command, EXPIRED_PER_ENTRY_MAX, EntryKind, Envelope, NEVER_MS, READ_KEYS_MAX, ReadOp,
     RemoveDue, Request, TimeShift, TimedOp, Times, UsedKey, WriteOp,
@@ -219,15 +219,12 @@ impl Node {
         // The store cannot tell which keys the entries ahead of it leave due.
         let is_unknown = unapplied_expiry_ms <= now_ms || self.machine.is_applying();
         let key_bytes_max = self.config.limits.key_bytes_max as usize;
-        let pages_by_log_time = self.has(Feature::PagesByLogTime);
         for request in requests {
             let is_page = matches!(request, Request::Read(op) if op.is_page());
             request.visit_keys(&mut |key| match key {
-                UsedKey::Any if is_page && pages_by_log_time => {
-                    due.add(UsedKey::Named(LOG_TIME_KEY))
-                }
+                UsedKey::Any if is_page => due.add(UsedKey::Named(LOG_TIME_KEY)),
                 UsedKey::Named(_) if due.needs_sweep => {}
-                UsedKey::Named(LOG_TIME_KEY) if pages_by_log_time => due.add(key),
+                UsedKey::Named(LOG_TIME_KEY) => due.add(key),
                 UsedKey::Named(name) if name.len() > key_bytes_max => {}
                 UsedKey::Named(name) if !is_unknown && !store.is_due(name, now_ms) => {}
                 key => due.add(key),
@@ -247,14 +244,13 @@ impl Node {
         let per_entry = EXPIRED_PER_ENTRY_MAX as usize;
         let count_due = |count_max| self.machine.store().count_due(now_ms, count_max);
         if !is_sweeping && count_due(per_entry) == per_entry {
-            if !due.needs_sweep && self.has(Feature::NamedRemovals) {
+            if !due.needs_sweep {
                 for key in &due.names {
                     self.propose_removal(RemoveDue { stamp: now_ms, key }.to_bytes())?;
                 }
                 return Ok(self.raft.log().last().index);
             }
-            // Older members apply an entry in one turn, and subscribers get the events of one entry at
-            // a time. So bounded entries do most of the work.
+            // Subscribers get the events of one entry at a time, so bounded entries do most of the work.
             for _ in 0..count_due(usize::MAX) / per_entry {
                 self.remove_earliest(EXPIRED_PER_ENTRY_MAX)?;
             }
@@ -299,9 +295,7 @@ impl Node {
     }
 
     fn propose_removal(&mut self, command: Vec<u8>) -> Result<Index, ProposeError> {
-        let level = Command::level(&command);
         let index = self.raft.propose(Payload::Command(command.into()))?.index;
-        self.newer.proposed(index, level);
         self.note_times(index, self.now_ms(), NEVER_MS);
         Ok(index)
     }

@@ -111,6 +111,18 @@ impl Feature {
 }
 
 impl Node {
+    pub(crate) fn may_have_collections(&self) -> bool {
+        true
+    }
+
+    pub(crate) fn has_collections_level(&self) -> bool {
+        true
+    }
+
+    pub(crate) fn has_older_member(&self) -> bool {
+        false
+    }
+
     /// Whether the members have agreed on a level with this feature.
     #[inline]
     pub(crate) fn has(&self, feature: Feature) -> bool {

@@ -18,7 +18,6 @@ use crate::kv::following::FollowStep;
 use crate::kv::{
     Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease,
     LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Load, LoadStep, Outcome,
-    USERS_LEVEL,
 };
 use crate::raft::{Index, Payload, Position, number};
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,7 +213,6 @@ impl Node {
         let command = Command::Lease(LeaseChange::End(EndedLeases::new(&ended))).to_bytes();
         // If it cannot be proposed now, a later turn tries again.
         if let Ok(position) = self.raft.propose(Payload::Command(command.into())) {
-            self.newer.proposed(position.index, USERS_LEVEL);
             self.lease_timers.ending = Some((position, due));
         }
     }

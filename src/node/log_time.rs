@@ -10,8 +10,8 @@
 //! While the time is a guess, the state says by how much it may be behind. Up to that length, all keys
 //! move with a step forward. A new leader cannot tell such a step from an idle log, and moves them too.
 
+use super::Node;
 use super::cluster_time::CLOCK_TOLERANCE_MS;
-use super::{Feature, Node};
 use crate::kv::TimeShift;
 use crate::raft::Index;
 
@@ -71,7 +71,7 @@ impl Node {
         if !shift.is_some_and(TimeShift::goes_back) {
             shift = self.shift_of_guess(from_ms, before).or(shift);
         }
-        if let Some(shift) = shift.filter(|_| self.has(Feature::TimeShifts))
+        if let Some(shift) = shift
             && self.propose_shift(shift).is_err()
         {
             return;
@@ -122,19 +122,18 @@ impl Node {
         let (logged_ms, doubt_ms) = (self.machine.doubt_ms(), self.clocks.doubt_ms());
         let step_ms_max = before.map_or(0, |it| it.doubt_ms).max(logged_ms);
         let step_ms = self.wall_ms.saturating_sub(from_ms).min(step_ms_max);
-        let (tolerance_ms, is_logged) = (CLOCK_TOLERANCE_MS as u64, self.has(Feature::GuessedTime));
+        let tolerance_ms = CLOCK_TOLERANCE_MS as u64;
         let is_outdated =
             doubt_ms.map_or(logged_ms > 0, |it| it.saturating_sub(logged_ms) > tolerance_ms);
         // During an import, the state takes no note of a shift.
-        let may_log =
-            || is_logged && !self.is_shifting_time() && !self.machine.is_expiry_suspended();
+        let may_log = || !self.is_shifting_time() && !self.machine.is_expiry_suspended();
         let is_due = step_ms > tolerance_ms || (is_outdated && may_log());
         is_due.then(|| TimeShift {
             from_ms,
             to_ms: from_ms + step_ms,
             after: 0,
             until_ms: u64::MAX,
-            doubt_ms: is_logged.then(|| doubt_ms.unwrap_or(0)),
+            doubt_ms: Some(doubt_ms.unwrap_or(0)),
         })
     }
 }

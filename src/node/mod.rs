@@ -13,13 +13,13 @@
 //! - The inputs are in this file, and `turn.rs` is the flush: it applies entries and answers.
 //! - `checks.rs` checks a request, and `pipeline/` keeps it in its client's queue until it is answered.
 //! - `leader/` proposes writes, `reads/` executes reads, and `waiters/` serves blocking commands.
-//! - `message.rs` has what nodes send each other, and `features.rs` what their versions allow.
+//! - `message.rs` has what nodes send each other.
 //! - `service.rs` says whether this node can serve clients.
 //! - `members/` bootstraps a cluster, changes its members and transfers leadership.
 //! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
 //! - `cluster_time.rs` compares the voters' clocks, and `log_time.rs` corrects the log's time by them.
 //! - `memory/` refuses growth, evicts and defragments.
-//! - `level.rs` and `limits.rs` refuse what some member could not apply.
+//! - `level.rs` raises the feature level. It and `limits.rs` refuse what a member could not apply.
 //! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
 
 mod aging;
@@ -74,6 +74,7 @@ pub(crate) use leader::queue::{LeaderQueue, RequestSource};
 pub(crate) use leader::release::{Builder, BuilderSize};
 pub(crate) use leader::scripts::{ScriptRequest, ScriptSite};
 pub(crate) use leader::write_runs::{RUN_WRITE_BYTES_MAX, WriteRun};
+pub(crate) use level::BELOW_FLOOR;
 pub use limits::ClusterLimits;
 pub(crate) use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use members::{Applicant, Standing};
@@ -435,7 +436,6 @@ impl Node {
         self.tick_cache();
         self.watch_archive();
         self.tick_service();
-        self.tick_barriers();
     }
 
     /// A client sends a request, and the present users allow that. A later flush returns the answer

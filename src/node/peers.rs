@@ -42,7 +42,7 @@ struct Connection {
     has_first_entry: bool,
     /// What this node has said of its own standing over this connection.
     sent_standing: Option<Standing>,
-    /// The last status that the peer has sent. Version 0.1.0 sends none.
+    /// The last status that the peer has sent.
     status: Option<PeerStatus>,
 }
 
@@ -119,8 +119,7 @@ impl Peers {
     /// The peers that do not know this standing of this node yet. The caller sends it to them.
     pub fn take_unaware_of(&mut self, standing: Standing) -> impl Iterator<Item = NodeId> {
         self.0.values_mut().filter_map(move |connection| {
-            let is_unaware = connection.peer.tells_standing()
-                && connection.sent_standing.replace(standing) != Some(standing);
+            let is_unaware = connection.sent_standing.replace(standing) != Some(standing);
             is_unaware.then_some(connection.peer.id)
         })
     }

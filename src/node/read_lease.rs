@@ -1,7 +1,6 @@
-//! Lease reads at a node. `raft/read_lease.rs` has the rules. Their messages are no messages of Raft
-//! itself, because only peers that know them may get them.
+//! Lease reads at a node. `raft/read_lease.rs` has the rules.
 
-use super::{Feature, Node, NodeMessage};
+use super::{Node, NodeMessage};
 use crate::kv::Request;
 use crate::raft::{NodeId, Term};
 use std::time::Duration;
@@ -54,7 +53,7 @@ impl Node {
         let Some((asked_at, voters)) = self.raft.take_promise_requests() else { return };
         let term = self.raft.term();
         for id in voters {
-            if self.peer_has(id, Feature::ReadLeases) {
+            if self.peers.contains(id) {
                 self.messages.push((id, NodeMessage::RequestPromise { term, asked_at }));
             }
         }

@@ -11,7 +11,8 @@ use crate::raft::Index;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// It has not caught up since its start, or the cluster still lacks the password of its flags.
+    /// It has not caught up since its start, or the cluster still lacks the password of its flags or the
+    /// floor's level.
     Starting,
     Serving,
     /// It has applied nothing for the time of a request, because it lacks committed entries, or the disk
@@ -83,6 +84,7 @@ impl Node {
     #[inline]
     pub(crate) fn service(&self) -> Service {
         match self.service.service {
+            Service::Serving if self.is_below_floor() => Service::Starting,
             Service::Serving if self.machine.is_loading_exclusively() => Service::Restoring,
             service => service,
         }

@@ -1,7 +1,7 @@
 //! What a client can have a node do, and who waits for the answer.
 
 use super::{Feature, Routing, TermTag, Ticket};
-use crate::kv::{FeatureLevel, LeaseRequest, ReadOp, Request};
+use crate::kv::{LeaseRequest, ReadOp, Request};
 use crate::raft::{Bytes, Index, NodeId};
 use std::rc::Rc;
 
@@ -48,21 +48,6 @@ impl Submission {
 
     pub(super) fn is_barrier(&self) -> bool {
         self.request().is_some_and(Request::is_barrier)
-    }
-
-    /// Whether a leader with this version of the protocol can decode it.
-    #[inline]
-    pub(super) fn is_known_in(&self, version: FeatureLevel) -> bool {
-        match self {
-            Submission::Script(call) => call.needs.is_in(version),
-            Submission::Store(Request::Read(op)) if op.is_page() => {
-                Feature::ScanPages.is_in(version)
-            }
-            Submission::Store(Request::Read(op)) if op.index_read().is_some() => {
-                Feature::Indexes.is_in(version)
-            }
-            Submission::Store(it) => Feature::Collections.is_in(version) || !it.needs_collections(),
-        }
     }
 
     /// See [`request_bytes`].

@@ -17,10 +17,10 @@
 //! Clients may have seen the revisions of lost entries. So a leader that may lack some begins its term
 //! with an entry that skips them.
 
+use super::Node;
 use super::snapshot::log_in_memory_bytes;
-use super::{Feature, Node};
 use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
-use crate::raft::{Entry, Index, NodeId, Payload, Ready, StretchRules};
+use crate::raft::{Entry, Index, Payload, Ready, StretchRules};
 use std::time::{Duration, Instant};
 
 /// The most bytes of unsynced entries. It bounds what a start has to skip.
@@ -84,7 +84,6 @@ pub(crate) enum SyncPolicy {
     #[default]
     Always,
     AlwaysForMembers,
-    AlwaysAtOlderLevel,
     AlwaysOnFullDisk,
 }
 
@@ -114,10 +113,6 @@ impl SyncPolicy {
             SyncPolicy::AlwaysForMembers => {
                 "every write is synced before it is acknowledged, until all members are voters that \
                  keep up and obey appendfsync everysec: then once a second"
-            }
-            SyncPolicy::AlwaysAtOlderLevel => {
-                "every write is synced before it is acknowledged, because appendfsync needs feature \
-                 level 11 (cltraft member level 11)"
             }
             SyncPolicy::AlwaysOnFullDisk => {
                 "every write is synced before it is acknowledged, because the disk is nearly full"
@@ -209,10 +204,9 @@ impl Node {
     /// What this node would do without other members.
     #[inline]
     pub(crate) fn own_sync_policy(&self) -> SyncPolicy {
-        if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) {
+        if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) || self.is_below_floor()
+        {
             SyncPolicy::Always
-        } else if !self.has(Feature::MemoryCommits) {
-            SyncPolicy::AlwaysAtOlderLevel
         } else if self.capacity.is_disk_low() {
             SyncPolicy::AlwaysOnFullDisk
         } else {
@@ -230,8 +224,8 @@ impl Node {
         !self.own_sync_policy().skips_syncs() && !self.raft.is_in_stretch()
     }
 
-    pub(super) fn may_send_stretch_notices(&self, peer: NodeId) -> bool {
-        self.syncing.setting.is_some() && self.peer_has(peer, Feature::MemoryCommits)
+    pub(super) fn has_sync_setting(&self) -> bool {
+        self.syncing.setting.is_some()
     }
 
     fn is_sole_member(&self) -> bool {
@@ -279,17 +273,6 @@ impl Node {
         self.raft.want_barrier();
     }
 
-    /// The followers of older releases rely on a barrier each second for `WAITAOF`.
-    pub(super) fn tick_barriers(&mut self) {
-        let ticks = SYNC_DELAY.div_duration_f32(self.config.tick).ceil() as u64;
-        if !self.may_overlap_syncs()
-            && self.raft.is_leader()
-            && self.now_ticks.is_multiple_of(ticks)
-        {
-            self.raft.want_barrier();
-        }
-    }
-
     /// Call this before and after each flush. Ticks would not do, because long turns miss some. Returns
     /// when the next sync becomes due.
     #[inline]
@@ -319,12 +302,6 @@ impl Node {
             && !self.raft.is_persisting()
             && self.syncing.in_flight.is_none()
             && (self.is_sync_due() || self.has_log_reads())
-    }
-
-    /// Whether the log may use both files of its tail, which older releases cannot read.
-    #[inline]
-    pub(crate) fn may_overlap_syncs(&self) -> bool {
-        self.has(Feature::OverlappingSyncs)
     }
 
     /// Whether this turn, whose entries have so many `bytes`, may end without a sync.
@@ -408,9 +385,7 @@ impl Node {
                 TailDemand::Files
             }
             SyncPolicy::EverySecondInCluster | SyncPolicy::AlwaysForMembers => TailDemand::Idle,
-            SyncPolicy::Always | SyncPolicy::AlwaysAtOlderLevel | SyncPolicy::AlwaysOnFullDisk => {
-                TailDemand::Absent
-            }
+            SyncPolicy::Always | SyncPolicy::AlwaysOnFullDisk => TailDemand::Absent,
         }
     }
 
@@ -420,7 +395,7 @@ impl Node {
         // A membership that allows no stretch was synced, with all before it.
         let members = self.raft.membership();
         let all_vote = members.voter_count() == members.members.len();
-        if has_tail && all_vote && self.has(Feature::MemoryCommits) {
+        if has_tail && all_vote {
             self.raft.become_unsure();
         }
     }

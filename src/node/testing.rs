@@ -2,7 +2,7 @@
 
 use super::{MemoryUsage, Node, NodeConfig, Routing};
 use crate::kv::redis::{Invocation, RedisOp, Writing, row_named};
-use crate::kv::{Command, LEVEL_10, Limits, Machine, MemberRequest, Request};
+use crate::kv::{Command, Limits, Machine, Request};
 use crate::raft::{Index, RaftConfig, Restored, Waits};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,24 +27,13 @@ pub fn config(raft: RaftConfig) -> NodeConfig {
 }
 
 pub fn leader() -> Node {
-    let config = config(RaftConfig::new(1, [1], 1));
+    let config = config(RaftConfig::new(1, [], 1));
     let mut node = Node::new(config, Restored::default(), Machine::default());
     for _ in 0..1000 {
         node.tick();
         turn(&mut node);
     }
     assert!(node.raft().is_leader());
-    node
-}
-
-pub fn leader_at_level_10() -> Node {
-    let mut node = leader();
-    node.take_request(
-        1,
-        Request::Member(MemberRequest::Level { level: LEVEL_10 }),
-        Routing::Redirect,
-    );
-    finish(&mut node);
     node
 }
 

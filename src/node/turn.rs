@@ -6,10 +6,10 @@
 use super::audit::is_point;
 use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
-use super::{Feature, Node, NodeMessage, Origin, SyncPolicy, TurnOutput, Unreadable};
+use super::{Node, NodeMessage, Origin, SyncPolicy, TurnOutput, Unreadable};
 use crate::kv::{
-    Command, EntryKind, Envelope, Executed, FIRST_LEVEL, FeatureLevel, FreeBudget, KeyEvent,
-    LOOK_AHEAD_KEYS, LoggedMessage, Outcome, Progress, check_members,
+    Command, EntryKind, Envelope, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, LoggedMessage,
+    Outcome, Progress, check_members,
 };
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Notice, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
@@ -38,17 +38,6 @@ const SNAPSHOT_HISTORY_FRACTION: usize = 2;
 /// Costly entries count as a longer log, so that a start replays only a few seconds of them.
 const WORK_PER_LOG_BYTE: u64 = 64;
 
-/// The level that the log needs up to this entry, before which the members had agreed on `agreed`.
-#[inline]
-fn level_of_entry(payload: &Payload, agreed: FeatureLevel) -> FeatureLevel {
-    match payload {
-        // What came before the end of a level may also need it.
-        Payload::Members(members) => agreed.max(members.level),
-        Payload::Command(sealed) => Command::level(sealed),
-        Payload::Noop => FIRST_LEVEL,
-    }
-}
-
 impl Node {
     /// Whether the flush has any work, apart from what is deferred.
     pub fn has_work(&self, waits: Waits) -> bool {
@@ -73,7 +62,7 @@ impl Node {
         self.advance_pipelines();
         self.ask_for_read_index();
         // Renewals of leases wait for an entry that is partly applied, and so does their end.
-        if !self.queue.defers_writes() && !self.machine.is_applying() {
+        if !self.queue.defers_writes() && !self.machine.is_applying() && !self.is_below_floor() {
             self.remove_expired();
             self.end_leases();
             self.evict_cache();
@@ -112,18 +101,14 @@ impl Node {
     #[inline]
     fn add_notices(&mut self, messages: &mut Vec<(NodeId, NodeMessage)>) {
         for (to, term, notice) in self.raft.take_notices() {
-            let is_known = match notice {
-                Notice::WantsStretch(_) | Notice::SureVote => self.may_send_stretch_notices(to),
-                Notice::LogEnd(_) => {
-                    self.may_send_stretch_notices(to) && self.peer_has(to, Feature::LogEnds)
-                }
-                Notice::WantsBarrier => {
-                    self.may_send_stretch_notices(to)
-                        && self.peer_has(to, Feature::OverlappingSyncs)
-                }
-                _ => self.peer_has(to, Feature::Notices),
-            };
-            if is_known {
+            let is_of_stretch = matches!(
+                notice,
+                Notice::WantsStretch(_)
+                    | Notice::SureVote
+                    | Notice::LogEnd(_)
+                    | Notice::WantsBarrier
+            );
+            if self.peers.contains(to) && (!is_of_stretch || self.has_sync_setting()) {
                 messages.push((to, NodeMessage::Notice { term, notice }));
             }
         }
@@ -251,17 +236,18 @@ impl Node {
                 self.tally.expired += u64::from(Command::removes_expired(command)) * keys as u64;
                 self.evictions.count += u64::from(kind == EntryKind::Eviction) * keys as u64;
             }
-            self.newer.applied(index, level_of_entry(&entry.payload, level));
-            has_members |= matches!(entry.payload, Payload::Members(_));
+            if let Payload::Members(_) = entry.payload {
+                self.newer.note_members(index, level);
+                has_members = true;
+            }
             // The caller follows new settings between two turns, and they hold from the next entry on.
             upto = if kind == EntryKind::Settings { index } else { upto };
             let changes_leases = Command::changes_leases(command) || kind == EntryKind::Load;
             let is_long = executed
                 .as_ref()
-                .is_some_and(|it| long_outcomes::is_left_out(&entry.payload, &it.outcome, level));
+                .is_some_and(|it| long_outcomes::is_left_out(&entry.payload, &it.outcome));
             let has_waiters = self.has_waiters();
-            let needs_payload =
-                changes_leases || is_long || has_waiters || self.pipelines.has_in_flight();
+            let needs_payload = changes_leases || has_waiters || self.pipelines.has_in_flight();
             let payload = if needs_payload { entry.payload.clone() } else { Payload::Noop };
             if changes_leases {
                 self.leases_changed(Envelope::command_in(&payload), executed.as_ref());
@@ -323,17 +309,10 @@ impl Node {
         is_long: bool,
     ) {
         let Some(write) = self.writes.remove(index) else {
-            return match (payload, executed) {
-                _ if !self.pipelines.has_in_flight() => {}
-                (Payload::Command(command), Some(executed))
-                    if is_long
-                        && EntryKind::of(command) != EntryKind::Envelope
-                        && !self.recovery.awaits(index) =>
-                {
-                    self.keep_long_outcome(command, executed);
-                }
-                (_, executed) => self.trace_entry(index, term, payload, executed),
-            };
+            if self.pipelines.has_in_flight() {
+                self.trace_entry(index, term, payload, executed);
+            }
+            return;
         };
         if self.pipelines.has_in_flight() {
             self.trace_entry(index, term, &Payload::Noop, None);

@@ -5,13 +5,13 @@
 //! permissions of that user, it checks the request itself. Thus a change holds for every request that
 //! comes after its answer, at any node, and fails only the requests that it forbids.
 //!
-//! Older nodes know no grants. Their requests carry the version of the users, and the leader refuses an
+//! A request that names no user carries the version of the users instead, and the leader refuses an
 //! older one than its own.
 
 use super::answers::{failure, users_have_changed};
 use super::snapshot::entry_at;
-use super::{Feature, Node, Origin, Routing, Submission, Submitted, Ticket};
-use crate::kv::{Command, Envelope, Failure, FailureCode, FeatureLevel, Grant, Request, User};
+use super::{Node, Origin, Routing, Submission, Submitted, Ticket};
+use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, Request, User};
 use crate::raft::Index;
 
 /// Whether a user may send a request. Only the protocols know what rules mean.
@@ -147,23 +147,5 @@ impl Node {
             }
         };
         failure(FailureCode::NotPossible, error.to_owned())
-    }
-
-    /// What a request carries to a leader of this version. An older one would take any grant for a new
-    /// version of the users.
-    #[inline]
-    pub(super) fn users_for(
-        &self,
-        version: FeatureLevel,
-        users: Index,
-        request: &(impl Clone + Into<Submission>),
-    ) -> Index {
-        if Feature::Grants.is_in(version) || Grant::decode(users).is_none() {
-            users
-        } else if self.allows(users, request) {
-            self.machine.users().version()
-        } else {
-            0
-        }
     }
 }

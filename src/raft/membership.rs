@@ -24,6 +24,9 @@ pub const MEMBERS_MAX: usize = 32;
 /// How many removed nodes the cluster remembers, so that it can tell them. Nodes removed earlier are
 /// treated as unknown.
 pub const REMOVED_MAX: usize = 64;
+/// Stands among the removed members while the level is held. The previous release takes it for a node
+/// that it never meets, and so keeps it.
+const HOLD_MARK: NodeId = 0xffff << 48 | 1 << 16;
 
 /// The term of the founding entry. The first election begins the next term.
 pub const FOUNDING_TERM: Term = 1;
@@ -67,9 +70,10 @@ pub enum MembershipChange {
     Remove {
         id: NodeId,
     },
-    /// The members stay. See [`Membership::level`].
+    /// The members stay. See [`Membership::level`] and [`Membership::is_level_held`].
     Agree {
         level: u16,
+        is_held: bool,
     },
 }
 
@@ -152,6 +156,11 @@ impl Membership {
         self.removed.contains(&id)
     }
 
+    /// Whether an operator has chosen the level, which then does not rise by itself.
+    pub fn is_level_held(&self) -> bool {
+        self.removed.contains(&HOLD_MARK)
+    }
+
     /// Its approximate size in the log, in bytes.
     #[cold]
     pub fn cost_bytes(&self) -> usize {
@@ -171,7 +180,8 @@ impl Membership {
     }
 
     fn changed(&self, change: &MembershipChange) -> Result<Membership, ChangeError> {
-        let mut after = self.clone();
+        let (mut after, mut stays_held) = (self.clone(), self.is_level_held());
+        after.removed.retain(|id| *id != HOLD_MARK);
         match change {
             MembershipChange::AddLearner { id, name, address, replaces } => {
                 if self.contains(*id) {
@@ -196,8 +206,11 @@ impl Membership {
                 }
             }
             MembershipChange::Remove { id } => after.remove(*id)?,
-            MembershipChange::Agree { level } => after.level = *level,
+            MembershipChange::Agree { level, is_held } => {
+                (after.level, stays_held) = (*level, *is_held)
+            }
         }
+        after.removed.extend(stays_held.then_some(HOLD_MARK));
         if after.voter_count() == 0 {
             return Err(ChangeError::WouldLoseQuorum);
         }

@@ -109,7 +109,7 @@ impl<D: Disk> Replica<D> {
             return Ok(false);
         }
         self.node.keep_tail_for(ready);
-        let is_written = self.wal.write_tail_beside_sync(self.node.may_overlap_syncs())?;
+        let is_written = self.wal.write_tail_beside_sync(true)?;
         if is_written {
             self.node.note_unsynced(ready, *bytes);
             ready.entries.clear();
@@ -122,9 +122,9 @@ impl<D: Disk> Replica<D> {
     pub(super) fn keep_tail(&mut self) -> Result<(), WalError> {
         match self.node.tail_demand() {
             TailDemand::Unchanged => Ok(()),
-            TailDemand::Files => self.wal.prepare_tail(self.node.may_overlap_syncs()),
+            TailDemand::Files => self.wal.prepare_tail(true),
             TailDemand::Idle => {
-                self.wal.prepare_tail(self.node.may_overlap_syncs())?;
+                self.wal.prepare_tail(true)?;
                 self.wal.mark_tail_idle()
             }
             TailDemand::Absent if self.wal.has_tail_files() => self.wal.remove_tail_soon(),

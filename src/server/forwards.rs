@@ -12,7 +12,7 @@ impl<D: Disk> Server<D> {
     #[inline]
     pub(super) fn must_hold(&self, from: NodeId, forward: &Forward) -> bool {
         (self.peers.held.has(from) || self.has_enough_for(from))
-            && self.replica.node().may_delay(from, forward)
+            && self.replica.node().may_delay(forward)
     }
 
     #[cold]

@@ -4,7 +4,7 @@
 use super::clients::Ticket;
 use super::faults::Fault;
 use super::world::{Event, Heard, Input, Micros, Number, World};
-use raftkv::kv::{Answer, Command, NEWEST_LEVEL, Request, WriteOp};
+use raftkv::kv::{Answer, Command, Request, WriteOp};
 use raftkv::node::{Routing, Sequence};
 use raftkv::raft::{Bytes, Index};
 use std::collections::{BTreeMap, VecDeque};
@@ -37,7 +37,7 @@ struct Sent {
     floor: Index,
     /// The index at which it took effect, if the client knows.
     place: Option<Index>,
-    /// How many snapshots had been installed when a node that knew the feature level took it.
+    /// How many snapshots had been installed when a node took it.
     snapshots: Option<u64>,
 }
 
@@ -137,12 +137,11 @@ impl World {
             let replica = &mut self.process(node).expect("it is its turn").replica;
             let is_submitted =
                 replica.inputs().request_in_sequence(&mut sequence, client, ticket, request);
-            let knows_level = replica.node().raft().membership().level == NEWEST_LEVEL;
             self.pipeline.sequence = sequence;
             if !is_submitted {
                 return;
             }
-            let snapshots = knows_level.then(|| self.faults.times(Fault::SnapshotInstalled));
+            let snapshots = Some(self.faults.times(Fault::SnapshotInstalled));
             self.pipeline.sent.entry(ticket).and_modify(|sent| sent.snapshots = snapshots);
             self.pipeline.unasked.pop_front();
         }

@@ -25,8 +25,6 @@ use std::rc::Rc;
 
 /// A search moves the cursor of a list's order once in so many elements.
 const CURSOR_STEP_ELEMENTS: usize = 4096;
-/// The memory of a full node of a tree.
-const NODE_BYTES: usize = 2304;
 /// Each removal from a tree pays for packing so many elements. Otherwise one long element that comes
 /// and goes would convert all others each time.
 const REPACKED_PER_REMOVAL: usize = 8;
@@ -196,25 +194,6 @@ impl Collection {
             }
             _ => 0,
         }
-    }
-
-    /// The most that a command with so many arguments after its key copies of a shared tree. `adds`: it
-    /// adds elements, which in a list or a stream lie together.
-    pub fn bytes_to_edit(&self, arguments: usize, adds: bool) -> usize {
-        let leaves = match self.key_type() {
-            Type::List | Type::Stream if adds => 1,
-            Type::SortedSet => 2 * arguments.max(1),
-            _ => arguments.max(1),
-        };
-        (leaves + 1) * NODE_BYTES
-    }
-
-    /// The most that removing so many neighbours in the order of scores, or random members, copies of a
-    /// shared tree. Each lies in another leaf of the index by hash.
-    pub fn bytes_to_remove(&self, members: usize) -> usize {
-        // That index is the larger half of a sorted set. The neighbours leave the other half whole.
-        let eighths = if self.key_type() == Type::SortedSet { 5 } else { 8 };
-        members.saturating_mul(NODE_BYTES).min(self.heap_bytes() / 8 * eighths)
     }
 
     #[inline]

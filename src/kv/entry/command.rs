@@ -465,6 +465,11 @@ impl<'a> Command<'a> {
         matches!(Opcode::of(bytes), Some(Opcode::RemoveExpired | Opcode::RemoveDue))
     }
 
+    /// Whether it may use collections or databases.
+    pub(crate) fn needs_collections(bytes: &[u8]) -> bool {
+        Self::level(bytes) >= crate::kv::COLLECTIONS_LEVEL
+    }
+
     /// The oldest version of the protocol whose nodes can apply it.
     pub fn level(bytes: &[u8]) -> FeatureLevel {
         let Some(first) = bytes.first() else { return FIRST_LEVEL };
@@ -527,13 +532,6 @@ impl<'a> Command<'a> {
     /// nothing is done.
     pub fn txn_bytes(request: &[u8], answer_bytes_max: u32) -> Vec<u8> {
         Command::Txn(EtcdTxn { answer_bytes_max, request }).to_bytes()
-    }
-
-    /// Whether both are the same command, apart from what [`Command::stamp`] writes.
-    pub(crate) fn differs_only_in_stamp(one: &[u8], other: &[u8]) -> bool {
-        let stamp = stamp_at(one).unwrap_or(0..0);
-        one.get(..stamp.start) == other.get(..stamp.start)
-            && one.get(stamp.end..) == other.get(stamp.end..)
     }
 
     /// Writes the time, in milliseconds of Unix time, into a command that needs it.

@@ -31,22 +31,10 @@ pub(crate) const LEVEL_11: FeatureLevel = 11;
 pub(crate) const LEVEL_12: FeatureLevel = 12;
 /// The level of release 0.9.0, which also needs the members' agreement.
 pub(crate) const LEVEL_13: FeatureLevel = 13;
+/// The lowest level at which a cluster serves: that of the previous release.
+pub const FLOOR_LEVEL: FeatureLevel = LEVEL_12;
 /// This program knows them all.
 pub const NEWEST_LEVEL: FeatureLevel = LEVEL_13;
-/// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 11] = [
-    FIRST_LEVEL,
-    3,
-    USERS_LEVEL,
-    LARGE_LEVEL,
-    COLLECTIONS_LEVEL,
-    LEVEL_8,
-    LEVEL_9,
-    LEVEL_10,
-    LEVEL_11,
-    LEVEL_12,
-    LEVEL_13,
-];
 
 /// Whether this program knows the level on which the members have agreed.
 pub fn check_members(membership: &Membership) -> Result<(), Malformed> {

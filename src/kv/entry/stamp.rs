@@ -29,11 +29,6 @@ impl Stamp {
         agreed_level >= LEVEL_10 && self.allowance_bytes == Some(Stamp::MEASURED_BYTES)
     }
 
-    /// The allowance that a stamp with these bytes has once it is decoded.
-    pub fn rounded(allowance_bytes: usize) -> usize {
-        (allowance_bytes / MIB).min(u16::MAX.into()) * MIB
-    }
-
     #[inline]
     pub fn encode(self) -> u64 {
         let Some(bytes) = self.allowance_bytes else { return self.now_ms };

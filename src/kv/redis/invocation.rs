@@ -275,23 +275,11 @@ impl<'a> Invocation<'a> {
         self.words.len() + self.argument_count() * (size_of::<&[u8]>() + further_bytes)
     }
 
-    /// Whether it may remove many members that it does not name from one of its keys.
-    #[inline]
-    pub fn scatters(&self) -> bool {
-        self.row.removal.is_some()
-    }
-
     pub fn keys(&self) -> Vec<&'a [u8]> {
         let specs = self.row.signature.keys.iter();
         let needed = specs.clone().map(|spec| spec.arguments_needed()).max().unwrap_or(0);
         let arguments: Vec<_> = self.arguments().take(needed).collect();
         specs.flat_map(|spec| spec.places(&arguments)).map(|place| arguments[place]).collect()
-    }
-
-    /// The most that this copies of that key's tree while an old version of it is kept.
-    pub fn bytes_to_remove(&self, tree: &Collection) -> usize {
-        let count = self.row.removal.and_then(|removal| removal(self, tree));
-        count.map_or(0, |count| tree.bytes_to_remove(count))
     }
 
     /// See [`Growth::Bookkeeping`].

@@ -13,7 +13,7 @@ use super::key_specs::KeySpec;
 use super::plain::PlainFunction;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::{Supplied, Wait};
-use crate::kv::collections::{Collection, Type};
+use crate::kv::collections::Type;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL, ReadOp};
 use std::fmt;
 use std::pin::Pin;
@@ -48,10 +48,6 @@ macro_rules! run {
     }};
 }
 pub(super) use run;
-
-/// How many members a write removes from one of its keys without naming them, if they lie scattered in
-/// a list or an index. Only a leader below feature level 10 asks (`node/memory/undo_copies.rs`).
-pub(super) type Removal = fn(&Invocation<'_>, &Collection) -> Option<usize>;
 
 /// What a write can add to the store. The leader refuses a write that would overfill it.
 #[derive(Clone, Copy)]
@@ -111,7 +107,6 @@ pub(crate) struct Row {
     pub(super) supplier: Option<Supplier>,
     pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
-    pub(super) removal: Option<Removal>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -142,7 +137,6 @@ pub(super) const fn command(
         supplier: None,
         typed_read: None,
         extent: None,
-        removal: None,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -219,10 +213,6 @@ impl Undocumented {
     /// For a command whose reply may be far shorter than its first key.
     pub const fn returns(self, extent: Extent) -> Self {
         Undocumented(Row { extent: Some(extent), ..self.0 })
-    }
-
-    pub const fn removes(self, removal: Removal) -> Self {
-        Undocumented(Row { removal: Some(removal), ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

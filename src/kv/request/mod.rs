@@ -200,18 +200,6 @@ pub enum MemberRequest {
     },
 }
 
-impl LeaseRequest {
-    /// The oldest version of the protocol whose nodes can read it.
-    pub(crate) fn level(&self) -> FeatureLevel {
-        let has_negative_id = match self {
-            LeaseRequest::KeepAlive { ids } => ids.iter().copied().any(is_negative),
-            LeaseRequest::Find { id, .. } => is_negative(*id),
-            LeaseRequest::List => false,
-        };
-        if has_negative_id { LARGE_LEVEL } else { USERS_LEVEL }
-    }
-}
-
 impl Request {
     /// A linearizable read of no keys. Its answer proves that the leader still leads, and names the
     /// entry that a node must have applied to know every acknowledged write. Leaders of all releases

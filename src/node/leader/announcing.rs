@@ -9,7 +9,7 @@
 //! queue which it does not name.
 
 use crate::kv::{Command, EntryKind, Envelope, QueuesChange};
-use crate::node::{Feature, Node};
+use crate::node::Node;
 use crate::raft::{Index, Payload};
 
 /// Each term of a leader begins with the default.
@@ -90,7 +90,7 @@ impl Node {
             checked += 1;
             if let Payload::Command(command) = &entry.payload
                 && let Some(Envelope { node, command, .. }) = Envelope::of(command)
-                && self.peer_has(node, Feature::Notices)
+                && self.peers.contains(node)
                 && self.raft.is_majority_with(node)
                 // All of etcd's reads would wait for the entry, and leases are there for reads.
                 && !(self.raft.has_lease_reads() && Command::needs_versions(command))

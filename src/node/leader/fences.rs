@@ -1,6 +1,6 @@
 //! The leader's part in finding the outcome of a request without its answer (`pipeline/recovery.rs`).
 
-use crate::kv::{Answer, Envelope, FailureCode, LEVEL_8, Request};
+use crate::kv::{Answer, Envelope, FailureCode, Request};
 use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::pipeline::Trace;
 use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, TermTag};
@@ -29,7 +29,7 @@ impl Node {
     pub(in crate::node) fn may_append_for(&self, peer: NodeId, id: u64, term: TermTag) -> bool {
         let mut later = self.fences.range((peer, id)..=(peer, id.saturating_add(FENCED_IDS)));
         term == TermTag::of(self.raft.term())
-            && self.traces_requests()
+            && !self.is_below_floor()
             && !later.any(|(_, fence)| is_behind_fence(id, *fence))
     }
 
@@ -39,9 +39,7 @@ impl Node {
             self.fences.retain(|it| it.0 != node || !is_behind_fence(it.1, id));
             self.fences.insert((node, id));
             let fence = Envelope { node, id, reply: &[], command: &[] }.seal(0);
-            if let Ok(position) = self.raft.propose(Payload::Command(fence)) {
-                self.newer.proposed(position.index, LEVEL_8);
-            }
+            self.raft.propose(Payload::Command(fence)).ok();
             self.fence_pops(node, id);
         }
     }
@@ -50,17 +48,16 @@ impl Node {
     /// answered as soon as it is certain that this node will not apply them in its term.
     pub(in crate::node) fn give_up_writes(&mut self) {
         let (log, commit_index) = (self.raft.log(), self.raft.commit_index());
-        let traces = self.traces_requests();
         // Committed writes will still be applied here, and are answered then. But the new leader's first
         // message may have replaced entries and committed the new ones. So the terms must match too.
         let given_up = self.writes.extract(|index, write| {
-            (traces && write.retry.is_some())
+            write.retry.is_some()
                 || *index > commit_index
                 || log.term_at(*index) != Some(write.term)
         });
         for (index, write) in given_up {
             if let Origin::Client { ticket, .. } = write.origin
-                && let Some(Retry { client, command, script }) = write.retry.filter(|_| traces)
+                && let Some(Retry { client, command, script }) = write.retry
             {
                 let (origin, submission, trace) = match script {
                     Some((origin, needs)) => {

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn writes_beyond_the_uncommitted_bytes_wait_however_long() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         send_many(&mut node, 80, |it| format!("rpush l{it} {}", "x".repeat(MIB)));
         assert!(node.is_gate_closed() && !node.may_release_queue());
         (0..1000).for_each(|_| node.tick());
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_large_builder_runs_alone() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         for line in ["sadd s 1", "sadd s 2", "sdiffstore d s", "sadd s 3", "sadd s 4"] {
             send(&mut node, line);
         }
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_pipeline_waits_only_for_one_large_builder_of_each_other_client() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         send_many(&mut node, 10, |it| format!("sdiffstore d{it} s"));
         assert_eq!(turn(&mut node), 1);
         for member in 0..40 {
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn small_builders_are_proposed_no_faster_than_they_are_applied() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         add_sorted_sets(&mut node, 1);
         send_many(&mut node, 400, |it| format!("zunionstore d{it} 1 z0"));
         let mut most_unapplied = 0;
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn an_estimate_delays_a_write_and_only_a_full_store_refuses_it() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         node.limit_store(Some(2 * MIB));
         // Each counts as a new string of a megabyte, until the first is applied.
         send_many(&mut node, 50, |it| format!("setbit bits {} 1", 8_000_000 - it));
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_write_to_a_full_store_waits_for_the_removals_of_its_own_client_only() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         node.limit_store(Some(MIB));
         let push = |key: &str| format!("rpush {key} {}", "x".repeat(MIB));
         send(&mut node, &push("a"));
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_small_disk_evicts_no_cache_beside_permanent_keys() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         node.limit_cache_to_disk(Some(MIB));
         node.allow_eviction(Evictable::parse("0:cache*").unwrap(), EvictionPolicy::NoEviction);
         for key in ["kept1", "kept2", "cache"] {
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_write_to_a_cache_waits_for_eviction_also_after_its_limit_has_fallen() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         node.allow_eviction(Evictable::default(), EvictionPolicy::AllKeysLru);
         for limit in [8 * MIB, MIB] {
             node.limit_store(Some(limit));

@@ -7,7 +7,6 @@
 pub(super) mod announcing;
 pub(super) mod fences;
 mod gate;
-mod lowering;
 pub(super) mod pending_writes;
 mod proposals;
 pub(super) mod queue;
@@ -21,7 +20,7 @@ use crate::node::answers::failure;
 use crate::node::checks::{Accepted, Checked};
 use crate::node::long_outcomes;
 use crate::node::{
-    Feature, Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
+    Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
 };
 use crate::raft::{NodeId, QUEUED_BYTES_MAX};
 
@@ -135,10 +134,9 @@ impl Node {
 
     /// Whether only one client of the peer would notice if this had to wait. The peer's own messages
     /// concern all its clients and have short answers, so they pass the requests that wait.
-    pub(crate) fn may_delay(&self, from: NodeId, forward: &Forward) -> bool {
+    pub(crate) fn may_delay(&self, forward: &Forward) -> bool {
         let ForwardBody::Submission(submission) = &forward.body else { return false };
         let names_due_keys = forward.client == 0
-            && self.peer_has(from, Feature::NamedClients)
             && matches!(
                 submission.request(),
                 Some(Request::Read(ReadOp::Versions(_) | ReadOp::RandomKey))

@@ -3,12 +3,9 @@
 use super::fences::Retry;
 use super::queue::source_of;
 use super::scripts::ScriptRequest;
-use crate::kv::{
-    Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure, FailureCode, FeatureLevel,
-    LEVEL_8, LEVEL_9, Needs, Request, Seen, Stamp,
-};
-use crate::node::answers::{failure, overloaded};
-use crate::node::checks::{Checked, Writer};
+use crate::kv::{Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Request, Seen, Stamp};
+use crate::node::answers::overloaded;
+use crate::node::checks::Checked;
 use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
 use crate::raft::{Bytes, NodeId, Payload, ProposeError};
 
@@ -73,9 +70,8 @@ impl Node {
         checked: &Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, .. } = *checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
-        if let Some(id) = id
+        if let Some(id) = checked.id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
         {
             return self.answer_written(origin, executed);
@@ -83,17 +79,6 @@ impl Node {
         if crate::kv::undo::Undo::of(&command).is_some_and(|undo| self.is_overtaken(&undo)) {
             let (index, outcome) = (self.machine.applied(), crate::kv::Outcome::Swapped(false));
             return self.answer_written(origin, Executed { index, outcome });
-        }
-        if let Some(lowered) = self.lowered(&command, checked.level) {
-            let of_script = Writer::Script { growth_bytes: checked.growth_bytes };
-            let writer = if checked.is_of_script { of_script } else { Writer::Client };
-            return match self.check_command(&lowered, writer) {
-                Ok(checked) => self.propose(origin, lowered.into(), &checked, caller),
-                Err(failure) => self.answer(origin, Answer::Failed(failure)),
-            };
-        }
-        if let Err(failure) = self.check_needs(needs) {
-            return self.answer(origin, Answer::Failed(failure));
         }
         let allowance_bytes = match self.allowance_for(checked) {
             Some(usual) if checked.builds => Some(self.allowance_for_builder(usual, &command)),
@@ -119,7 +104,7 @@ impl Node {
         stamp: Stamp,
     ) {
         let length = command.len();
-        let level = checked.level.max(self.seal(&mut command, stamp, origin, &caller));
+        self.seal(&mut command, stamp, origin, &caller);
         let retry = match caller {
             Caller::Own { client, script } => {
                 let command = script.map_or_else(|| command.suffix(length), |it| it.call.clone());
@@ -135,7 +120,6 @@ impl Node {
                 let growth_bytes = checked.growth_bytes;
                 let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
-                self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
                     self.note_times(position.index, stamp.now_ms, earliest_expiry_ms);
                 }
@@ -146,15 +130,9 @@ impl Node {
         }
     }
 
-    /// Gives a command its stamp, and an envelope if it needs one. Returns the level of that envelope.
+    /// Gives a command its stamp, and an envelope if it needs one.
     #[inline]
-    fn seal(
-        &mut self,
-        command: &mut Bytes,
-        stamp: Stamp,
-        origin: Origin,
-        caller: &Caller<'_>,
-    ) -> FeatureLevel {
+    fn seal(&mut self, command: &mut Bytes, stamp: Stamp, origin: Origin, caller: &Caller<'_>) {
         // A peer finds an untraced write in the log by its bytes, so that one gets no date.
         let takes_date =
             matches!(caller, Caller::Peer { .. }) || matches!(origin, Origin::Client { .. });
@@ -162,13 +140,9 @@ impl Node {
         let envelope = match *caller {
             Caller::Peer { node, id, reply, .. } => Envelope { node, id, reply, command },
             _ if date_ms.is_some() => Envelope::anonymous(command),
-            _ => {
-                Command::stamp(command, stamp.encode());
-                return 0;
-            }
+            _ => return Command::stamp(command, stamp.encode()),
         };
         *command = envelope.seal_dated(stamp.encode(), date_ms);
-        if date_ms.is_some() { LEVEL_9 } else { LEVEL_8 }
     }
 
     pub(in crate::node) fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {
@@ -180,15 +154,5 @@ impl Node {
                 self.answer(origin, Answer::Failed(overloaded(what)));
             }
         }
-    }
-
-    /// Whether an entry with these needs may be proposed.
-    fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
-        if needs.work > ENTRY_WORK_MAX && !self.allows_large_requests() {
-            let message = "the command would keep all others waiting for too long: nothing was done, \
-                           send smaller ones";
-            return Err(failure(FailureCode::TooLarge, message.to_string()));
-        }
-        Ok(())
     }
 }

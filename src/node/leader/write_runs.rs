@@ -7,7 +7,7 @@
 
 use super::proposals::Caller;
 use crate::kv::entry::op::{Op, Ops};
-use crate::kv::{Command, Expiry, FeatureLevel, Grant, NeedsSum, Stamp};
+use crate::kv::{Command, Expiry, FLOOR_LEVEL, FeatureLevel, Grant, NeedsSum, Stamp};
 use crate::node::checks::Checked;
 use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, Ticket};
@@ -55,7 +55,6 @@ impl Node {
             && !self.machine.has_one_writer()
             && !self.is_short_of_memory()
             && !self.capacity.is_disk_low()
-            && self.applies_in_place()
             && Grant::decode(users).is_some_and(|grant| self.machine.users().honour(grant));
         if !is_ready {
             return None;
@@ -68,7 +67,7 @@ impl Node {
             users,
             write_bytes_max: RUN_WRITE_BYTES_MAX
                 .min(limits.key_bytes_max.min(limits.value_bytes_max) as usize),
-            level: self.raft.membership().level,
+            level: self.raft.membership().level.max(FLOOR_LEVEL),
             pending_bytes_max: store_bytes_max.saturating_sub(counted_bytes(self.machine.store())),
             stamp: Stamp { now_ms: self.now_ms(), allowance_bytes },
             order_token: self.raft.term(),
@@ -105,7 +104,6 @@ impl Node {
         let checked = Checked {
             answer_bytes: step.answer_bytes(store, &self.config.limits.ordinary()),
             heavy_work: if Command::may_be_heavy(bytes) { needs.total().work } else { 0 },
-            level,
             needs: needs.total(),
             growth_bytes: self.growth_of(&command, bytes),
             earliest_expiry_ms: Command::may_set_times(bytes)

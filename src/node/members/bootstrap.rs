@@ -33,7 +33,6 @@
 
 use super::Cluster;
 use crate::kv::{NEWEST_LEVEL, check_members};
-use crate::node::level::{agreed, level_of_version};
 use crate::node::peers::Peers;
 use crate::node::{NodeConfig, NodeMessage, Peer};
 use crate::raft::{Distrust, FOUNDING_TERM, Member, Membership, NodeId, Payload, Raft, number};
@@ -146,13 +145,11 @@ impl Bootstrap {
         }
     }
 
-    /// Asks all other initial members, and returns whether all have answered. Nodes of version 0.1.0
-    /// cannot be asked, so what they said when they connected counts.
+    /// Asks all other initial members, and returns whether all have answered.
     fn are_all_empty_now(&mut self, cluster: &mut Cluster<'_>) -> bool {
         let others =
             other_initial_members(cluster.config).filter_map(|(at, _)| cluster.peers.numbered(at));
-        let others: Vec<NodeId> =
-            others.filter(|peer| peer.tells_standing()).map(|peer| peer.id).collect();
+        let others: Vec<NodeId> = others.map(|peer| peer.id).collect();
         let is_new = self.question.as_ref().is_none_or(|question| question.asked != others);
         if is_new {
             let number = self.rng.u64(1..);
@@ -182,8 +179,7 @@ impl Bootstrap {
         }
         let cluster_id = self.rng.u64(1..);
         let versions = config.initial.keys().filter_map(|at| peers.numbered(*at));
-        let level = versions.map(|peer| peer.version).min().unwrap_or(NEWEST_LEVEL);
-        let level = agreed(level_of_version(level));
+        let level = versions.map(|peer| peer.version).fold(NEWEST_LEVEL, Ord::min);
         let membership = Membership { cluster_id, members, level, ..Membership::default() };
         cluster.raft.found(Rc::new(membership));
     }

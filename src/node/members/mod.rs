@@ -16,8 +16,8 @@ use super::answers::{failure, overloaded};
 use super::peers::Peers;
 use super::pipeline::LeaderWait;
 use super::submission::RequestIds;
-use super::{DiskSpace, Feature, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
-use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
+use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
+use crate::kv::{Answer, FailureCode, MemberRequest};
 use crate::raft::{
     ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
 };
@@ -157,10 +157,7 @@ impl Node {
     /// The other voters that do not answer this node. A connection that is open may carry nothing, or
     /// only in one direction, so it takes a round trip to tell.
     pub(crate) fn unreached_voters(&self) -> Vec<NodeId> {
-        let is_reached = |id: NodeId| {
-            self.peers.contains(id)
-                && (!self.peer_has(id, Feature::Clocks) || self.clocks.has_answered_lately(id))
-        };
+        let is_reached = |id| self.peers.contains(id) && self.clocks.has_answered_lately(id);
         let others = self.raft.membership().voters().filter(|id| *id != self.raft.id());
         others.filter(|id| !is_reached(*id)).collect()
     }
@@ -201,7 +198,6 @@ impl Node {
     /// yet to hear of it. Nodes that say they belong to the same cluster may too, as this node may be
     /// too far behind to know them.
     pub(super) fn check_sender(&self, from: NodeId) -> Result<(), Distrust> {
-        // Nodes of version 0.1.0 do not say when they have joined, so removed ones seem unknown.
         if !self.raft.is_founded() || self.raft.membership().was_removed(from) {
             return Ok(());
         }
@@ -214,11 +210,15 @@ impl Node {
         }
     }
 
-    /// At the leader: the promotion or admission that is due.
+    /// At the leader: the raise, promotion or admission that is due.
     fn automatic_change(&self) -> Option<MembershipChange> {
         let (raft, membership) = (&self.raft, self.raft.membership());
-        if !self.config.auto_members || !raft.is_leader() || !raft.membership_is_committed() {
+        if !raft.is_leader() || !raft.membership_is_committed() {
             return None;
+        }
+        let raise = self.automatic_raise();
+        if raise.is_some() || !self.config.auto_members {
+            return raise;
         }
         let mut members = membership.members.iter();
         if let Some((&id, _)) = members.find(|(id, member)| !member.is_voter && self.may_vote(**id))
@@ -234,14 +234,9 @@ impl Node {
         applicant.map(|applicant| applicant.addition(membership))
     }
 
-    /// Whether a learner may become a voter without being asked. A node says whether it wants that,
-    /// except those of version 0.1.0.
+    /// Whether a learner may become a voter without being asked. A node says whether it wants that.
     fn may_vote(&self, id: NodeId) -> bool {
-        let wants = match self.peers.status(id) {
-            Some(status) => !status.stays_learner,
-            None => self.peers.get(id).is_some_and(|peer| !peer.tells_standing()),
-        };
-        self.raft.has_caught_up(id) && wants
+        self.raft.has_caught_up(id) && self.peers.status(id).is_some_and(|it| !it.stays_learner)
     }
 
     // What operators ask for.
@@ -266,16 +261,13 @@ impl Node {
                 named(name).map(|id| MembershipChange::Promote { id })
             }
             MemberRequest::Remove { name } => named(name).map(|id| MembershipChange::Remove { id }),
-            MemberRequest::Level { level } => match self.check_new_level(*level) {
-                Ok(level) => Ok(MembershipChange::Agree { level }),
+            MemberRequest::Level { level } => match self.chosen_level(*level) {
+                Ok(change) => Ok(change),
                 Err(failure) => return self.answer(origin, Answer::Failed(failure)),
             },
         };
         match change.and_then(|change| self.raft.propose_change(&change)) {
             Ok(position) => {
-                if let MemberRequest::Level { .. } = request {
-                    self.newer.proposed(position.index, NEWEST_LEVEL);
-                }
                 let write = PendingWrite {
                     term: position.term,
                     origin,

@@ -50,7 +50,7 @@ impl Node {
         let Some(memory) = &self.capacity.memory else { return usual_bytes };
         let (pending_bytes, store) = (self.writes.growth_bytes(), self.machine.store());
         let bytes = usual_bytes.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
-        let keys = keys_of(command, store).filter(|_| self.applies_in_place());
+        let keys = keys_of(command, store);
         let Some(BuilderKeys { replaced_bytes, copied_bytes }) = keys else {
             return bytes.max(ALLOWANCE_BYTES_MIN);
         };
@@ -68,7 +68,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use crate::node::Node;
-    use crate::node::testing::{MIB, finish, leader_at_level_10, measure, send, send_many};
+    use crate::node::testing::{MIB, finish, leader, measure, send, send_many};
 
     fn exists(node: &Node, key: &str) -> bool {
         node.machine().store().is_collection(key.as_bytes())
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_builder_gets_only_what_is_free_at_the_voter_with_the_most_connections() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         measure(&mut node, 60);
         let allowances = [0, 20].map(|mib| {
             node.capacity.memory.as_mut().unwrap().voters_extra_bytes = mib * MIB;
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_result_leaves_memory_for_draining_unless_it_replaces_as_much() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         add_set(&mut node, "source", 14);
         add_set(&mut node, "old", 13);
         add_set(&mut node, "other", 56);
@@ -115,7 +115,7 @@ mod tests {
     fn a_copy_needs_only_its_real_size_also_behind_a_write_to_its_source() {
         let ids: String = (10_000_000..10_005_000).map(|id| format!(" {id}")).collect();
         for (before, is_done) in [("rpush ids 1", true), ("rename long ids", false)] {
-            let mut node = leader_at_level_10();
+            let mut node = leader();
             send_many(&mut node, 200, |_| format!("rpush ids{ids}"));
             add_set(&mut node, "long", 12);
             measure(&mut node, 110);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn copies_that_share_their_memory_still_fit_after_a_start() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         send_many(&mut node, 420, |_| format!("rpush l {}", "x".repeat(100_000)));
         for copy in ["a", "b"] {
             finish(&mut node);

@@ -10,8 +10,8 @@
 use super::growth::{counted_bytes, lower};
 use super::recency::{Recency, key_hash};
 use crate::kv::redis::Db;
-use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
-use crate::node::{Feature, Node};
+use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key};
+use crate::node::Node;
 use crate::raft::{Index, Payload, Term};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -152,10 +152,7 @@ impl Node {
     fn try_to_evict(&mut self) -> bool {
         self.evictions.forget_ended(self.raft.term(), self.machine.applied());
         // A restore compares the keys with its backup at the end.
-        if !self.has(Feature::Eviction)
-            || self.machine.is_incomplete()
-            || self.machine.is_following()
-        {
+        if self.is_below_floor() || self.machine.is_incomplete() || self.machine.is_following() {
             return false;
         }
         let Some(mark) = self.raft.is_leader().then(|| self.eviction_mark()).flatten() else {
@@ -198,7 +195,6 @@ impl Node {
             }
             match self.raft.propose(Payload::Command(command.into())) {
                 Ok(position) => {
-                    self.newer.proposed(position.index, LEVEL_8);
                     self.evictions.proposed.push_back((position.index, of_entry));
                 }
                 // A later turn tries again.

@@ -18,13 +18,11 @@ pub(super) mod eviction;
 pub(super) mod growth;
 pub(super) mod recency;
 pub(super) mod throttling;
-pub(super) mod undo_copies;
 
+use super::Node;
 use super::answers::failure;
 use super::checks::Checked;
 use super::memory::defragmentation::{Defragmentation, HeapUsage};
-use super::memory::undo_copies::{UndoneRecords, copies_for_undo};
-use super::{Feature, Node};
 use crate::kv::entry::op::Op;
 use crate::kv::redis::Bounds;
 use crate::kv::{
@@ -413,13 +411,6 @@ impl Node {
         self.capacity.memory.as_ref().map_or(0, |memory| memory.process_bytes)
     }
 
-    /// Whether new entries edit in place where an undo would not fit
-    /// (`kv/machine/steps/undo_budget.rs`).
-    #[inline]
-    pub(crate) fn applies_in_place(&self) -> bool {
-        self.has(Feature::InPlaceEdits)
-    }
-
     pub(crate) fn is_short_of_memory(&self) -> bool {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.is_short)
     }
@@ -433,7 +424,7 @@ impl Node {
     /// What the next entry of this leader may build, and what it may reply.
     #[inline]
     pub(crate) fn allowance_bytes(&self) -> Option<usize> {
-        let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
+        let memory = self.capacity.memory.as_ref()?;
         Some(
             (memory.free_bytes_of_all() / 2).clamp(ALLOWANCE_BYTES_MIN, Stamp::ALLOWANCE_BYTES_MAX),
         )
@@ -443,25 +434,15 @@ impl Node {
     #[inline]
     pub(super) fn allowance_for(&self, write: &Checked) -> Option<usize> {
         if write.is_of_script {
-            return self.script_allowance_bytes();
+            return Some(Stamp::MEASURED_BYTES);
         }
         let bytes = self.allowance_bytes()?.saturating_sub(write.running_bytes / 2);
         Some(bytes.max(ALLOWANCE_BYTES_MIN))
     }
 
-    /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
-    /// [`Node::script_memory_bytes`], it lets scripts drain a store when nothing is free.
-    fn script_allowance_bytes(&self) -> Option<usize> {
-        if self.applies_in_place() {
-            return Some(Stamp::MEASURED_BYTES);
-        }
-        let least = self.capacity.memory.as_ref()?.lowest_limit_bytes / 32;
-        Some(Stamp::rounded(self.allowance_bytes()?.max(least)))
-    }
-
     /// The bounds within which every node will apply a write of the script that runs now.
     pub(crate) fn bounds_of_script_write(&self) -> Bounds {
-        self.script_allowance_bytes().map_or(Bounds::MAX, Bounds::allowance)
+        Bounds::allowance(Stamp::MEASURED_BYTES)
     }
 
     /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
@@ -512,15 +493,7 @@ impl Node {
         bytes: usize,
         is_of_script: bool,
     ) -> Result<(), Failure> {
-        // A short request can copy most of the store, by removing a long range.
-        let may_copy_much = || {
-            let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
-            !self.applies_in_place()
-                && self.machine.store().stored_bytes() > free
-                && matches!(command, Command::Write { op, .. }
-                    if copies_for_undo(&op.ops()))
-        };
-        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory() && !may_copy_much();
+        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory();
         if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes, is_of_script) }
     }
 
@@ -531,16 +504,11 @@ impl Node {
         is_of_script: bool,
     ) -> Result<(), Failure> {
         let (mut built_bytes, mut running_bytes, mut adds_bookkeeping) = (0, 0, false);
-        let (mut undone, is_in_place) = (UndoneRecords::default(), self.applies_in_place());
-        let only_removes =
-            is_in_place && matches!(command, Command::Write { op, .. } if !op.grows());
+        let only_removes = matches!(command, Command::Write { op, .. } if !op.grows());
         let step_bytes = if only_removes { OUTCOME_BYTES } else { STEP_BYTES };
         if let Command::Write { op, .. } = command {
             let (ops, now_ms) = (op.ops(), self.now_ms());
             ops.for_each_step(|step| {
-                if !is_in_place && copies_for_undo(&ops) {
-                    undone.add_step(self.machine.store(), step);
-                }
                 let store = self.machine.store().database(step.db);
                 adds_bookkeeping |=
                     store.is_some_and(|store| adds_expiry_time(&step.op, store, now_ms));
@@ -565,11 +533,11 @@ impl Node {
             );
             return Err(failure(FailureCode::Overloaded, message));
         }
-        if is_of_script && is_in_place {
+        if is_of_script {
             return Ok(());
         }
         let copies = if only_removes { ENTRY_COPIES } else { self.request_copies() };
-        let further_bytes = built_bytes + running_bytes + undone.bytes;
+        let further_bytes = built_bytes + running_bytes;
         // That leaves space for its undo, or for a request that another node sends meanwhile.
         let spare_bytes = bytes.max(ALLOWANCE_BYTES_MIN);
         let needed_bytes = bytes * copies + further_bytes + self.writes.growth_bytes();
@@ -719,7 +687,7 @@ mod tests {
 
     #[test]
     fn an_expiry_time_that_has_passed_removes_although_no_memory_is_left() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         send_many(&mut node, 3, |it| format!("hset h{it} f 1"));
         finish(&mut node);
         measure(&mut node, 120);
@@ -737,7 +705,7 @@ mod tests {
     fn a_long_removal_is_taken_if_its_words_and_their_slices_fit() {
         let members: String = (1_000_000..1_265_000).map(|it| format!(" job:{it}")).collect();
         let are_taken = [104, 106].map(|mib| {
-            let mut node = leader_at_level_10();
+            let mut node = leader();
             send(&mut node, "sadd s job:1264999");
             finish(&mut node);
             measure(&mut node, mib);
@@ -751,7 +719,7 @@ mod tests {
     #[test]
     fn a_large_entry_has_scarce_memory_for_itself_until_the_next_measurement_after_it() {
         for (mib, is_scarce) in [(100, true), (20, false)] {
-            let mut node = leader_at_level_10();
+            let mut node = leader();
             measure(&mut node, mib);
             send(&mut node, &format!("srem s{}", format!(" {:01000}", 0).repeat(2000)));
             measure(&mut node, mib);
@@ -764,7 +732,7 @@ mod tests {
 
     #[test]
     fn a_script_grows_a_full_store_up_to_one_ceiling_and_moves_jobs_until_no_memory_is_left() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         node.limit_store(Some(1));
         let is_taken = |node: &mut crate::node::Node, resident_mib, freed_bytes| {
             measure(node, resident_mib);
@@ -793,7 +761,7 @@ mod tests {
 
     #[test]
     fn the_store_keeps_its_limit_while_a_replaced_value_is_freed() {
-        let mut node = leader_at_level_10();
+        let mut node = leader();
         add_sorted_sets(&mut node, 100);
         measure(&mut node, 80);
         send_many(&mut node, 100, |number| format!("zremrangebyrank z{number} 0 -1"));

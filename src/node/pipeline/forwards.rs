@@ -1,15 +1,11 @@
 //! Sends a client's request to the leader, and takes the leader's answer.
 
-use super::queue::{Attempt, Slot, State, Trace};
+use super::queue::{Attempt, State, Trace};
 use super::{Leadership, not_read};
-use crate::kv::{
-    Answer, Command, EntryKind, Executed, Failure, FailureCode, FeatureLevel, QueuesChange, Request,
-};
+use crate::kv::{Answer, Command, EntryKind, Failure, FailureCode, QueuesChange, Request};
 use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::long_outcomes::{LEFT_OUT, LongOutcomes};
-use crate::node::{
-    Feature, Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag,
-};
+use crate::node::long_outcomes::LEFT_OUT;
+use crate::node::{Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag};
 use crate::raft::{Index, NodeId};
 use std::collections::BTreeMap;
 
@@ -18,7 +14,6 @@ use std::collections::BTreeMap;
 pub(in crate::node) struct ForwardedAnswers {
     /// Those of the leader, by the index that this node has to apply first, and the id of the request.
     early: BTreeMap<(Index, u64), Answer>,
-    long_outcomes: LongOutcomes,
     /// See [`Node::answer_when_applied`].
     all_await_apply: bool,
     /// Kept only while `all_await_apply` holds.
@@ -60,33 +55,18 @@ fn awaits_apply(submission: &Submission, answer: &Answer) -> bool {
 }
 
 impl Node {
-    pub(super) fn forward(
-        &mut self,
-        client: u64,
-        request: Submitted,
-        to: Leadership,
-        version: FeatureLevel,
-    ) {
+    pub(super) fn forward(&mut self, client: u64, request: Submitted, to: Leadership) {
         let Submitted { origin, ref submission, .. } = request;
-        if !submission.is_known_in(version) {
-            let what = "the leader has an older version, which cannot do this; nothing was done";
-            return self
-                .answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
-        }
         let is_traced =
-            matches!(submission, Submission::Store(Request::Write { .. }) | Submission::Script(_))
-                && self.traces_requests()
-                && Feature::Envelopes.is_in(version);
-        let named = if Feature::NamedClients.is_in(version) { client } else { 0 };
-        self.announce_keys_before(client, named, origin, to.node);
-        let users = self.users_for(version, origin.users(), submission);
+            matches!(submission, Submission::Store(Request::Write { .. }) | Submission::Script(_));
+        self.announce_keys_before(client, origin, to.node);
         let body = ForwardBody::Submission(submission.clone());
         let trace = if is_traced { Trace::Envelope } else { Trace::None };
         let slot = self.slot_for(request, State::Sent(Attempt { to, trace, logged: None }));
         let (id, term) = (slot.id, is_traced.then(|| TermTag::of(to.term)));
         self.pipelines.put(client, slot);
         self.tally.forwards += 1;
-        let forward = Forward { id, client: named, users, term, body };
+        let forward = Forward { id, client, users: origin.users(), term, body };
         self.messages.push((to.node, NodeMessage::Forward(forward)));
     }
 
@@ -115,11 +95,7 @@ impl Node {
             Answer::Found { .. }
                 if attempt.to.term != self.raft.term() && slot.submission.is_barrier() =>
             {
-                if self.traces_requests() {
-                    self.repeat(id);
-                } else {
-                    self.fail_forward(id, "another leader may have been elected");
-                }
+                self.repeat(id);
             }
             Answer::Failed(failure)
                 if attempt.trace == Trace::Envelope
@@ -141,7 +117,7 @@ impl Node {
     /// A request could not be sent to the leader, and never will be.
     pub fn forward_not_sent(&mut self, id: u64) {
         let leader = self.pipelines.in_flight(id).map(|(_, attempt)| attempt.to.node);
-        if self.traces_requests() && leader.is_some_and(|leader| !self.peers.contains(leader)) {
+        if leader.is_some_and(|leader| !self.peers.contains(leader)) {
             return self.repeat(id);
         }
         let what = "the leader was not reached; nothing was done, try again".to_string();
@@ -170,17 +146,6 @@ impl Node {
         {
             let ((_, id), answer) = first.remove_entry();
             self.end_forward(id, answer);
-        }
-    }
-
-    /// This node has applied a command without an envelope, whose outcome the leader does not send.
-    pub(in crate::node) fn keep_long_outcome(&mut self, command: &[u8], executed: Executed) {
-        let is_same = |slot: &Slot, _: &Attempt| match slot.submission.request() {
-            Some(Request::Write { command: own }) => Command::differs_only_in_stamp(own, command),
-            _ => false,
-        };
-        if let Some(id) = self.pipelines.ids(&is_same).pop() {
-            self.forwarded_answers.long_outcomes.keep(id, executed);
         }
     }
 
@@ -226,9 +191,6 @@ impl Node {
             self.read_indexes.shown.raise_for_client(self.pipelines.client_of(id), index);
         }
         let passed = self.pipelines.end(id, done_at);
-        let long_outcomes = &mut self.forwarded_answers.long_outcomes;
-        long_outcomes.complete(&mut answer);
-        long_outcomes.forget_before(self.pipelines.oldest_id().unwrap_or(u64::MAX));
         if trace == Trace::OwnRead {
             self.reads.remove(id);
         }

@@ -34,7 +34,7 @@ pub(super) use table::Pipelines;
 
 use super::answers::failure;
 use super::checks::Accepted;
-use super::{Feature, Node, Origin, Routing, Submission, Submitted};
+use super::{BELOW_FLOOR, Node, Origin, Routing, Submission, Submitted};
 use crate::kv::{Answer, BackupRequest, Failure, FailureCode, Request};
 use crate::raft::number;
 use queue::{Slot, State};
@@ -180,16 +180,12 @@ impl Node {
         match (self.pipelines.route(), request.routing) {
             (Route::Here, _) => return self.take_as_leader(request, accepted),
             _ if self.has_client_left(request.origin) => self.fail_abandoned(request.origin),
-            (Route::Leader { to, version, reads }, Routing::Forward { client, .. }) => {
+            (Route::Leader { to, reads }, Routing::Forward { client, .. }) => {
                 let value_bytes = self.value_bytes_of(&request.submission);
-                match request.submission {
-                    Submission::Script(call) if !Feature::ForwardedScripts.is_in(version) => {
-                        self.accept_script(request.origin, call, request.routing);
-                    }
-                    _ if reads != ReadMode::AtLeader && request.submission.reads_state() => {
-                        self.begin_local_read(client, request);
-                    }
-                    _ => self.forward(client, request, to, version),
+                if reads == ReadMode::Placed && request.submission.reads_state() {
+                    self.begin_local_read(client, request);
+                } else {
+                    self.forward(client, request, to);
                 }
                 return value_bytes;
             }
@@ -204,8 +200,15 @@ impl Node {
         else {
             return self.fail_not_leader(request.origin);
         };
-        let what =
-            format!("node {} leads, and there is no connection to it; try again", number(leader));
+        let what = match self.is_below_floor() {
+            true => format!("{BELOW_FLOOR}; nothing was done"),
+            false => {
+                format!(
+                    "node {} leads, and there is no connection to it; try again",
+                    number(leader)
+                )
+            }
+        };
         self.answer(request.origin, Answer::Failed(failure(FailureCode::NoLeader, what)));
     }
 

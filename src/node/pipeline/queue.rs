@@ -367,7 +367,7 @@ impl Pipeline {
         let Counts { sent_reads, sent_writes, in_doubt, local_reads, .. } = self.counts;
         let (to, reads) = match route {
             Route::Unsettled => return false,
-            Route::Nowhere { .. } => return self.counts.in_flight() == 0,
+            Route::Nowhere => return self.counts.in_flight() == 0,
             Route::Here => return self.counts.in_flight() + local_reads == 0,
             Route::Leader { to, reads, .. } => (to, reads),
         };

@@ -38,9 +38,7 @@ use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
 use crate::node::reads::{ReadFloors, Wanted};
 use crate::node::snapshot::entry_at;
 use crate::node::submission::RequestIds;
-use crate::node::{
-    DueKeys, Feature, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted,
-};
+use crate::node::{DueKeys, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress};
 use crate::util::vec_map::VecMap;
 use std::collections::{BTreeSet, VecDeque};
@@ -302,32 +300,25 @@ impl Node {
     /// Has the leader remove what is due of the keys of the reads that this write follows. Nothing waits
     /// for its answer. The announcement goes under the write's name, so that neither passes the other.
     #[inline]
-    pub(super) fn announce_keys_before(
-        &mut self,
-        client: u64,
-        named: u64,
-        write: Origin,
-        leader: NodeId,
-    ) {
+    pub(super) fn announce_keys_before(&mut self, client: u64, write: Origin, leader: NodeId) {
         let queue = if self.local_reads() > 0 { self.pipelines.of(client) } else { None };
         let (Some(queue), Origin::Client { arrival, .. }) = (queue, write) else { return };
-        let pages_by_log_time = self.has(Feature::PagesByLogTime);
         let name_bytes_max = self.config.limits.key_bytes_max as usize;
         let (open, ids, messages) =
             (&mut self.read_indexes.announcement, &mut self.ids, &mut self.messages);
         for read in
             queue.reads_directly_before(arrival).filter_map(|slot| slot.submission.request())
         {
-            let is_page = pages_by_log_time && matches!(read, Request::Read(op) if op.is_page());
+            let is_page = matches!(read, Request::Read(op) if op.is_page());
             read.visit_keys(&mut |key| match key {
                 UsedKey::Named(name) if name.len() > name_bytes_max => {}
-                UsedKey::Named(name) => open.add(name, leader, named, ids, messages),
-                UsedKey::Any if is_page => open.add(LOG_TIME_KEY, leader, named, ids, messages),
+                UsedKey::Named(name) => open.add(name, leader, client, ids, messages),
+                UsedKey::Any if is_page => open.add(LOG_TIME_KEY, leader, client, ids, messages),
                 UsedKey::Values(..) | UsedKey::Any => {
                     let search = Request::Read(ReadOp::RandomKey);
                     messages.push((
                         leader,
-                        NodeMessage::internal_read(ids.next(), named, search.into()),
+                        NodeMessage::internal_read(ids.next(), client, search.into()),
                     ));
                 }
             });

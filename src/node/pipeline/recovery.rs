@@ -1,5 +1,5 @@
-//! What has become of a request whose leader will not answer. From feature level 8 on, the node of the
-//! client finds that out from its own log, so the client notices only a delay.
+//! What has become of a request whose leader will not answer. The node of the client finds that out
+//! from its own log, so the client notices only a delay.
 //!
 //! - A forwarded write names a term, and the leader appends it only in that term, in an
 //!   [`Envelope`] that names the request. The node answers when it applies that entry, unless the
@@ -154,11 +154,10 @@ impl Node {
     #[inline]
     pub(in crate::node) fn trace_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.recovery.applied_term, term) != term {
-            let traces = self.traces_requests();
             self.resolve_registrations_before(term);
             self.repeat_lost(&|slot, attempt| {
                 attempt.to.term < term
-                    && (attempt.trace != Trace::None || (traces && !slot.submission.is_write()))
+                    && (attempt.trace != Trace::None || !slot.submission.is_write())
             });
             self.pipelines.change_all(&mut |queue, totals| queue.forget_answered(term, totals));
         }
@@ -177,9 +176,7 @@ impl Node {
         for id in self.pipelines.ids(&|_, attempt| attempt.to.node == peer) {
             match self.pipelines.in_flight(id) {
                 Some((_, attempt)) if attempt.trace == Trace::Envelope => self.pipelines.doubt(id),
-                Some((slot, _)) if self.traces_requests() && !slot.submission.is_write() => {
-                    self.repeat(id)
-                }
+                Some((slot, _)) if !slot.submission.is_write() => self.repeat(id),
                 _ => self.fail_forward(id, "the connection to the leader was lost"),
             }
         }

@@ -1,8 +1,7 @@
 //! Where new requests go, and for how long they wait for a leader. They wait so that their clients
 //! notice nothing of an election or a short outage.
 
-use crate::kv::FeatureLevel;
-use crate::node::{Feature, Node, NodeConfig};
+use crate::node::{Node, NodeConfig};
 use crate::raft::{NodeId, Term};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -16,12 +15,14 @@ pub(super) enum Route {
     /// Leadership is changing, and requests wait.
     #[default]
     Unsettled,
-    /// There has been no leader for long, and requests fail. Below feature level 8 they do so at once.
-    Nowhere { fails_at_once: bool },
+    /// There has been no leader for long, or its level is below the floor. Requests fail.
+    Nowhere,
     /// This node leads.
     Here,
-    /// `version` is that of the protocol with this leader.
-    Leader { to: Leadership, version: FeatureLevel, reads: ReadMode },
+    Leader {
+        to: Leadership,
+        reads: ReadMode,
+    },
 }
 
 /// Who executes the reads of a follower's clients.
@@ -29,8 +30,7 @@ pub(super) enum Route {
 pub(super) enum ReadMode {
     /// The follower is far behind.
     AtLeader,
-    Local,
-    /// The follower also recognises the entries of its clients' writes, and can read between them.
+    /// The follower. It recognises the entries of its clients' writes, and can read between them.
     Placed,
 }
 
@@ -44,7 +44,7 @@ impl Route {
     /// A client that knows no other node to ask waits out its timeout.
     #[inline]
     pub fn awaits_deadline(self, follows_redirects: bool) -> bool {
-        matches!(self, Route::Nowhere { fails_at_once: false }) && !follows_redirects
+        self == Route::Nowhere && !follows_redirects
     }
 }
 
@@ -98,11 +98,11 @@ impl Node {
     #[inline]
     pub(crate) fn is_leadership_unsettled(&self) -> bool {
         let is_unsettled = self.leader_wait.lasts(self.now_ticks)
-            || (self.now_ticks < self.leader_wait.forwarded_until_ticks && self.traces_requests());
+            || self.now_ticks < self.leader_wait.forwarded_until_ticks;
         self.raft.is_handing_over()
             || (is_unsettled && self.present_leader().is_none())
             || (self.raft.is_leader() && (!self.knows_users() || self.may_inherit_space()))
-            || (self.raft.is_leader() && self.may_inherit_guess())
+            || (self.raft.is_leader() && (self.may_inherit_guess() || self.is_below_floor()))
             // The scripts of a lost term return to their queues first, ahead of later requests.
             || self.has_lost_lanes()
     }
@@ -115,20 +115,12 @@ impl Node {
         if self.raft.is_leader() {
             return Route::Here;
         }
-        let leader =
-            self.acting_leader().and_then(|it| Some((it, self.peers.get(it.node)?.version)));
-        let Some((to, version)) = leader else {
-            return Route::Nowhere { fails_at_once: !self.traces_requests() };
+        let Some(to) = self.present_leader().filter(|_| !self.is_below_floor()) else {
+            return Route::Nowhere;
         };
-        let reads = if self.machine.applied() < self.read_indexes.behind_until || !self.has_state()
-        {
-            ReadMode::AtLeader
-        } else if self.traces_requests() && Feature::Envelopes.is_in(version) {
-            ReadMode::Placed
-        } else {
-            ReadMode::Local
-        };
-        Route::Leader { to, version, reads }
+        let is_behind =
+            self.machine.applied() < self.read_indexes.behind_until || !self.has_state();
+        Route::Leader { to, reads: if is_behind { ReadMode::AtLeader } else { ReadMode::Placed } }
     }
 
     /// Looks where new requests go now.

@@ -4,8 +4,8 @@
 //! The log keeps the order of writes, and a node carries out reads as they arrive. A node also orders
 //! reads and writes among each other: a read sees the state after the writes before it, and before the
 //! writes after it. A leader does that by [`Raft::read_index`](crate::raft::Raft::read_index), and a
-//! follower in `reads.rs`. So they wait for each other only while the leader changes, at a
-//! follower that is far behind, and below feature level 8. Searches wait everywhere.
+//! follower in `reads.rs`. So they wait for each other only while the leader changes, and at a
+//! follower that is far behind. Searches wait everywhere.
 
 use super::route::{ReadMode, Route};
 use crate::kv::{Command, QueuesChange, Request};

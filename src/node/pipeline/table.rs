@@ -2,7 +2,7 @@
 
 use super::queue::{Attempt, Counts, Freshness, Pipeline, Slot, State, Totals};
 use super::route::Route;
-use crate::node::{Feature, Routing, Submitted};
+use crate::node::{Routing, Submitted};
 use crate::raft::Index;
 use slab::Slab;
 use std::cell::Cell;
@@ -279,9 +279,7 @@ impl Pipelines {
     pub(super) fn renew_deadlines(&mut self, deadline_ticks: u64, is_busy: bool, applied: Index) {
         let has_advanced = std::mem::replace(&mut self.applied_at_tick, applied) < applied;
         let working = match self.route {
-            Route::Leader { to, version, .. } if has_advanced => {
-                Feature::ReliableAnswers.is_in(version).then_some(to)
-            }
+            Route::Leader { to, .. } if has_advanced => Some(to),
             _ => None,
         };
         let from = is_busy.then_some(0).or(self.totals.first_done.take());

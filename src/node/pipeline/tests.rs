@@ -1,7 +1,7 @@
 use super::queue::{Attempt, Freshness, Slot, State, Trace};
 use super::route::{Leadership, ReadMode, Route};
 use super::table::{NextStep, Pipelines};
-use crate::kv::{NEWEST_LEVEL, Request};
+use crate::kv::Request;
 use crate::node::{Origin, Routing, Submission};
 use crate::raft::{Index, Term};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ struct Driver {
 }
 
 fn leader(term: Term, reads: ReadMode) -> Route {
-    Route::Leader { to: Leadership { node: term, term }, version: NEWEST_LEVEL, reads }
+    Route::Leader { to: Leadership { node: term, term }, reads }
 }
 
 impl Driver {
@@ -189,7 +189,6 @@ fn a_mixed_pipeline_is_repeated_as_the_new_route_allows() {
         (leader(2, ReadMode::Placed), "send 2, ask 3, send 4"),
         (Route::Here, "append 1, append 2, append 3, append 4"),
         (leader(2, ReadMode::AtLeader), "send 1"),
-        (leader(2, ReadMode::Local), ""),
     ] {
         let mut it = Driver::with("rwrw", true);
         assert_eq!(it.route(route) + &it.lose(2), "");
@@ -233,7 +232,7 @@ fn the_requests_of_a_deposed_leader_return_to_the_places_of_their_arrival() {
 #[test]
 fn without_a_leader_requests_end_at_their_deadline_and_their_queue_goes() {
     let mut it = Driver::with("w", false);
-    assert_eq!(it.route(Route::Nowhere { fails_at_once: false }) + &it.submit(CLIENT + 1, "w"), "");
+    assert_eq!(it.route(Route::Nowhere) + &it.submit(CLIENT + 1, "w"), "");
     assert!(it.pipelines.tick(DEADLINE_TICKS - 1, 0).in_flight.is_empty());
     it.now_ticks = DEADLINE_TICKS;
     assert_eq!(it.pipelines.tick(DEADLINE_TICKS, 0).in_flight, [it.ids[&1]]);

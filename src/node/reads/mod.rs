@@ -312,7 +312,7 @@ impl Node {
     /// This node may not lead any more. The read fails, unless it waits for the log
     /// (`pipeline/recovery.rs`).
     pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
-        if self.pipelines.is_in_flight(id) || (self.traces_requests() && self.trace_read(id)) {
+        if self.pipelines.is_in_flight(id) || self.trace_read(id) {
             return;
         }
         if let Some(origin) = self.reads.remove(id) {

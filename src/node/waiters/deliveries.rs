@@ -1,18 +1,16 @@
 //! What keeps the elements of a parked pop until its client has been sent them.
 //!
-//! From feature level 10 on, that is a delivery in the state (`kv/queues/deliveries/`). At level 9 only
-//! the reply has them, and the node that cannot pass it on proposes to push them again.
+//! That is a delivery in the state (`kv/queues/deliveries/`).
 
 use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, HeldPop, Holder, LEVEL_9, LEVEL_10, QueuesChange, Request};
-use crate::node::{Feature, Node};
+use crate::node::Node;
 use crate::raft::{Index, NodeId};
 
 impl Node {
     /// The pop of a client of `node`, marked so that apply holds its elements. `None`: no change.
     pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
-        let has_level = self.has(Feature::Deliveries);
-        let (db, pop, None) = pop.invocation().filter(|_| has_level)? else { return None };
+        let (db, pop, None) = pop.invocation()? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
         let (holder, level) = (pop.holder.or(Some(&of_node)), pop.level.max(LEVEL_10));
         let pop = Writing::Command(Invocation { holder, level, is_delivery: true, ..pop });

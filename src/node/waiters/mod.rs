@@ -6,7 +6,7 @@
 //!   stream.
 //! - A pop is *registered* with the leader (`registered.rs`), which proposes it directly behind the push
 //!   (`serving.rs`). Both share one commit, and the oldest waiter of all nodes comes first.
-//! - Below feature level 9, a pop stays here. It is released when its key has elements.
+//! - Without a leader, a pop stays here. It is released when its key has elements.
 //!
 //! Each wait ends with one answer: the reply to its command, a failure, or a *release*. A release is a
 //! null reply, with the index of a state that the caller looks at before it lets the client wait again.
@@ -20,7 +20,7 @@ pub(crate) use wait_queues::WaitQueues;
 
 use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
 use crate::kv::{Answer, Envelope, Executed, Outcome, QueuesChange, Request};
-use crate::node::{Feature, Node, Origin, Routing, Ticket};
+use crate::node::{Node, Origin, Routing, Ticket};
 use crate::raft::{Index, Payload, Term};
 use registered::Registrations;
 use serving::ServedPops;
@@ -123,9 +123,7 @@ impl Node {
 
     /// Whether the leader serves the pops that are parked now.
     pub(crate) fn registers_pops(&self) -> bool {
-        let knows_them = |id| id == self.raft.id() || self.peer_has(id, Feature::RegisteredPops);
-        self.has(Feature::RegisteredPops)
-            && self.present_leader().is_some_and(|leader| knows_them(leader.node))
+        self.present_leader().is_some()
     }
 
     /// The client waits until the answer with this ticket comes. This node must have applied the state
@@ -133,7 +131,7 @@ impl Node {
     pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) {
         let origin = Origin::Client { ticket, users: command.users, arrival: self.next_id() };
         let is_pop = command.request.is_write();
-        let place = match self.present_leader().filter(|_| is_pop && self.registers_pops()) {
+        let place = match self.present_leader().filter(|_| is_pop) {
             None => Place::Here,
             Some(leader) if leader.node == self.raft.id() => {
                 Place::Served(self.serve_own(id, origin, &command))

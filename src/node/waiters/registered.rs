@@ -93,11 +93,9 @@ impl Node {
         command: &ParkedCommand,
         to: Leadership,
     ) -> u64 {
-        let version = self.peers.get(to.node).map_or(0, |peer| peer.version);
         let Request::Write { command: pop } = &command.request else { unreachable!("it is a pop") };
         let body = ForwardBody::RegisterPop { waited_ms: command.waited_ms, pop: pop.clone() };
-        let (id, users) =
-            (self.next_id(), self.users_for(version, origin.users(), &command.request));
+        let (id, users) = (self.next_id(), origin.users());
         self.messages.push((to.node, NodeMessage::in_term(to.term, id, users, body)));
         let log = Logged::Nothing;
         let registration =

@@ -41,8 +41,6 @@ struct ServedPop {
 struct Unreceived {
     origin: Origin,
     executed: Executed,
-    /// The entry that returns its elements.
-    undo: QueuesChange,
 }
 
 #[derive(Debug, Default)]
@@ -308,23 +306,14 @@ impl Node {
         };
         // After a fence, the node takes the outcome from its log.
         let may_return = self.raft.match_index(node) < index && self.may_append_for(node, id, term);
-        let reply = executed.outcome.as_reply().filter(|_| may_return);
-        let undo = reply.and_then(|reply| {
-            if self.machine.queues().deliveries().is_open(index) {
-                Some(QueuesChange::SettleDeliveries { sent: Vec::new(), returned: vec![index] })
-            } else {
-                self.return_at_level_9(&pop.request, index, reply)
-            }
-        });
+        let is_held = may_return && self.machine.queues().deliveries().is_open(index);
         if long_outcomes::is_long(command, &executed.outcome) {
             executed.outcome = LEFT_OUT;
         }
-        match undo {
-            Some(undo) => {
-                let unreceived = Unreceived { origin, executed, undo };
-                self.waiters.served.unreceived.insert((node, index), unreceived);
-            }
-            None => self.answer_written(origin, executed),
+        if is_held {
+            self.waiters.served.unreceived.insert((node, index), Unreceived { origin, executed });
+        } else {
+            self.answer_written(origin, executed);
         }
     }
 
@@ -410,17 +399,15 @@ impl Node {
         let all = (node, 0)..=(node, Index::MAX);
         while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
         {
-            let command = &pop.undo.to_bytes();
-            let level = Command::level(command);
-            let is_held = matches!(pop.undo, QueuesChange::Return(_))
-                || self.machine.queues().deliveries().is_open(key.1);
-            let may_return = is_held && level <= self.raft.membership().level;
-            if let Some((_, id)) = peer_key(pop.origin).filter(|_| may_return) {
+            let is_held = self.machine.queues().deliveries().is_open(key.1);
+            if let Some((_, id)) = peer_key(pop.origin).filter(|_| is_held) {
+                let undo =
+                    QueuesChange::SettleDeliveries { sent: Vec::new(), returned: vec![key.1] };
+                let command = &undo.to_bytes();
                 let entry = Envelope { node, id, reply: &[], command }.seal(0);
                 let bytes = entry.len();
                 let Ok(position) = self.raft.propose(Payload::Command(entry)) else { return false };
                 self.note_entry(position.index, bytes);
-                self.newer.proposed(position.index, level);
                 if Command::may_set_times(command) {
                     self.note_times(position.index, self.now_ms(), 0);
                 }

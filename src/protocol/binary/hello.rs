@@ -7,7 +7,7 @@
 
 use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
-use crate::kv::{FeatureLevel, Limits, USERS_LEVEL};
+use crate::kv::{FLOOR_LEVEL, FeatureLevel, Limits, USERS_LEVEL};
 use crate::node::Standing;
 use crate::raft::payload::read_text;
 pub use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
@@ -403,10 +403,27 @@ pub struct WelcomingNode<'a> {
     pub peers: &'a BTreeMap<u64, String>,
 }
 
+impl WelcomingNode<'_> {
+    /// The oldest version that another node has to speak.
+    pub fn version_min(&self) -> u16 {
+        self.level.max(FLOOR_LEVEL)
+    }
+}
+
+/// What an operator does about a program that speaks no newer version than this one.
+fn upgrade_step(version: u16) -> &'static str {
+    match version < FLOOR_LEVEL {
+        true => {
+            "upgrade all nodes to 0.8.0 first, or stop all nodes and start them with this release"
+        }
+        false => "bring the older side up to date",
+    }
+}
+
 /// Whether a hello is accepted by `us`: the version to speak, or why not.
 pub fn judge(hello: &Hello, us: &WelcomingNode<'_>) -> Result<u16, Refused> {
     let is_client = matches!(hello.speaker, Speaker::Client { .. });
-    let version = judge_version(hello, if is_client { VERSION_MIN } else { us.level })?;
+    let version = judge_version(hello, if is_client { VERSION_MIN } else { us.version_min() })?;
     let any_cluster = is_client && hello.cluster_id == 0;
     if !any_cluster && hello.cluster_id != us.cluster_id {
         return refuse(RefusedCode::Cluster, other_cluster(us.name));
@@ -423,8 +440,9 @@ pub fn judge_welcome(
     us: &WelcomingNode<'_>,
     dialled: u64,
 ) -> Result<(), Refused> {
-    if !(us.level..=VERSION_MAX).contains(&welcome.version) {
-        let reason = format!("{} chose version {}", welcome.name, welcome.version);
+    if !(us.version_min()..=VERSION_MAX).contains(&welcome.version) {
+        let (name, version) = (&welcome.name, welcome.version);
+        let reason = format!("{name} chose version {version}: {}", upgrade_step(version));
         return refuse(RefusedCode::Version, reason);
     }
     if welcome.cluster_id != us.cluster_id {
@@ -448,8 +466,8 @@ fn judge_version(hello: &Hello, oldest: FeatureLevel) -> Result<u16, Refused> {
     }
     let Hello { version_min, version_max, .. } = hello;
     let reason = format!(
-        "versions {oldest} to {VERSION_MAX} are spoken here, not {version_min} to {version_max}: bring \
-         the older side up to date"
+        "versions {oldest} to {VERSION_MAX} are spoken here, not {version_min} to {version_max}: {}",
+        upgrade_step(*version_max)
     );
     refuse(RefusedCode::Version, reason)
 }

@@ -1,7 +1,7 @@
 //! Whether this node can serve clients or pass them on, and in words why not.
 
 use super::{View, log_lines};
-use crate::node::Service;
+use crate::node::{BELOW_FLOOR, Service};
 use crate::raft::{Index, Raft};
 use crate::server::observe::problems::ProblemKind;
 use std::time::{Duration, Instant};
@@ -106,6 +106,9 @@ impl View<'_> {
     fn holds_clients(&self) -> Option<(ProblemKind, String)> {
         let what = match self.node.service() {
             Service::Serving | Service::Restoring => return None,
+            Service::Starting if self.node.has_caught_up_once() && self.node.is_below_floor() => {
+                BELOW_FLOOR
+            }
             Service::Starting if self.node.has_caught_up_once() => {
                 "the cluster does not have the password of --requirepass yet"
             }

@@ -10,7 +10,7 @@ use super::mail::{Content, Letter, Mail, MessageId, SetId};
 use super::rules::{View, check_promises};
 use crate::disk::SimDisk;
 use crate::support::mem_disk::{Files, MemDisk};
-use raftkv::kv::{Command, FeatureLevel, Limits, NEWEST_LEVEL, WriteOp};
+use raftkv::kv::{Command, Limits, NEWEST_LEVEL, WriteOp};
 use raftkv::node::{NodeConfig, Peer, PeerMessage, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
@@ -200,11 +200,16 @@ fn config(id: NodeId, initial: RangeInclusive<u64>) -> NodeConfig {
 }
 
 /// The disk of a voter in this term. Its log has the founding, and then empty entries of these terms.
-fn disk_with(voters: &[NodeId], term: Term, log: &[Term], level: FeatureLevel) -> Files {
+fn disk_with(voters: &[NodeId], term: Term, log: &[Term]) -> Files {
     let member =
         |id: NodeId| (id, Member { name: name(id), address: String::new(), is_voter: true });
     let members = voters.iter().copied().map(member).collect();
-    let membership = Rc::new(Membership { cluster_id: 7, members, level, ..Membership::default() });
+    let membership = Rc::new(Membership {
+        cluster_id: 7,
+        members,
+        level: NEWEST_LEVEL,
+        ..Membership::default()
+    });
     let payload = Payload::Members(membership);
     let disk = MemDisk::default();
     let (mut wal, _) = Wal::open(disk.clone(), WAL).expect("an empty disk");
@@ -307,8 +312,7 @@ impl Replicas {
         term: Term,
         log: &[Term],
     ) -> StateId {
-        let level = if self.notices == Notices::Stretches { NEWEST_LEVEL } else { 0 };
-        self.start(id, disk_with(voters, term, log, level))
+        self.start(id, disk_with(voters, term, log))
     }
 
     /// The same voter after a crash under `appendfsync everysec`.

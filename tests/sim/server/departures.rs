@@ -5,7 +5,7 @@ use super::Run;
 use super::excuses::{Event, is_refusal};
 use super::nemesis::strike_at;
 use super::operator::insist;
-use super::plan::{NEWEST_LEVEL, any};
+use super::plan::any;
 use super::tcp::EndId;
 use crate::faults::Strike;
 use crate::world::{MS, Micros, SECOND};
@@ -76,7 +76,6 @@ async fn leave_during_push(run: &Run, queue: &Queue) -> Option<EndId> {
 
 pub async fn leave_jobs_behind(run: &Run) {
     let (cluster, mut departures) = (&run.cluster, Vec::new());
-    cluster.await_condition("the newest level", async || run.level.get() == NEWEST_LEVEL).await;
     while !run.is_healed() {
         let queue = any(&[&LIST, &SHORT_LIST, &SORTED_SET, &GROUP]);
         departures.extend(leave_during_push(run, queue).await.zip(Some(queue)));

@@ -4,7 +4,7 @@
 use super::Run;
 use super::excuses::Event;
 use super::operator::insist;
-use super::plan::{NEWEST_LEVEL, any};
+use super::plan::any;
 use crate::world::{MS, Micros, SECOND};
 use std::collections::BTreeSet;
 
@@ -21,7 +21,6 @@ struct Key {
     lifetime: Micros,
     sent_at: Micros,
     acknowledged_at: Micros,
-    has_newest_level: bool,
 }
 
 /// By how much the key may miss its time. `None`: the cluster could not know the time.
@@ -42,19 +41,18 @@ fn tolerance(run: &Run, key: &Key) -> Option<Micros> {
         _ => None,
     });
     let is_minority = 2 * BTreeSet::from_iter(doubtful).len() < cluster.initial_members;
-    let is_known = key.has_newest_level && (is_minority || !has_wrong_clock(key.sent_at));
+    let is_known = is_minority || !has_wrong_clock(key.sent_at);
     is_known.then_some(CORRECTION_ERROR)
 }
 
 async fn create(run: &Run, lifetime: Micros) -> Option<Key> {
     let mut client = run.connect().await;
     let (name, sent_at) = (format!("expiring:{}", client.id), run.cluster.now());
-    let has_newest_level = run.level.get() == NEWEST_LEVEL;
     let template = any(&["SET # 1 PX ?", "EVAL return(redis.call('psetex',KEYS[1],?,1)) 1 #"]);
     client
         .attempt(&template.replace('#', &name).replace('?', &(lifetime / MS).to_string()))
         .await?;
-    Some(Key { name, lifetime, sent_at, acknowledged_at: run.cluster.now(), has_newest_level })
+    Some(Key { name, lifetime, sent_at, acknowledged_at: run.cluster.now() })
 }
 
 /// Returns whether a later look may show more.
@@ -106,7 +104,7 @@ pub async fn expire_keys(run: &Run) {
     }
     if run.plan.bad_clock.is_some() && run.cluster.initial_members >= 3 && !run.plan.changes_members
     {
-        for key in sessions.iter().filter(|it| it.has_newest_level) {
+        for key in &sessions {
             check_not_early(run, key).await;
         }
     }

@@ -18,18 +18,16 @@ struct Produced {
     number: usize,
     sent_at: Micros,
     acknowledged_at: Micros,
-    /// Below level 9, messages bypass the log, so a fault can lose them.
-    is_logged: bool,
 }
 
 /// Sends one command after the other, with a rising number for `#`. Returns the acknowledged ones.
 async fn produce(run: &Run, templates: &[&str]) -> Vec<Produced> {
     let (mut acknowledged, mut client) = (Vec::new(), run.connect().await);
     for number in (0..).take_while(|_| !run.is_healed()) {
-        let (sent_at, is_logged) = (run.cluster.now(), run.level.get() >= 9);
+        let sent_at = run.cluster.now();
         if client.attempt(&any(templates).replace('#', &number.to_string())).await.is_some() {
             let acknowledged_at = run.cluster.now();
-            acknowledged.push(Produced { number, sent_at, acknowledged_at, is_logged });
+            acknowledged.push(Produced { number, sent_at, acknowledged_at });
         } else {
             client = run.connect().await;
         }
@@ -95,8 +93,7 @@ impl Subscription {
         let Subscription { node, connection, since, ref received, closed_at } = *self;
         let numbers = BTreeSet::from_iter(received.iter().map(|it| it.0));
         assert_eq!(numbers.len(), received.len(), "a message came twice: {received:?}");
-        let due: Vec<_> =
-            published.iter().filter(|it| it.is_logged && it.sent_at > since).collect();
+        let due: Vec<_> = published.iter().filter(|it| it.sent_at > since).collect();
         let mut heard = received.iter().filter(|it| due.iter().any(|due| due.number == it.0));
         for Produced { number, acknowledged_at, .. } in &due {
             let silent_until = match (heard.next(), closed_at) {
@@ -164,7 +161,7 @@ pub async fn subscribe_without_waiting(run: &Run) {
         Some(())
     };
     while !run.is_healed() {
-        if run.level.get() >= 9 && subscribe().await.is_some() {
+        if subscribe().await.is_some() {
             run.count("a subscription holds from its arrival");
         }
         run.rest(fastrand::u64(..200 * MS)).await;

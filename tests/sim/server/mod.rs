@@ -14,7 +14,7 @@
 //!   transactions.
 //! - Clients with limited rights, a changed `--requirepass`, and etcd's clients during the first
 //!   password.
-//! - Older releases, levels below 8, and a level that is lowered while clients work.
+//! - The previous release, levels below the floor, and a level that is lowered while clients work.
 //! - An initial member that leaves or moves, standing learners, and a lost majority of the disks.
 //! - A power cut that loses acknowledged writes under `appendfsync everysec`, and a single node that
 //!   grows. `power_cuts.rs` and `everysec.rs` have random runs for these.
@@ -71,7 +71,6 @@ use client::Client;
 use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
 use plan::{NEWEST_LEVEL, Password, Plan};
-use raftkv::kv::FeatureLevel;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -118,8 +117,6 @@ struct Run {
     cluster: Cluster,
     swarm: Swarm,
     plan: Plan,
-    /// The level that all nodes know of.
-    level: Cell<FeatureLevel>,
     /// Clients connect to the nodes below this number.
     members: Cell<usize>,
     is_changing_members: Cell<bool>,
@@ -188,7 +185,6 @@ impl Run {
             cluster,
             swarm,
             plan,
-            level: Cell::new(NEWEST_LEVEL),
             members: Cell::new(members),
             is_changing_members: Cell::new(false),
             is_stopping: Cell::new(false),

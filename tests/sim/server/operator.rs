@@ -44,11 +44,10 @@ pub async fn set_level(run: &Run, level: FeatureLevel) {
         propose(run, &format!("RAFT LEVEL {level}")).await;
     }
     await_applied(run).await;
-    run.level.set(level);
 }
 
 pub async fn raise_level(run: &Run) {
-    if run.level.get() < NEWEST_LEVEL {
+    if run.plan.first_level < NEWEST_LEVEL {
         run.rest_until_midway().await;
         set_level(run, NEWEST_LEVEL).await;
         run.count("the level is raised");

@@ -5,7 +5,7 @@ use super::client::{Client, Lost};
 use super::cluster::{Task, join};
 use super::excuses::{Event, NOT_DONE};
 use super::oracle::{Operation, Outcome};
-use super::plan::{Memory, NEWEST_LEVEL};
+use super::plan::Memory;
 use crate::world::{MS, Micros};
 
 /// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
@@ -82,7 +82,6 @@ pub const READS: &[&str] = &[
     "EVAL return{redis.call('get','n'),redis.call('llen',KEYS[1])} 1 l?",
     "ECHO ?",
 ];
-/// Only for clusters that begin at the newest level.
 const DOCUMENTS: &[&str] = &[
     r#"JSON.MSET j? $ {"a":[],"n":?} # $ 1"#,
     r#"MULTI;JSON.SET j? $ {"a":[]} NX;JSON.ARRAPPEND j? $..a ?;JSON.GET j?;DEL #;EXEC"#,
@@ -214,7 +213,7 @@ pub async fn send_pipelines(run: &Run) {
     // With few kinds of commands, each pair of them meets often.
     let share = fastrand::f64();
     let mut templates = [WRITES, READS, LOCAL].concat();
-    templates.extend(DOCUMENTS.iter().filter(|_| run.plan.first_level == NEWEST_LEVEL));
+    templates.extend(DOCUMENTS.iter());
     templates.retain(|_| fastrand::f64() < share);
     templates.push(WRITES[0]);
     if run.plan.memory == Memory::Unequal && run.members.get() > 1 {

@@ -31,7 +31,7 @@ pub enum Memory {
 pub struct Plan {
     pub password: Password,
     pub memory: Memory,
-    /// An older level is raised midway.
+    /// The previous release's level is raised midway.
     pub first_level: FeatureLevel,
     pub changes_users: bool,
     pub changes_members: bool,
@@ -65,7 +65,7 @@ impl Plan {
         Plan {
             password: any(&[Password::Never, password]),
             memory: any(&[Memory::Ample, memory]),
-            first_level: NEWEST_LEVEL - any(&[0, 0, 0, 0, 0, 0, 1, 2, 3, 4]),
+            first_level: NEWEST_LEVEL - any(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1]),
             changes_users: fastrand::u8(..3) == 0,
             changes_members: swarm.nodes > 1 && fastrand::u8(..4) == 0,
             has_notifications: fastrand::bool(),

@@ -10,7 +10,7 @@ use super::excuses::{Event, is_refusal};
 use super::operator::insist;
 use super::oracle::Outcome;
 use super::pipelines::{draw, exchange};
-use super::plan::{Memory, NEWEST_LEVEL, any};
+use super::plan::{Memory, any};
 use crate::world::{MS, SECOND};
 use std::cell::Cell;
 
@@ -183,7 +183,6 @@ async fn outlive_keys(run: &Run) {
 }
 
 pub async fn search(run: &Run) {
-    run.cluster.await_condition("the newest level", async || run.level.get() == NEWEST_LEVEL).await;
     if run.plan.memory == Memory::Ample && fastrand::u8(..4) == 0 {
         insist(run, BALLAST).await;
     }

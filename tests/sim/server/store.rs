@@ -4,7 +4,7 @@
 use super::Run;
 use super::excuses::Event;
 use super::operator::{await_applied, insist};
-use super::plan::{Memory, NEWEST_LEVEL};
+use super::plan::Memory;
 use crate::world::SECOND;
 
 pub const STORE_BYTES_MAX: usize = 256 * 1024;
@@ -42,8 +42,6 @@ async fn fill(run: &Run) -> usize {
 }
 
 async fn fill_and_empty(run: &Run) {
-    // At older levels, the setting is lost if all nodes are down at once.
-    run.cluster.await_condition("the newest level", async || run.level.get() == NEWEST_LEVEL).await;
     insist(run, &format!("CONFIG SET maxmemory {STORE_BYTES_MAX}")).await;
     let _full = run.cluster.begin_event(Event::FullStore);
     fill(run).await;

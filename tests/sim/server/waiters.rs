@@ -21,9 +21,8 @@ const PAIRS: [[&str; 2]; 6] = [
 pub async fn wait_for_elements(run: &Run) {
     for number in (0..).take_while(|_| !run.is_healed()) {
         let key = format!("awaited:{number}");
-        // A waiter is served before the next command from level 9 on, except after an election.
-        let is_served_first =
-            run.level.get() >= 9 && run.swarm.strikes.is_empty() && !run.plan.moves_leader();
+        // A waiter is served before the next command, except after an election.
+        let is_served_first = run.swarm.strikes.is_empty() && !run.plan.moves_leader();
         let [wait, push] = PAIRS[fastrand::usize(..PAIRS.len())].map(|it| it.replace('#', &key));
         let (mut waiter, mut pusher) = (run.connect().await, run.connect().await);
         waiter.timeout = TIMEOUT;

@@ -27,7 +27,6 @@ pub const ROWS: &[Row] = &[
     command("xgroup|delconsumer", exactly(3), "write @write @stream @slow", &[key(0, Write)],
         run!(delete_consumer))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
-        .removes(|_, stream| Some(stream.len() - stream.cardinality()))
         .returns(extent::nothing)
         .doc("XGROUP DELCONSUMER key group consumer", "remove a consumer and its pending entries"),
 ];

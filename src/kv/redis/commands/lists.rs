@@ -4,7 +4,6 @@ use super::keys;
 use super::pops::End;
 use super::prelude::*;
 use crate::util::resp::put_integer;
-use xxhash_rust::xxh3::xxh3_64;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -59,7 +58,6 @@ pub const ROWS: &[Row] = &[
     command("lrem", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(lrem))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .removes(count_matches)
         .doc("LREM key count element", "remove equal elements: how many"),
     command("ltrim", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(ltrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
@@ -177,29 +175,6 @@ pub async fn linsert(cx: &Context, mut args: Args<'_>) -> Done {
     cx.add_edits(1);
     list.note("linsert");
     Ok(cx.count(list.len()))
-}
-
-/// About how many elements `LREM` removes. Searching a long list would stall the turn, so this looks at
-/// runs that are spread over it.
-fn count_matches(command: &Invocation<'_>, list: &Collection) -> Option<usize> {
-    const RUNS: usize = 64;
-    const RUN_ELEMENTS: usize = 64;
-    let mut arguments = command.arguments().skip(1);
-    let count = usize::try_from(negatable(arguments.next()?).ok()?.unsigned_abs()).ok()?;
-    let value = arguments.next().filter(|_| list.key_type() == Type::List)?;
-    if (1..=RUN_ELEMENTS).contains(&count) {
-        return Some(count);
-    }
-    let stride = list.len().div_ceil(RUNS).max(RUN_ELEMENTS);
-    // Runs at equal distances could miss all matches of a list that is made of equal batches.
-    let shifted =
-        |from: usize| from + xxh3_64(&from.to_le_bytes()) as usize % (stride - RUN_ELEMENTS + 1);
-    let starts = (0..list.len()).step_by(stride).map(shifted).filter(|from| *from < list.len());
-    let runs = starts.map(|from| from..list.len().min(from + RUN_ELEMENTS));
-    let sampled =
-        runs.flat_map(|ranks| list.iter(ranks)).filter(|(_, other)| *other == value).count();
-    let matches = sampled * stride / RUN_ELEMENTS;
-    Some(if count == 0 { matches } else { matches.min(count) })
 }
 
 pub async fn lrem(cx: &Context, mut args: Args<'_>) -> Done {

@@ -67,19 +67,16 @@ pub const SORTED_SET_ROWS: &[Row] = &[
     command("zpopmin", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zpop, End::Front))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .removes(|command, _| extent::sample(command, 0))
         .plain(Type::SortedSet, |call, set, args| plain_pop(call, set, args, End::Front))
         .doc("ZPOPMIN key [count]", "take the members with the lowest scores"),
     command("zpopmax", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zpop, End::Back))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .removes(|command, _| extent::sample(command, 0))
         .plain(Type::SortedSet, |call, set, args| plain_pop(call, set, args, End::Back))
         .doc("ZPOPMAX key [count]", "take the members with the highest scores"),
     command("zmpop", at_least(3), "write @write @sortedset @slow", &[counted(0, ReadWrite)],
         run!(several, Type::SortedSet, false))
         .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
-        .removes(|command, _| counted_members(command))
         .doc("ZMPOP numkeys key [key ...] MIN|MAX [COUNT n]", "take from the first set that exists"),
     command("bzpopmin", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
         &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::SortedSet, End::Front))
@@ -95,14 +92,8 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         &[counted(1, ReadWrite)], run!(several, Type::SortedSet, true))
         .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .waits(|args| waiting::counted_keys(Source::SortedSet, args))
-        .removes(|command, _| counted_members(command))
         .doc("BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT n]", "ZMPOP, or wait"),
 ];
-
-/// The count of `ZMPOP` is its last argument, if it has one.
-fn counted_members(command: &Invocation<'_>) -> Option<usize> {
-    usize::try_from(crate::kv::parse_integer(command.arguments().last()?)?).ok()
-}
 
 /// The front of a sorted set has the lowest scores.
 #[derive(Clone, Copy, PartialEq)]

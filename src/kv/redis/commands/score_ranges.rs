@@ -60,19 +60,16 @@ pub const ROWS: &[Row] = &[
         run!(remove, By::Rank))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .removes(|command, set| count_removed(command, set, By::Rank))
         .doc("ZREMRANGEBYRANK key start stop", "remove a range of places"),
     command("zremrangebyscore", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Score))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .removes(|command, set| count_removed(command, set, By::Score))
         .doc("ZREMRANGEBYSCORE key min max", "remove a range of scores"),
     command("zremrangebylex", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Member))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .removes(|command, set| count_removed(command, set, By::Member))
         .doc("ZREMRANGEBYLEX key min max", "remove a range of members"),
 ];
 
@@ -157,14 +154,6 @@ pub async fn count(cx: &Context, mut args: Args<'_>, by: By) -> Done {
     let [key, min, max] = args.take()?;
     let span = Span::parse(min, max, by)?;
     Ok(cx.count(span.ranks(&cx.read(key, Type::SortedSet).await?, false).len()))
-}
-
-/// A set that loses all members is replaced, and not edited.
-fn count_removed(command: &Invocation<'_>, set: &Collection, by: By) -> Option<usize> {
-    let mut bounds = command.arguments().skip(1);
-    let span = Span::parse(bounds.next()?, bounds.next()?, by).ok()?;
-    let is_sorted = set.key_type() == Type::SortedSet;
-    is_sorted.then(|| span.ranks(set, false).len()).filter(|count| *count < set.cardinality())
 }
 
 /// The most members of this sorted set in the reply. `None` unless the command reads a range of scores.

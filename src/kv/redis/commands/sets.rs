@@ -41,7 +41,6 @@ pub const ROWS: &[Row] = &[
     command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],
         run!(random::spop))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .removes(|command, _| extent::sample(command, 0))
         .plain(Type::Set, random::plain_spop)
         .doc("SPOP key [count]", "take members at random"),
     command("srandmember", at_least(1), "readonly @read @set @slow", &[key(0, Read)],

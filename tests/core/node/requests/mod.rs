@@ -51,7 +51,7 @@ fn peer(number: u64) -> Peer {
         address: String::new(),
         standing,
         limits: None,
-        version: FIRST_LEVEL,
+        version: NEWEST_LEVEL,
     }
 }
 

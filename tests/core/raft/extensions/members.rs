@@ -170,7 +170,10 @@ fn a_leader_remembers_the_same_removals_as_those_who_read_its_entry() {
     let mut raft = alone();
     let come_and_go = |id| [add(id, None), MembershipChange::Remove { id }];
     let changes = (2..REMOVED_MAX as NodeId + 2).flat_map(come_and_go);
-    for change in changes.chain([MembershipChange::Agree { level: 4 }]).chain(come_and_go(100)) {
+    for change in changes
+        .chain([MembershipChange::Agree { level: 4, is_held: false }])
+        .chain(come_and_go(100))
+    {
         raft.propose_change(&change).expect("one at a time");
         turn(&mut raft);
         turn(&mut raft);

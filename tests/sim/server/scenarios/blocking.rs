@@ -11,8 +11,6 @@ pub(super) const ROUND_TRIP: Duration = Duration::from_millis(20);
 pub(super) fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start(3, flags);
     let leader = cluster.await_voters(&[0, 1, 2]);
-    // The first collection raises the feature level.
-    Resp::connect(&cluster, leader).expect(&[("RPUSH first 1", ":1")]);
     (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
 }
 
@@ -336,19 +334,6 @@ fn a_follower_that_loses_its_leader_for_good_cannot_know_whether_its_waiter_has_
     cluster.kill(leader);
     assert!(waiter.hear().starts_with("-INDETERMINATE"));
     assert!(waiter.ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
-}
-
-#[test]
-fn below_level_9_each_node_wakes_its_own_waiters() {
-    let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
-    let mut writer = Resp::connect(&cluster, leader);
-    writer.expect(&[("RAFT LEVEL 8", "+OK")]);
-    cluster.await_same_applied();
-    let mut waiters = [leader, follower, other, other].map(|at| blocked(&cluster, at, "BLPOP l 0"));
-    writer.expect(&[("RPUSH l a", ":1")]);
-    await_condition("one is served", || writer.ask("LLEN l") == ":0");
-    writer.expect(&[("RPUSH l a a a", ":3")]);
-    assert_eq!(waiters.each_mut().map(Resp::hear), ["[l a]"; 4]);
 }
 
 /// Promise: A blocked client misses no element, and no leader change ends its wait.

@@ -304,27 +304,6 @@ fn a_date_that_has_passed_while_the_clock_was_behind_is_not_extended() {
 }
 
 #[test]
-fn locks_end_below_level_10_and_raising_the_level_corrects_the_time() {
-    let mut cluster = Cluster::start(1, &STEADY);
-    let mut client = Resp::connect(&cluster, cluster.await_leader());
-    assert!(!client.ask("RAFT LEVEL 9").starts_with('-'));
-    set_clocks(&cluster, &[0], 2 * HOUR_MS);
-    client.expect(&[("SET session 1 EX 3600", "+OK"), ("SET lock 1 PX 500", "+OK")]);
-    restart(&mut cluster, &[0], 0);
-    cluster.await_log(0, "the time in the log is ");
-    sleep(SECOND * 11 / 10);
-    let metrics = cluster.nc(0, "GET /metrics HTTP/1.0\r\n\r\n");
-    assert!(metrics.contains("raftkv_problems{problem=\"clock_behind\"} 1\n"), "{metrics}");
-    let ahead_ms = &cluster.info(0).expect("it answers")["log_time_ahead_milliseconds"];
-    assert!((7_100_000..7_200_000).contains(&ahead_ms.parse::<u64>().expect("a number")));
-    let mut client = Resp::connect(&cluster, 0);
-    client.expect(&[("EXISTS lock", ":0")]);
-    assert!(!client.ask("RAFT LEVEL 10").starts_with('-'));
-    await_no_report(&cluster);
-    assert_right_time(&cluster);
-}
-
-#[test]
 fn a_start_with_a_clock_that_is_ahead_leaves_older_keys_their_dates() {
     let mut cluster = Cluster::start(1, &STEADY);
     Resp::connect(&cluster, 0).expect(&[("SET old 1 EX 7300", "+OK")]);

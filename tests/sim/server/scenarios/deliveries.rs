@@ -28,23 +28,20 @@ fn every_pop_for_a_client_that_has_just_left_returns() {
     let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
     let list = ["RPUSH k a b c", "LLEN k", "LRANGE k 0 -1", "[a b c]"];
     let set = ["ZADD k 1.5 a 2 b 3 c", "ZCARD k", "ZRANGE k 0 -1 WITHSCORES", "[a 1.5 b 2 c 3]"];
-    for level in ["RAFT LEVEL 10", "RAFT LEVEL 9"] {
-        writer.expect(&[(level, "+OK")]);
-        for (waiting, [push, count, look, found]) in [
-            ("BLPOP none k 0", list),
-            ("BRPOP k 0", list),
-            ("BLMPOP 0 1 k RIGHT COUNT 2", list),
-            ("BLMOVE k to LEFT LEFT 0", list),
-            ("BRPOPLPUSH k to 0", list),
-            ("BZPOPMIN k 0", set),
-            ("BZPOPMAX k 0", set),
-            ("BZMPOP 0 1 k MIN COUNT 5", set),
-        ] {
-            drop(registered(&cluster, follower, waiting));
-            assert_ne!(writer.pipeline(&[push, count, "EXPIRE k 100"])[1], ":3", "{waiting}");
-            await_reply(&mut writer, look, found);
-            writer.expect(&[("DEL k to", ":1")]);
-        }
+    for (waiting, [push, count, look, found]) in [
+        ("BLPOP none k 0", list),
+        ("BRPOP k 0", list),
+        ("BLMPOP 0 1 k RIGHT COUNT 2", list),
+        ("BLMOVE k to LEFT LEFT 0", list),
+        ("BRPOPLPUSH k to 0", list),
+        ("BZPOPMIN k 0", set),
+        ("BZPOPMAX k 0", set),
+        ("BZMPOP 0 1 k MIN COUNT 5", set),
+    ] {
+        drop(registered(&cluster, follower, waiting));
+        assert_ne!(writer.pipeline(&[push, count, "EXPIRE k 100"])[1], ":3", "{waiting}");
+        await_reply(&mut writer, look, found);
+        writer.expect(&[("DEL k to", ":1")]);
     }
 }
 

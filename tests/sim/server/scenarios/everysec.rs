@@ -1,6 +1,5 @@
 //! `appendfsync everysec`: what a node syncs, when, and what it says about that.
 
-use crate::disk::is_tail;
 use crate::support::processes::http::{etcd_call, etcd_request, metrics};
 use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
@@ -380,8 +379,8 @@ fn config_set_changes_the_promise_of_one_node_at_once() {
 
 /// Promise: Only Redis's data is ever acknowledged before its sync, and only if all members want that.
 #[test]
-fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
-    let (mut cluster, _) = started(2);
+fn a_cluster_shrinks_to_one_node_that_skips_syncs() {
+    let (cluster, _) = started(2);
     cluster.await_log(0, "only a power cut of all voters");
     let mut client = Resp::connect(&cluster, 0);
     client.expect(&[("RAFT TRANSFER raft-0", "+OK"), ("SET a 1", "+OK")]);
@@ -392,17 +391,6 @@ fn a_cluster_shrinks_to_one_node_and_an_older_level_syncs_every_write() {
     client.expect(&[("SET a 2", "+OK")]);
     sleep(Duration::from_millis(500));
     assert!(!is_synced(&cluster));
-
-    client.expect(&[("RAFT LEVEL 10", "+OK"), ("SET a 3", "+OK")]);
-    assert!(
-        is_synced(&cluster) && field(&cluster, "durability").contains("needs feature level 11")
-    );
-    assert!(!cluster.machine(0).disk.borrow().files().keys().any(|name| is_tail(name)));
-    cluster.kill(1);
-    cluster.cut_power(0);
-    restarted(&mut cluster).expect(&[("GET a", "3"), ("SET a 4", "+OK")]);
-    assert!(is_synced(&cluster));
-    await_condition("the level to fall", || field(&cluster, "feature_level") == "10");
 }
 
 /// Promise: No revision repeats after unsynced writes were lost.

@@ -13,13 +13,6 @@ fn a_setting_outlasts_all_processes_until_its_flag_changes() {
     let mut cluster = Cluster::start(3, &["--snapshot-log-bytes", "16KiB"]);
     let follower = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;
     let mut client = Resp::connect(&cluster, follower);
-    for earlier in ["RAFT LEVEL 9", "CONFIG SET maxmemory-policy allkeys-random", "RAFT LEVEL 10"] {
-        client.expect(&[(earlier, "+OK")]);
-        cluster.await_same_applied();
-    }
-    client.expect(&[("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"), ("RAFT LEVEL 9", "+OK")]);
-    assert_eq!(policy(&cluster, follower), "[maxmemory-policy noeviction]");
-    client.expect(&[("RAFT LEVEL 10", "+OK"), ("DBSIZE", ":0")]);
     client.expect(&[("CONFIG SET maxmemory-policy allkeys-lru", "+OK"), ("SAVE", "+OK")]);
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.start_node(node));

@@ -62,7 +62,7 @@ fn a_follower_that_is_behind_counts_what_came_after_watch_and_only_that() {
 }
 
 #[test]
-fn consumer_groups_do_not_count_from_level_8_on() {
+fn consumer_groups_do_not_count() {
     let cluster = Cluster::start(1, &STEADY);
     cluster.await_leader();
     let (mut client, mut other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
@@ -75,7 +75,4 @@ fn consumer_groups_do_not_count_from_level_8_on() {
     assert!(survives(&mut client, &mut other, &format!("{script} a; {script} b; {script} c")));
     assert!(other.ask("XINFO GROUPS k").contains("consumers :4"));
     assert!(!survives(&mut client, &mut other, "XADD k 6 f v"));
-    // Members of 0.3.0 may apply the same entries.
-    other.expect(&[("RAFT LEVEL 7", "+OK")]);
-    assert!(!survives(&mut client, &mut other, "XREADGROUP GROUP g ann STREAMS k >"));
 }

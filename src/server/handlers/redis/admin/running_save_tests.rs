@@ -137,7 +137,7 @@ fn a_power_cut_at_any_step_of_a_save_leaves_each_file_old_or_new_and_listed() {
     let mut directory = Directory { root, paths, durable: Image::default(), held: Vec::new() };
     let read =
         |directory: &Directory| Vec::from_iter(directory.paths.iter().map(|it| fs::read(it).ok()));
-    let mut node = testing::leader_at_level_10();
+    let mut node = testing::leader();
     for line in ["rpush list first", "rpush list second"] {
         testing::send(&mut node, line);
         testing::finish(&mut node);
