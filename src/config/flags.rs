@@ -21,6 +21,7 @@ pub struct Raw {
     pub given: BTreeSet<&'static str>,
     pub redis: RedisValues,
     pub is_protected: bool,
+    pub trusted_hosts: Vec<String>,
     pub cluster: String,
     pub cluster_secret_file: Option<PathBuf>,
     pub cluster_secret_optional: bool,
@@ -314,9 +315,16 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "protected-mode",
         value: "on/off",
-        default: "off",
-        help: "while there is no password, only loopback is served; on with Redis's defaults",
+        default: "on",
+        help: "while there is no password, only this machine is served, and no stranger joins",
         set: set!(is_protected, parse_switch),
+    },
+    Flag {
+        name: "trusted-hosts",
+        value: "HOST,...",
+        default: "",
+        help: "names or addresses of other machines whose clients protected mode serves",
+        set: set!(trusted_hosts, parse_trusted_hosts),
     },
     Flag {
         name: "join-password-file",

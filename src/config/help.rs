@@ -22,7 +22,7 @@ GB mean the same. A switch also takes true and false, or yes and no.
 Redis's settings work as flags, too: --port 6379 --maxmemory 1gb --unixsocket PATH. FILE is a
 redis.conf, or - for standard input, and may also have these flags without their dashes. With
 FILE, or under the name redis-server or valkey-server, the node has Redis's defaults: port 6379
-on all addresses, protected mode, and its data in the subdirectory raftkv of --dir.
+on all addresses, and its data in the subdirectory raftkv of --dir.
 ";
 
 /// The titles under which `--help` lists the flags, and the names of those.
@@ -32,8 +32,9 @@ const GROUPS: &[(&str, &str)] = &[
         log-level"),
     ("Cluster", "cluster replicas auto-members learner heartbeat election lease-reads leader-priority \
         request-timeout stop-delay resolv-conf hosts"),
-    ("Access", "requirepass-file protected-mode join-password-file cluster-secret-file \
-        cluster-secret-optional local-admin audit audit-writes http-hosts http-keys"),
+    ("Access", "requirepass-file protected-mode trusted-hosts join-password-file \
+        cluster-secret-file cluster-secret-optional local-admin audit audit-writes http-hosts \
+        http-keys"),
     ("TLS", "tls-cert tls-key tls-ca tls-clients tls-peers"),
     ("Redis clients", "sentinel-port sentinel-requirepass sentinel-requirepass-file cluster-enabled \
         notify-keyspace-events direct-messages protect-queues script-timeout"),
@@ -57,7 +58,7 @@ In the place of a Redis:
   srvraft /etc/redis/redis.conf
 
 One of three, on the machine 10.0.0.1 of a private network:
-  srvraft raft-0 --listen 10.0.0.1:6000 --cluster-secret-file secret \\
+  srvraft raft-0 --listen 10.0.0.1:6000 --requirepass-file password \\
     --peers raft-0=10.0.0.1:6000,raft-1=10.0.0.2:6000,raft-2=10.0.0.3:6000
 
 In Kubernetes, with MISUBDOMINIODNS=raft-service.default.svc.cluster.local:

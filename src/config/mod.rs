@@ -239,10 +239,9 @@ impl Config {
         read_invocation(args.into_iter().collect(), Dialect::Node, &env, None)
     }
 
-    /// Whether a client with this address is on the node's machine. A node that listens on one address
-    /// only cannot be reached over loopback, and a local client then has that address too.
+    /// Whether a client with this address is on the node's machine.
     pub(crate) fn is_local(&self, client: IpAddr) -> bool {
-        client.to_canonical().is_loopback() || client == self.listen.ip()
+        crate::net::address::is_local(client, self.listen)
     }
 
     /// The text of `--help`.

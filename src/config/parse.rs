@@ -72,6 +72,14 @@ pub fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     checked.collect()
 }
 
+pub fn parse_trusted_hosts(text: &str) -> Result<Vec<String>, String> {
+    let hosts = parse_hosts(text)?;
+    if hosts.iter().any(|host| host == "*") {
+        return Err("* is no host: to serve everybody, give --protected-mode no".to_owned());
+    }
+    Ok(hosts)
+}
+
 pub fn parse_switch(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "on" | "true" | "yes" | "1" => Ok(true),

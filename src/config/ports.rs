@@ -155,6 +155,11 @@ fn group_id(name: &str) -> Result<u32, String> {
 }
 
 impl RedisPorts {
+    /// Whether this is Redis's `port` or its `tls-port`.
+    pub(crate) fn has_port(&self, port: u16) -> bool {
+        self.plain == Some(port) || self.tls.as_ref().is_some_and(|tls| tls.port == port)
+    }
+
     #[cold]
     pub(super) fn check(raw: &Raw) -> Result<RedisPorts, UsageError> {
         let (redis, sentinel) = (&raw.redis, raw.sentinel_port);

@@ -218,6 +218,5 @@ pub fn complete(raw: &mut Raw) -> Result<(), String> {
     let dir = dir.canonicalize().map_err(|error| format!("dir '{}': {error}", dir.display()))?;
     raw.data_dir.get_or_insert(dir.join(data_subdirectory(&raw.redis)));
     raw.redis.keep("dir", dir.to_string_lossy().into_owned());
-    raw.is_protected |= !raw.given.contains("protected-mode");
     Ok(())
 }

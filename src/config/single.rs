@@ -28,7 +28,7 @@ pub fn complete(raw: &mut Raw) {
         let port = own.port().checked_add(HTTP_PORT_OFFSET);
         raw.http = port.map(|port| SocketAddr::new(own.ip(), port));
         // Only those reach this page who reach the node itself, so it may show keys.
-        raw.http_keys |= !raw.given.contains("http-keys") && !raw.is_protected;
+        raw.http_keys |= !raw.given.contains("http-keys");
     }
 }
 

@@ -43,6 +43,9 @@ pub struct Tuning {
     /// What is doubtful about Redis's settings.
     pub(crate) warnings: Vec<String>,
     pub(crate) is_protected: bool,
+    pub(crate) trusted_hosts: Vec<String>,
+    /// With these settings, releases up to 0.8.0 have served other machines without a password.
+    pub(crate) was_open_by_default: bool,
     pub(crate) has_redis_defaults: bool,
     pub(crate) users: Vec<DeclaredUser>,
     /// Those of Redis's settings that no flag holds, by name.
@@ -69,6 +72,12 @@ pub(super) fn passwords_of_flags(
         (Some(password), None) => Ok(vec![password.clone()]),
         (None, path) => read_passwords(&format!("{flag}-file"), path),
     }
+}
+
+fn was_open_by_default(raw: &Raw) -> bool {
+    let binds = raw.redis.binds.iter().map(|it| it.ip);
+    let is_public = binds.chain(raw.listen.map(|it| it.ip())).any(|ip| !ip.is_loopback());
+    is_public && !raw.redis.has_its_defaults && !raw.given.contains("protected-mode")
 }
 
 impl Tuning {
@@ -125,6 +134,8 @@ impl Tuning {
             disabled_commands: raw.redis.disabled_commands.clone(),
             warnings: raw.redis.warnings.clone(),
             is_protected: raw.is_protected,
+            trusted_hosts: raw.trusted_hosts.clone(),
+            was_open_by_default: was_open_by_default(raw),
             has_redis_defaults: raw.redis.has_its_defaults,
             redis_settings: raw.redis.given.clone(),
             process: ProcessSettings::of(&raw.redis, env),

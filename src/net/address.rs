@@ -1,7 +1,7 @@
 //! `host:port` as people write it: for both command lines, and for addresses from other nodes.
 
 use crate::net::dns::{HOST_NAME_MAX, is_host_name, literal};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Splits `host:port`, `[v6]:port`, or `host` alone if there is a `default_port`. The host may be a name
 /// or an IP address. Removes the brackets. The error is a message for people.
@@ -56,6 +56,12 @@ pub(crate) fn parse_socket_address(text: &str) -> Option<SocketAddr> {
         Some(port) => Some((Ipv4Addr::LOCALHOST, port.parse().ok()?).into()),
         None => text.parse().ok(),
     }
+}
+
+/// Whether a client is on the machine of a node that listens at `listen`. A node that listens on one
+/// address only cannot be reached over loopback, and a local client then has that address too.
+pub(crate) fn is_local(client: IpAddr, listen: SocketAddr) -> bool {
+    client.to_canonical().is_loopback() || client == listen.ip()
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod counts;
 mod dialer;
 pub mod dns;
 mod grants;
+mod host_lookup;
 mod intake;
 mod listener;
 mod newcomers;
@@ -37,6 +38,7 @@ mod turn;
 mod unix;
 
 pub(crate) use dialer::seconds;
+pub(crate) use host_lookup::HostLookup;
 pub(crate) use ports::{Entrance, Port};
 pub use resolve_blocking::{resolve_blocking, resolve_unless};
 pub use resolver::ResolverConfig;
@@ -497,6 +499,11 @@ impl Net {
     /// The address of the other side.
     pub fn remote_addr(&self, conn: ConnId) -> Option<SocketAddr> {
         self.known(conn).map(|known| known.remote)
+    }
+
+    /// Whether the other side is on this machine.
+    pub(crate) fn is_local(&self, conn: ConnId) -> bool {
+        self.remote_addr(conn).is_some_and(|it| address::is_local(it.ip(), self.local_addr))
     }
 
     /// This node's end of a connection.

@@ -65,6 +65,7 @@ impl<D: Disk> Server<D> {
         let mut handler = handler.unwrap_or_else(|| {
             self.hold_for_declared_user(conn, now);
             self.hold_for_uncertain_user(conn, now);
+            self.hold_for_trusted_hosts(conn, now);
             Handler::Undecided
         });
         self.admission.serve(conn, now);
@@ -219,8 +220,7 @@ impl<D: Disk> Server<D> {
         let met = match handler {
             Handler::AwaitingHello => {
                 let is_crowded = self.admission.is_crowded(self.net.established() + 1);
-                let crowd =
-                    self.check_protected_mode(conn, now)?.or(is_crowded.then(|| self.crowd()));
+                let crowd = self.denial(conn).or(is_crowded.then(|| self.crowd()));
                 self.peers.tell_clients(self.replica.node().standing_to_tell());
                 let met = self.peers.take_hello(&mut self.net, conn, crowd, now);
                 if is_crowded && matches!(met, Err(Pause::CloseAfterFlush)) {
@@ -272,23 +272,12 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().peer_connected(peer);
     }
 
-    /// Returns the refusal for a client of the binary protocol. A node only gets as far as its hello if
-    /// it has to prove who it is, or else anybody could join and copy the data.
+    /// What protected mode says to a client of the binary protocol. A node needs a proof instead.
     #[cold]
-    fn check_protected_mode(
-        &mut self,
-        conn: ConnId,
-        now: Instant,
-    ) -> Result<Option<Refused>, Pause> {
-        let remote = self.net.remote_addr(conn);
-        if !remote.is_some_and(|it| self.handlers.is_protected_from(it, self.replica.node())) {
-            return Ok(None);
-        }
-        let refused = Refused { code: RefusedCode::Busy, reason: DENIED.to_owned() };
-        if self.peers.demands_proof() {
-            return Ok(Some(refused));
-        }
-        Err(self.peers.refuse_before_hello(&mut self.net, conn, refused, now))
+    fn denial(&self, conn: ConnId) -> Option<Refused> {
+        let users = self.replica.node().users();
+        let is_denied = self.handlers.denies(self.net.remote_addr(conn)?.ip(), &self.config, users);
+        is_denied.then(|| Refused { code: RefusedCode::Busy, reason: DENIED.to_owned() })
     }
 
     /// Why clients are refused at the moment.

@@ -12,7 +12,8 @@ pub enum ServerError {
     /// `--memory-limit` leaves no room for data.
     Memory(String),
     Listen(io::Error),
-    /// The files with the cluster's secret or the node's certificate cannot be used.
+    /// The files with the cluster's secret or the node's certificate cannot be used, or nobody has
+    /// chosen what becomes of an open cluster.
     Credentials(String),
     /// The file of `--audit` cannot be written.
     Audit(io::Error),

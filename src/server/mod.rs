@@ -34,6 +34,7 @@ mod pauses;
 mod peer_messages;
 mod peers;
 mod prefetch;
+mod protected_mode;
 mod publishing;
 mod redis_ports;
 mod resting;
@@ -81,6 +82,7 @@ use observe::ready_lines::ReadyLines;
 use pacing::Pacing;
 use peers::Peers;
 use peers::long_turns::long_turn_for;
+use protected_mode::Protection;
 use slow_leader::SyncInFlight;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -122,6 +124,7 @@ pub struct Server<D: Disk> {
     /// The node does not serve until the log has the users and the changed password of its settings.
     awaits_own_users: bool,
     noted_users: service::NotedUsers,
+    protection: Protection,
     /// The settings of `tls-port`, and its files.
     tls_port: Option<(TlsPort, WatchedFiles)>,
     terminal: Terminal,
@@ -156,6 +159,7 @@ impl<D: Disk> Server<D> {
             Self::open(config, !tuning.has_http, identity, replica, syncs, host::now())?;
         server.open_redis_ports(&tuning.redis_ports, host::now()).map_err(ServerError::Listen)?;
         server.tune(tuning);
+        server.check_choice_at_start()?;
         let page = server.config.http.or(wants_page.then_some(server.config.listen));
         for line in server.config.how_to_connect_with(page) {
             info!("{line}");
@@ -181,13 +185,10 @@ impl<D: Disk> Server<D> {
             .map_err(ServerError::Credentials)?;
         // Before the first hello: a node that has data must never say that it has none.
         peers.follow(&mut net, replica.node(), now);
-        info!(
-            "{} listens on {}; log up to {}, term {}",
-            config.name,
-            if config.listen.port() == 0 { config.listen } else { net.local_addr() },
-            replica.node().raft().log().last().index,
-            replica.node().raft().term()
-        );
+        let address = if config.listen.port() == 0 { config.listen } else { net.local_addr() };
+        let raft = replica.node().raft();
+        let (last, term) = (raft.log().last().index, raft.term());
+        info!("{} listens on {address}; log up to {last}, term {term}", config.name);
         let is_leaving = replica.wal().is_leaving().map_err(ServerError::Wal)?;
         replica.inputs().set_time(unix_ms());
         replica.inputs().limit_store(config.store_bytes_max);
@@ -226,6 +227,7 @@ impl<D: Disk> Server<D> {
             declared_users: None,
             awaits_own_users: false,
             noted_users: service::NotedUsers::default(),
+            protection: Protection::default(),
             tls_port: None,
             terminal: Terminal::of_this_process(),
             stopping: None,
@@ -247,6 +249,9 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         self.handlers.redis.node_settings.is_protected = tuning.is_protected;
+        self.protection = Protection::new(tuning);
+        let (ports, main) = (&tuning.redis_ports, self.net.local_addr().port());
+        self.handlers.is_main_port_of_redis = tuning.has_redis_defaults && ports.has_port(main);
         self.handlers.redis.saves.files = files_to_save(&self.config, tuning).map(|files| {
             let data_dir = self.config.data_dir.clone();
             Box::new(FileSaves::new(files, data_dir, host::now()))
@@ -270,6 +275,7 @@ impl<D: Disk> Server<D> {
         self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());
+        self.protect_peers(now);
         self.peers.follow(&mut self.net, self.replica.node(), now);
     }
 
@@ -290,21 +296,13 @@ impl<D: Disk> Server<D> {
 
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
-        let is_protected = self.handlers.redis.node_settings.is_protected;
-        if !self.net.local_addr().ip().is_loopback() && !self.peers.demands_proof() && !is_protected
-        {
-            warn!(
-                "nothing proves who a node is: anyone who reaches {} can act as a member. Give all \
-                 nodes the same --requirepass or --cluster-secret-file, or certificates",
-                self.net.local_addr()
-            );
-        }
         notify("READY=1");
         self.measure_memory(admission::memory::Buffers::default());
         self.wakes_at = host::now();
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
         while let Some(next) = self.turn(timeout, &mut events)? {
             timeout = next;
+            self.check_choice_after_turn()?;
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
         self.net.stop_listening();
@@ -371,6 +369,7 @@ impl<D: Disk> Server<D> {
         self.follow_settings();
         self.follow_committed_users().map_err(ServerError::Wal)?;
         self.follow_service();
+        self.follow_trusted_hosts(now);
         // Clients that go on asking must not keep a node from its end.
         if self.may_stop(now) {
             return self.exit();
@@ -461,6 +460,7 @@ impl<D: Disk> Server<D> {
         self.peers.end_long_turns(&mut self.net, self.replica.node().raft().is_leader(), now);
         self.report_to_leader(now);
         self.transfer_if_disk_hangs(now);
+        self.protect_peers(now);
         self.peers.tick(&mut self.net, now);
         self.peers.tell_status(&mut self.net, self.records.storage.space, now);
         self.drop_not_sent();

@@ -150,6 +150,10 @@ impl RpcStatus {
         Self { code: Code::InvalidArgument, message: message.into() }
     }
 
+    pub(crate) fn forbidden(message: &'static str) -> Self {
+        known(Code::PermissionDenied, message)
+    }
+
     /// The client has broken the rules of gRPC, for which its specification has this code.
     pub(crate) fn against_protocol(what: &str) -> Self {
         Self { code: Code::Internal, message: format!("{what}: not done").into() }

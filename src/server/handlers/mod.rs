@@ -51,6 +51,7 @@ use client_ids::ClientIds;
 use context::Context;
 use counts::ClientCounts;
 use etcd::{EtcdCalls, EtcdClient, EtcdState};
+use protected_mode::{DENIED, Trusted};
 use redis::clients::ClientInfo;
 use redis::{RedisHandler, RedisState};
 use requests::Requests;
@@ -105,6 +106,9 @@ pub struct Handlers {
     pub sentinel: SentinelState,
     pub etcd: EtcdState,
     pub access: Access,
+    pub(crate) trusted: Trusted,
+    /// The main port stands in for Redis, even if it shows a cluster.
+    pub is_main_port_of_redis: bool,
     pub counts: ClientCounts,
     /// The address that clients dial.
     local_address: SocketAddr,
@@ -150,6 +154,9 @@ impl Handler {
 
     /// The first bytes tell the protocol.
     fn decide(&mut self, context: &mut Context<'_>) -> Step {
+        if context.shared.trusted.waiting.contains(&context.conn) {
+            return Err(Pause::Stalled);
+        }
         if context.port.is_sentinel() {
             *self = Handler::Sentinel(Box::new(SentinelClient::admit(context)?));
             return Ok(());
@@ -158,11 +165,11 @@ impl Handler {
             _ if context.is_http_only => *self = Handler::Http,
             Sniffed::NeedMore => return Err(Pause::NeedMore),
             Sniffed::Refused(reason) => return Err(Pause::Close(reason.to_string())),
-            // The hello of the binary protocol tells a client from a node.
-            sniffed @ (Sniffed::Text | Sniffed::Http | Sniffed::Http2)
-                if context.shared.is_protected_from(context.remote, context.node) =>
-            {
-                return Err(context.deny(sniffed));
+            // The other protocols are denied later, so that health checks and nodes get through.
+            Sniffed::Text if context.is_denied() => {
+                context.shared.counts.rejected += 1;
+                resp::put_error(context.out, DENIED);
+                return Err(Pause::CloseAfterFlush);
             }
             Sniffed::Text if context.shared.redis.is_closed => {
                 resp::put_error(context.out, NODE_STOPS);
@@ -296,6 +303,8 @@ impl Handlers {
             sentinel: SentinelState::default(),
             etcd: EtcdState::new(admission),
             access: Access::default(),
+            trusted: Trusted::default(),
+            is_main_port_of_redis: false,
             counts: ClientCounts::default(),
             local_address,
             is_address_guessed: false,
@@ -310,7 +319,8 @@ impl Handlers {
         let Some(handler) = self.all.get(&conn) else { return Load::default() };
         let is_blocked = handler.is_blocked()
             || self.access.penalties.holds(conn)
-            || self.access.barriers.holds(conn);
+            || self.access.barriers.holds(conn)
+            || self.trusted.waiting.contains(&conn);
         Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
@@ -358,5 +368,6 @@ impl Handlers {
         self.redis.forget(conn);
         self.access.penalties.forget(conn);
         self.access.barriers.forget(conn);
+        self.trusted.waiting.remove(&conn);
     }
 }

@@ -26,7 +26,7 @@ pub(super) const CALLING_BACK: RefusedCode = RefusedCode::Other(11);
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
 /// A refused node dials again within half a second. After this time, it has given up.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
-const UNPROVED: &str = "clients must log in now, and it has not proved who it is";
+const UNPROVED: &str = "nodes need a proof now, and it has not proved who it is";
 
 pub(super) struct CallBacks {
     /// The addresses of `--peers`, by number.
@@ -124,9 +124,15 @@ impl Peers {
             Some(address) => format!("does not find this {name} at {address}"),
             None => format!("knows no address of {name}"),
         };
+        let proof = match self.logins.demand_proof {
+            true => format!(
+                "give {name} the current password with --requirepass, or an administrator's with \
+                 --join-password-file"
+            ),
+            false => "give all nodes the same --requirepass or --cluster-secret-file".to_owned(),
+        };
         let reason = format!(
-            "{own} demands proof of nodes, and {problem}: give {name} the current password with \
-             --requirepass, or an administrator's with --join-password-file, or write its address into \
+            "{own} demands proof of nodes, and {problem}: {proof}, or write the address of {name} into \
              --peers of {own}"
         );
         Refused { code: RefusedCode::Secret, reason }
@@ -147,7 +153,7 @@ impl Peers {
         let unproved = self.peers.iter().filter(|(_, link)| !link.evidence.is_proved);
         let unproved: Vec<_> = unproved.filter_map(|(at, link)| Some((*at, link.conn?))).collect();
         for (at, conn) in unproved {
-            if !self.logins.demand_proof {
+            if !self.needs_proof(net, conn) {
                 self.resume_link(net, at);
                 continue;
             }

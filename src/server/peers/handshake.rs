@@ -115,20 +115,6 @@ impl Peers {
         self.standing_for_clients = standing;
     }
 
-    /// Refuses the other side, be it a client or a node.
-    pub fn refuse_before_hello(
-        &mut self,
-        net: &mut Net,
-        conn: ConnId,
-        refused: Refused,
-        now: Instant,
-    ) -> Pause {
-        self.note_refused(net, conn, None, &refused, now);
-        put_magic(net, conn);
-        put_hello(net, conn, |out| HelloReply::Refused(refused).encode(out));
-        Pause::CloseAfterFlush
-    }
-
     /// Takes the hello of the other side and answers it. `crowd`: why clients are refused, if they are.
     pub fn take_hello(
         &mut self,

@@ -1,4 +1,5 @@
-//! Once clients must log in, nodes need a proof too, also without a secret or certificates.
+//! A node needs a proof unless a client at its address could do everything without a password: on this
+//! machine, or with `--protected-mode no`. That also holds without a secret or certificates.
 //!
 //! There are two proofs ([`credentials`](crate::protocol::binary::credentials) has the messages):
 //!
@@ -37,8 +38,10 @@ pub(super) const ALREADY_CONNECTED: &str = "the two nodes are connected already"
 /// What the users and this node's flags mean for other nodes.
 #[derive(Default)]
 pub(super) struct Logins {
-    /// Whether other nodes need one of the two proofs.
+    /// Whether all nodes need one of the two proofs, because clients must log in.
     pub demand_proof: bool,
+    /// Protected mode is on, so the nodes on other machines need one in any case.
+    is_protected: bool,
     /// Those of `--requirepass`, and those of `--join-password-file`.
     required: Vec<Password>,
     for_joining: Vec<Password>,
@@ -85,6 +88,18 @@ impl Peers {
             self.logins.required = passwords.to_vec();
         }
         self.logins.awaits_required = is_awaited;
+    }
+
+    pub(crate) fn set_protected(&mut self, net: &mut Net, is_on: bool, now: Instant) {
+        // A secret or a certificate is proof enough.
+        let is_on = is_on && !self.demands_secret() && !self.demands_certificates();
+        if std::mem::replace(&mut self.logins.is_protected, is_on) != is_on {
+            self.check_links(net, now);
+        }
+    }
+
+    pub(super) fn needs_proof(&self, net: &Net, conn: ConnId) -> bool {
+        self.logins.demand_proof || (self.logins.is_protected && !net.is_local(conn))
     }
 
     pub(super) fn follow_logins(&mut self, net: &mut Net, node: &Node, now: Instant) {
@@ -162,7 +177,7 @@ impl Peers {
                 (key, is_proved)
             }
             (AwaitedProof::Acceptance { key, is_proved }, ExchangeMessage::Accepted)
-                if is_proved || !self.logins.demand_proof =>
+                if is_proved || !self.needs_proof(net, conn) =>
             {
                 (key, is_proved)
             }
@@ -255,13 +270,14 @@ impl Peers {
             return Ok(true);
         }
         let is_at_address = has_dialled || shown.is_some_and(|it| self.was_found(peer, it.key));
-        if !logins.demand_proof {
+        if !self.needs_proof(net, conn) {
             return Ok(is_at_address);
         }
         if !is_at_address && !shown.is_some_and(|it| self.may_introduce_cluster(peer, it)) {
             return Err(self.refuse_unproved(net, peer, now));
         }
-        if logins.required.is_empty() || self.belongs(peer.id, peer.standing) {
+        let wants_password = logins.demand_proof && !logins.required.is_empty();
+        if !wants_password || self.belongs(peer.id, peer.standing) {
             return Ok(true);
         }
         let mut hashes = [&logins.of_default[..], &logins.of_administrators].concat();

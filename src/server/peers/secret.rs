@@ -101,11 +101,6 @@ pub(super) fn new_nonce() -> Nonce {
 }
 
 impl Peers {
-    /// Whether nodes have to prove who they are.
-    pub fn demands_proof(&self) -> bool {
-        self.demands_secret() || self.demands_certificates() || self.logins.demand_proof
-    }
-
     pub(super) fn demands_secret(&self) -> bool {
         self.secret.as_ref().is_some_and(|secret| !secret.is_optional)
     }

@@ -3,6 +3,8 @@
 mod hashes;
 pub(crate) mod nodes;
 mod permissions;
+mod redis_port;
+mod strangers;
 mod unauthenticated;
 
 use crate::support::processes::forger::{Forger, member};

@@ -40,3 +40,20 @@ fn only_a_client_with_a_token_may_have_many_incomplete_calls() {
     let call = known.begin(PUT, Some(("token", token)), b"\x0a\x01a");
     assert!(!known.answer(call).0.is_empty());
 }
+
+#[test]
+fn the_port_of_redis_server_takes_no_call_over_grpc_without_a_login() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let settings = cluster.data_dir(0).with_extension("conf");
+    let dir = settings.parent().expect("the test's directory").display();
+    let text = format!("bind 127.0.0.1\nport {}\ndir {dir}\n", cluster.port(0));
+    std::fs::write(&settings, text).expect("the file is the test's own");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_srvraft"));
+    command.env_clear().arg(settings);
+    cluster.start_command(0, command);
+    cluster.await_leader();
+    let (message, trailers) =
+        Grpc::connect(&cluster, 0).call("/etcdserverpb.KV/Range", b"\x0a\x01a");
+    let trailers = String::from_utf8_lossy(&trailers);
+    assert!(message.is_empty() && trailers.contains("stands in for Redis"), "{trailers}");
+}

@@ -140,6 +140,8 @@ impl Cluster {
             "raft-{number} --peers {} --data-dir /dev/null/data --segment-bytes 64KiB",
             peers.join(",")
         );
+        // Clients and new nodes are on other machines.
+        line += " --protected-mode no";
         if number >= self.initial_members {
             line += &format!(" --advertise {}", address(number, PORT));
         }

@@ -461,6 +461,11 @@ impl EtcdClient {
             });
         }
         let login = Self::caller(context, options.token, options.credentials)?;
+        let caller =
+            (method != Method::Authenticate).then(|| login.as_ref().unwrap_or(&self.login));
+        if let Some(reason) = context.refusal_of_call(caller) {
+            return Err(RpcStatus::forbidden(reason));
+        }
         self.has_logged_in |= login.is_some();
         let deadline = wait.and_then(|wait| context.now.checked_add(wait));
         if let Some(deadline) = deadline {

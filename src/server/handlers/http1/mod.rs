@@ -22,8 +22,13 @@ impl Context<'_> {
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
         let mut response = Vec::new();
-        if let Some(route) = Route::of(&request.path) {
-            let (status, content_type, body) = match read_data(self, route, request) {
+        let route = Route::of(&request.path);
+        let answer = match self.refusal_of_page(request, route.is_some()) {
+            Some(reason) => Some(Err((Status::Forbidden, reason.to_owned()))),
+            None => route.map(|route| read_data(self, route, request)),
+        };
+        if let Some(answer) = answer {
+            let (status, content_type, body) = match answer {
                 Ok(json) => (Status::Ok, "application/json", json + "\n"),
                 Err((status, reason)) => (status, PLAIN_TEXT, reason + "\n"),
             };

@@ -229,6 +229,10 @@ impl Login {
         self.is_operator || (self.named.is_some() && !self.is_password_unchecked)
     }
 
+    pub(crate) fn is_certified(&self) -> bool {
+        self.certified.is_some()
+    }
+
     /// Whether it may send anything but its password.
     pub fn is_known(&self, users: &Users) -> bool {
         self.is_operator || self.user(users).is_some()
