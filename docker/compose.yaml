@@ -29,6 +29,8 @@ services:
     environment: &environment
       MISUBDOMINIODNS: raft-service
       RAFTKV_DATA_DIR: /data/node
+      # Published ports reach a node from the network's gateway. They are published only on 127.0.0.1.
+      RAFTKV_PROTECTED_MODE: "no"
       RAFTKV_HTTP_KEYS: "on"
       RAFTKV_STANDALONE_PORT: "6379"
       RAFTKV_SENTINEL_PORT: "26379"

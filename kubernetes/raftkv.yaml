@@ -168,6 +168,8 @@ spec:
             resourceFieldRef:
               containerName: servidor
               resource: limits.memory
+        - name: RAFTKV_TRUSTED_HOSTS
+          value: client.default.svc.cluster.local.
         image: localhost:5001/servidor:latest
         lifecycle:
           preStop:

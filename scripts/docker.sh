@@ -63,6 +63,7 @@ run_container() {
 docker_run_node() {
     docker volume create --label "$DOCKER_LABEL" "raftkv-$1" >/dev/null
     run_container "$1" --network-alias "$1.raft-service" --env "MINOMBREPOD=$1" \
+        --env RAFTKV_PROTECTED_MODE=on --env RAFTKV_TRUSTED_HOSTS=client.raft-service. \
         --volume "raftkv-$1:/data" --env "RAFTKV_DATA_DIR=/data/$1" --stop-timeout 30 "$SERVER_IMAGE" "$1"
 }
 
@@ -88,7 +89,7 @@ docker_run() {
     for node in "${NODES[@]}"; do
         docker_run_node "$node"
     done
-    run_container client --env "LANG=${LANG-}" "$CLIENT_IMAGE"
+    run_container client --network-alias client.raft-service --env "LANG=${LANG-}" "$CLIENT_IMAGE"
     docker_await
     docker_follow
 }
@@ -197,8 +198,8 @@ docker_status() {
     if [[ $(docker_state client) == running ]]; then
         docker exec client cltraft status || status=$?
     else
-        docker run --rm --network "$DOCKER_NETWORK" --env MISUBDOMINIODNS=raft-service \
-            "$CLIENT_IMAGE" status || status=$?
+        docker run --rm --network "$DOCKER_NETWORK" --network-alias client.raft-service \
+            --env MISUBDOMINIODNS=raft-service "$CLIENT_IMAGE" status || status=$?
     fi
     printf '\n'
     docker ps --all --filter "label=$DOCKER_LABEL" --format 'table {{.Names}}\t{{.Status}}\t{{.Image}}'

@@ -84,14 +84,17 @@ kube_push() {
     done
 }
 
-# Prints the manifests to apply: kubernetes/ itself, unless the images come from another registry, or the
-# cluster was scaled. To scale it back here would remove voters without asking the others.
+# Prints the manifests to apply: kubernetes/, with the registry's images and the size of a cluster that was
+# scaled. To scale it back here would remove voters without asking the others.
 kube_manifests() {
     local base=$1 replicas=$2 image
     printf 'apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\nresources:\n- %s\nimages:\n' "$base"
     for image in "${SERVER_IMAGE%:*}" "${CLIENT_IMAGE%:*}"; do
         printf -- '- name: %s\n  newName: %s/%s\n' "$image" "$KUBE_REGISTRY" "${image#*/}"
     done
+    # The demo's only client is trusted, so its nodes need not wait for a choice on the volumes of 0.8.0.
+    printf '%s\n' 'patches:' '- target: {kind: StatefulSet, name: raft}' '  patch: |-' '    - op: add' \
+        '      path: /spec/template/spec/containers/0/env/-' '      value: {name: RAFTKV_PROTECTED_MODE, value: "on"}'
     [[ -z $replicas ]] || printf 'replicas:\n- name: raft\n  count: %s\n' "$replicas"
 }
 

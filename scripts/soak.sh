@@ -29,7 +29,7 @@ JOINER=3
 DISK_MIB=192
 RECOVERY_SECONDS=120 # for all nodes to be well again after a fault, on a busy machine
 SAMPLES_MIN=8        # fewer say nothing about growth
-FLAGS=(--segment-bytes 1MiB --snapshot-log-bytes 4MiB)
+FLAGS=(--protected-mode no --segment-bytes 1MiB --snapshot-log-bytes 4MiB)
 
 FAULTS=(kill kill_majority pause stop wipe member)
 ROOT_FAULTS=(cut_off deaf fill)

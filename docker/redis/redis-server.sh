@@ -57,6 +57,13 @@ arguments=("$@")
 if is_for_bitnami "$@"; then
     adapt_to_bitnami "$@"
 fi
+# As in Redis Stack's image, these count only for a service without a command of its own.
+if (($# == 0)); then
+    [[ ${#arguments[@]} != 0 || ! -f /redis-stack.conf ]] ||
+        arguments=(/redis-stack.conf --dir /data --protected-mode no --daemonize no)
+    read -rd '' -a extra_flags <<<"${REDIS_ARGS-}" || true # it ends without that delimiter
+    arguments+=("${extra_flags[@]}")
+fi
 read -ra extra_flags <<<"${VALKEY_EXTRA_FLAGS-}"
 set -- "${arguments[@]}" "${extra_flags[@]}"
 AS_REDIS=(setpriv --reuid "$user" --regid "$group" --clear-groups --no-new-privs)

@@ -1,7 +1,7 @@
 # helm install raft kubernetes/chart --values kubernetes/chart/values-production.yaml --wait
 # values.yaml explains each value. docs/guides/kubernetes.md says how a running release takes these.
 
-# Clients need the password in the Secret `raft-auth`.
+# Clients need the password in the Secret `raft-auth`, also after the upgrade of a cluster that had none.
 auth:
   enabled: true
 

@@ -66,7 +66,7 @@ extraVolumes: [] # such as [{name: audit, emptyDir: {}}]
 extraVolumeMounts: [] # such as [{name: audit, mountPath: /audit}]
 
 # The Service `raft-clients`. Another type than ClusterIP exposes all its ports: Redis's, 26379, 6000 and 6100. Then
-# set `auth` and `tls`, and admit the clients in access.from.
+# set `tls`, and admit the clients in access.from.
 service:
   type: ClusterIP # or NodePort, LoadBalancer
   port: 6379 # for Redis clients
@@ -90,16 +90,21 @@ serviceAccount:
   name: "" # empty: the cluster's name, or `default` without `create`
   annotations: {}
 
-# The password of the user `default`. The nodes require it, and the chart's other pods log in with it. Each of the
-# first three values turns it on. The cluster follows a change of the Secret.
+# The password of the user `default`. The nodes require it, and the chart's other pods log in with it. The cluster
+# follows a change of the Secret.
 auth:
   # A random password in the Secret `raft-auth`, which the chart makes once, and keeps. `helm template` and Argo CD
   # cannot see the one from before, so they render none: there, make the Secret yourself.
-  enabled: false
+  # `null` is true, except that the upgrade of a cluster without a password fails until you choose.
+  enabled: null
   password: ""
   existingSecret: ""
   existingSecretPasswordKey: redis-password
   sentinel: false # true: the sentinel port requires the password, too
+
+# Without a password, the nodes serve no other pod than the demo client. false: they serve everybody who reaches them.
+# With `null`, they do not start on the data of a release up to 0.8.0 that had no password.
+protectedMode: null
 
 # The Secret `raft-tls` has ca.crt, tls.crt and tls.key. Make it, or let cert-manager do so.
 tls:

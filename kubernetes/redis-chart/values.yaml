@@ -20,7 +20,7 @@ raftkv: {}
 # The rest are Bitnami's defaults, as far as they matter here or applications' charts read them.
 architecture: replication # `standalone` has as many nodes, and only lacks the Service NAME-replicas
 auth:
-  enabled: true
+  enabled: true # false also needs raftkv: {protectedMode: false}
   password: "" # empty: what the Secret NAME has, or a random one
   existingSecret: ""
   existingSecretPasswordKey: ""

@@ -148,6 +148,14 @@ data:
 {{- end }}
 {{- end }}
 {{- $hasVolumes := ne (include "raftkv.volumes" .) "0" }}
+{{- $auth := .Values.auth | default dict }}
+{{- if and (kindIs "invalid" $auth.enabled) (not (or $auth.password $auth.existingSecret)) }}
+{{- $runsOpen := and $set (not (contains "/auth/password" (toJson $set.spec))) }}
+{{- $wasOpen := and (not $set) $hasVolumes (not (lookup "v1" "Secret" .Release.Namespace (print $name "-auth"))) }}
+{{- if or $runsOpen $wasOpen }}
+{{- fail "the cluster has no password from this chart, and a new one would shut out its clients: set auth.enabled=true, or keep it as it is with auth.enabled=false,protectedMode=false" }}
+{{- end }}
+{{- end }}
 {{- /* The password is in the cluster's data, so it outlives the values and the release. */}}
 {{- if not (or (include "raftkv.passwordSecret" .) (lookup "v1" "Secret" .Release.Namespace (print $name "-user"))) }}
 {{- if contains "/auth/password" (toJson $set.spec) }}
@@ -368,7 +376,7 @@ envFrom:
 {{- define "raftkv.passwordSecret" -}}
 {{- $auth := .Values.auth | default dict }}
 {{- if $auth.existingSecret }}{{ $auth.existingSecret }}
-{{- else if or $auth.enabled $auth.password }}{{ include "raftkv.name" . }}-auth
+{{- else if or $auth.enabled $auth.password (kindIs "invalid" $auth.enabled) }}{{ include "raftkv.name" . }}-auth
 {{- end }}
 {{- end }}
 

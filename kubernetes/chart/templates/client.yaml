@@ -80,7 +80,7 @@ spec:
   volumes:
     {{- include "raftkv.clientTls" . | nindent 4 }}
 ---
-# Lets other pods find the client by its name: nc client 7000
+# The nodes serve the address of this name without a password. Other pods find the client by it: nc client 7000
 apiVersion: v1
 kind: Service
 metadata:

@@ -2,8 +2,8 @@
 {{- $app := include "raftkv.app" . -}}
 {{- $demoApp := include "raftkv.demoApp" . -}}
 {{- if .Values.networkPolicy -}}
-# Anyone who reaches port 6000 or 6379 can read, write and claim to be a node. So only nodes, the client,
-# and pods with the label raftkv-access=true may. (The kubelet's probes and port-forward always work.)
+# Only nodes, the client, and pods with the label raftkv-access=true reach the nodes. (The kubelet's probes and
+# port-forward always work.)
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

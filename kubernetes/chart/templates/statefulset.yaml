@@ -190,6 +190,15 @@ spec:
             - name: RAFTKV_REQUIREPASS_FILE
               value: /auth/password
             {{- end }}
+            {{- if kindIs "bool" .Values.protectedMode }}
+            - name: RAFTKV_PROTECTED_MODE
+              value: {{ ternary "on" "off" .Values.protectedMode | quote }}
+            {{- end }}
+            {{- if .Values.client }}
+            # The last dot keeps the name out of other search domains.
+            - name: RAFTKV_TRUSTED_HOSTS
+              value: {{ include "raftkv.demo" . }}.{{ .Release.Namespace }}.svc.{{ $domain }}.
+            {{- end }}
             {{- if (.Values.auth).sentinel }}
             {{- $_ := include "raftkv.passwordSecret" . | required "auth.sentinel needs a password: set auth.enabled" }}
             - name: RAFTKV_SENTINEL_REQUIREPASS_FILE

@@ -1,4 +1,5 @@
-# Optional: a backup every night. First make the place for them, which `kubectl delete -k` then leaves alone:
+# Optional: a backup every night. It needs the component password.
+# First make the place for the backups, which `kubectl delete -k` then leaves alone:
 #   kubectl apply -f kubernetes/components/backup/claim.yaml
 #
 # To copy each good one elsewhere, such as to S3, run your own container after it. In your overlay:

@@ -6,3 +6,15 @@ namespace: default
 
 resources:
   - client.yaml
+
+# Without a password, the nodes serve no other pod. The last dot keeps the name out of other search domains.
+patches:
+  - target:
+      kind: StatefulSet
+      name: raft
+    patch: |-
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value:
+          name: RAFTKV_TRUSTED_HOSTS
+          value: client.default.svc.cluster.local.

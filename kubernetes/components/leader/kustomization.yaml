@@ -1,4 +1,4 @@
-# Optional: a Service `raft-leader`, and a pod for commands.
+# Optional: a Service `raft-leader`, and a pod for commands. Commands need the component password.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

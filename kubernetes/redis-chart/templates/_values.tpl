@@ -174,6 +174,8 @@ gets Bitnami's defaults. Changes VALUES. (list . VALUES)
 {{- $key := include (print (include "raftkvRedis.product" .) ".secretPasswordKey") . }}
 {{- /* The sentinel port tells who the nodes are, so it gets the password too. */}}
 {{- $_ = set $values "auth" (dict "existingSecret" (include "redis.secretName" .) "existingSecretPasswordKey" $key "sentinel" true) }}
+{{- else }}
+{{- $_ = set $values.auth "enabled" false }}
 {{- end }}
 
 {{- $volume := $master.persistence }}
@@ -201,6 +203,10 @@ gets Bitnami's defaults. Changes VALUES. (list . VALUES)
 
 {{- include "raftkvRedis.checkNames" (list "raftkv" .Values.raftkv (.Files.Get "raftkv/values.schema.json" | fromJson)) }}
 {{- $_ = mergeOverwrite $values (deepCopy .Values.raftkv) }}
+{{- /* Applications' charts often turn the password off, and the image would then serve every pod. */}}
+{{- if not (or (include "raftkv.passwordSecret" (dict "Values" $values "Release" .Release)) (kindIs "bool" $values.protectedMode)) }}
+{{- fail (printf "%s has no password: set its auth.enabled=true, or its raftkv.protectedMode=false to serve every pod that reaches it" .Chart.Name) }}
+{{- end }}
 {{- include "raftkvRedis.avoidRoot" (list . $values) }}
 {{- /* Several nodes without volumes would wait for a person after losing their majority. A running cluster keeps its size. */}}
 {{- if and $values.storage.ephemeral (not $values.replicas) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $values.fullnameOverride)) }}

@@ -95,12 +95,13 @@ create_container() {
 }
 
 # create_node NODE ADDRESS [ARGUMENT...]: creates a node's container on its volume, and the volume if
-# necessary.
+# necessary. The node trusts the client, and this machine at the network's gateway.
 create_node() {
     local node=$1 address=$2
     shift 2
     docker volume create --label "$LABEL" "$PREFIX-$node" >/dev/null
     create_container "$node" "$address" base/statefulset.yaml --env "MINOMBREPOD=$node" \
+        --env "RAFTKV_TRUSTED_HOSTS=client.$SUBDOMAIN.,$SUBNET.1" \
         --env "RAFTKV_DATA_DIR=/data/$node" --volume "$PREFIX-$node:/data" \
         --entrypoint srvraft "$@" "${NODE_IMAGE:-$SERVER_IMAGE}" "$node"
 }

@@ -185,6 +185,7 @@ fn install_and_upgrade_chart(server: &ApiServer) {
     assert_eq!(server.field("statefulset/raft", ".spec.replicas"), "3");
     let secret = server.field("secret/raft-cluster", ".data.secret");
     assert!(!secret.is_empty());
+    assert!(!server.field("secret/raft-auth", ".data.redis-password").is_empty());
 
     // An upgrade keeps the secret and the number of nodes, and leaves somebody else's claim alone.
     server.run("kubectl -n store scale statefulset raft --replicas 5");
@@ -227,7 +228,10 @@ fn take_production_values(server: &ApiServer) {
         assert!(status == Some(1) && errors.contains(advice), "{line}: {errors}");
     };
     assert_refused(&format!("helm install {chart}"), "set fullnameOverride to another name");
-    server.run(&format!("helm install {chart} --set fullnameOverride=jobs,storage.size=1Gi"));
+    let small = "--set fullnameOverride=jobs,storage.size=1Gi";
+    server.run(&format!("helm install {chart} {small},auth.enabled=false"));
+    // The default password would shut out the clients of this cluster.
+    assert_refused(&format!("helm upgrade {chart} {small}"), "protectedMode=false");
     assert_refused(&format!("{upgrade}-renamed"), "set fullnameOverride=jobs");
 
     // Running nodes would refuse the first one that demands a secret.

@@ -29,6 +29,7 @@ COMPONENTS = {
 # the tag `latest`, which run.sh pushes, and pulls any other tag once. Plain manifests cannot ask whether
 # Kubernetes knows a field.
 SEED = {"storage": {"size": "1Gi"}, "image": {"pullPolicy": ""}, "service": {"trafficDistribution": ""}}
+SEED |= {"auth": {"enabled": False}}  # the component password adds one
 EVERYTHING = SEED | {
     "client": True,
     "leader": True,
@@ -72,6 +73,7 @@ OTHERS = {
         "extraVolumes": [{"name": "audit", "emptyDir": {}}],
         "extraVolumeMounts": [{"name": "audit", "mountPath": "/audit"}],
     },
+    "open to all": {"auth": {"enabled": False}, "protectedMode": False},
     "nothing optional": PLAIN | {"networkPolicy": False},
 }
 WRONG = [{"replica": 3}, {"replicas": 0}, {"replicas": "3"}, {"storage": {"size": 1}}, {"tls": True}]

@@ -325,6 +325,8 @@ def check_nodes(folder, objects):
             environment(container).get(variable) == str(ports.get(offered.get(number))) == str(number),
         )
     client = objects.get("Pod/client")
+    trusted = f"client.{service['metadata'].get('namespace', 'default')}.svc.cluster.local." if client else None
+    check(f"{folder}: the nodes trust only the client", environment(container).get("RAFTKV_TRUSTED_HOSTS") == trusted)
     for probe, path in [("livenessProbe", "/livez"), ("readinessProbe", "/readyz")] if client else []:
         get = client["spec"]["containers"][0][probe].get("httpGet", {})
         check(
@@ -466,6 +468,10 @@ def check_overlay(text):
     check_cluster("overlay", objects)
     nodes = environment(containers(pods(objects)["StatefulSet/raft"])[0])["MISUBDOMINIODNS"]
     check("overlay: the certificate names the nodes", f"*.{nodes}" in objects["Certificate/raft"]["spec"]["dnsNames"])
+    [login] = [it for it in pod_spec(objects["StatefulSet/raft"])["volumes"] if it["name"] == "auth"]
+    for name in ("Deployment/raft-leader", "CronJob/raft-backup"):
+        secret = {"secretRef": {"name": login["secret"]["secretName"], "optional": True}}
+        check(f"overlay: {name} has the nodes' password", secret in containers(pods(objects)[name])[0]["envFrom"])
     if "namespace" in overlay:
         for name, thing in objects.items():
             check(
@@ -635,6 +641,7 @@ def everything():
     """kubernetes/ with all components, and the claim that people make by hand."""
     components = sorted(path.name for path in (KUBERNETES / "components").iterdir())
     components.remove("client")  # kubernetes/ has it
+    components.remove("password")  # the chart has another Secret for it; the manual's overlay has this one
     lines = [f"  - ../kubernetes/components/{name}\n" for name in components]
     objects = overlaid("resources: [../kubernetes]\ncomponents:\n" + "".join(lines))
     return objects | objects_of((KUBERNETES / "components/backup/claim.yaml").read_text())

@@ -126,6 +126,17 @@ class Production(unittest.TestCase):
         self.assertEqual(variables(main_container(objects, "StatefulSet/raft"))["RAFTKV_CLUSTER_SECRET_OPTIONAL"], "on")
 
 
+class Defaults(unittest.TestCase):
+    def test_the_nodes_have_a_password_and_are_open_only_by_choice(self):
+        def nodes(values):
+            found = variables(main_container(render(values), "StatefulSet/raft"))
+            return found.get("RAFTKV_REQUIREPASS_FILE"), found.get("RAFTKV_PROTECTED_MODE")
+
+        self.assertEqual(nodes({}), ("/auth/password", None))
+        self.assertEqual(nodes({"auth": {"enabled": False}}), (None, None))
+        self.assertEqual(nodes(chart.OTHERS["open to all"]), (None, "off"))
+
+
 class Archive(unittest.TestCase):
     def test_the_claim_outlives_the_release_and_has_a_directory_for_each_cluster(self):
         objects = render({"archive": {"enabled": True, "directory": "2"}})

@@ -29,6 +29,7 @@ from releases import main_container, pods, variables
 
 CHART = chart.KUBERNETES / "redis-chart"
 PASSWORD = "a-password-of-sufficient-length"
+OPEN = {"auth": {"enabled": False}, "raftkv": {"protectedMode": False}}
 OLD_CLAIM = "redis-data-shop-redis-master-0"
 RESOLVER = "/etc/resolv.conf"
 SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$6\r\ncolour\r\n$4\r\nblue\r\n"
@@ -271,9 +272,15 @@ class Applications(unittest.TestCase):
         self.assertEqual(spec["containers"][0]["args"], ["--appendonly yes"])
         self.assertNotIn("Secret/shop-valkey", objects)
 
+    def test_the_nodes_are_open_only_by_choice(self):
+        with self.assertRaisesRegex(RuntimeError, "raftkv.protectedMode=false"):
+            render({"auth": {"enabled": False}})
+        nodes = variables(main_container(render(OPEN), "StatefulSet/shop-redis"))
+        self.assertEqual(nodes["RAFTKV_PROTECTED_MODE"], "off")
+
     def test_overrides_of_names_and_the_architecture(self):
         for values, name in [({"nameOverride": "jobs"}, "shop-jobs"), ({"fullnameOverride": "jobs"}, "jobs")]:
-            objects = render(values | {"auth": {"enabled": False}})
+            objects = render(values | OPEN)
             for suffix in ("master", "primary", "replicas", "headless"):
                 pod = nodes_behind(objects, f"{name}-{suffix}", 6379)
             self.assertNotIn("RAFTKV_REQUIREPASS_FILE", variables(pod["spec"]["containers"][0]))
@@ -341,7 +348,7 @@ class Values(unittest.TestCase):
             objects = render(values)
             self.assertEqual(main_container(objects, "StatefulSet/shop-redis")["resources"]["limits"]["memory"], limit)
             self.assertNotIn("maxmemory", notes_of(objects))
-        values = {"commonConfiguration": "maxmemory 1gb", "auth": {"enabled": False}}
+        values = OPEN | {"commonConfiguration": "maxmemory 1gb"}
         objects = render(values | {"master": {"resources": {"limits": {"memory": "256Mi"}}}})
         self.assertIn("WARNING: maxmemory is lowered to 192mb", notes_of(objects))
         with Machine(objects, nodes_behind(objects, "shop-redis-master", 6379)) as machine:

@@ -114,7 +114,16 @@ def start_from_ash_with_a_missing_file() -> None:
     check("standard output has Redis's line", "* Ready to accept connections tcp" in output, True)
 
 
+def obey_redis_stack() -> None:
+    ask = "until redis-cli -a one -e ping; do sleep 0.2; done >&2; redis-cli get a; redis-cli -a one config get save"
+    script = f"docker-entrypoint.sh >&2 & {ask}; kill $!; wait"
+    variable = "REDIS_ARGS=--requirepass one\n--save 7 8"
+    output = run("docker", "run", "--rm", "--network", "none", "--env", variable, RAFTKV, "bash", "-c", script)
+    check("REDIS_ARGS is obeyed", (output[:6], output.splitlines()[-1]), ("NOAUTH", "7 8"))
+
+
 def test() -> None:
+    obey_redis_stack()
     deny_paths_of_root()
     start_from_ash_with_a_missing_file()
     project = Project("services", depends_on=[])

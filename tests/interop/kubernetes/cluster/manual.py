@@ -167,6 +167,8 @@ class Manual:
     def demo_answers(self) -> Iterator[None]:
         yield
         assert "blue" in self.output, self.output
+        stranger = "kubectl run stranger --rm -i --restart Never --image redis --labels raftkv-access=true"
+        assert "DENIED" in self.run(f"{stranger} -- redis-cli -h raft-clients get colour 2>&1 || true")
 
     def demo_returns_with_five(self) -> Iterator[None]:
         self.run("kubectl scale statefulset raft --replicas 5")
@@ -192,8 +194,7 @@ class Manual:
         plain = "kubectl exec deployment/raft-leader -- sh -c 'RAFTKV_TLS_CA= cltraft digest || echo refused'"
         assert "refused" in self.run(plain), "the nodes accept a client without TLS"
 
-    def label_needs_no_password(self) -> Iterator[None]:
-        yield
+    def label_needs_no_password(self) -> None:
         replace_pod = "kubectl delete pod --selector app=raft-leader"
         self.run(f"kubectl get secret raft-user --output json > user.json; kubectl delete -f user.json; {replace_pod}")
         self.run(f"kubectl delete pod {self.leader()}")
@@ -204,6 +205,9 @@ class Manual:
 
     def password_follows_its_secret(self) -> Iterator[None]:
         yield
+        if self.tool == "kustomize":
+            self.label_needs_no_password()
+            return
         upgrade = "helm upgrade raft kubernetes/chart --reuse-values --server-side=true --force-conflicts --set"
         assert "would keep its password" in self.run(f"{upgrade} auth.enabled=false 2>&1 || true")
         before = self.pod_ids()
@@ -219,7 +223,8 @@ class Manual:
 
     def volumes_need_their_password(self) -> Iterator[None]:
         if self.tool == "helm":
-            assert "a cluster with a password" in self.run("helm install raft kubernetes/chart 2>&1 || true")
+            without = "helm install raft kubernetes/chart --set auth.enabled=false 2>&1 || true"
+            assert "a cluster with a password" in self.run(without)
         yield
         if self.tool == "helm":
             again = "helm install raft kubernetes/chart --values store.yaml 2>&1 || true"
@@ -327,7 +332,6 @@ PROMISES: dict[tuple[str, str], Callable[[Manual], Iterator[None]]] = {
     ("Install", "cltraft status"): Manual.installed,
     ("Connect", "kubectl run redis"): Manual.redis_answers,
     ("Create users", "cltraft user add shop"): Manual.password_follows_its_secret,
-    ("Create users", "cltraft user auth enable"): Manual.label_needs_no_password,
     ("Point-in-time recovery", "kubectl exec deployment/raft-archive"): Manual.mistake_is_undone,
     ("Point-in-time recovery", "kubectl wait pod/rewind"): Manual.key_is_deleted,
     ("Back up and restore", "kubectl logs"): Manual.backup_is_named,

@@ -71,7 +71,7 @@ class Store:
 
 
 class Raftkv(Store):
-    """Three nodes with default settings."""
+    """Three nodes with default settings, but open to other hosts."""
 
     def __init__(self, program: str, directory: Path) -> None:
         super().__init__(program, directory)
@@ -80,7 +80,8 @@ class Raftkv(Store):
     def arguments(self, host: Host) -> list[str]:
         peers = ",".join(f"raft-{number}={peer.address}:{PORT}" for number, peer in enumerate(self.hosts))
         name, data = f"raft-{self.hosts.index(host)}", str(self.directory / host.name)
-        return [name, "--listen", f"{host.address}:{PORT}", "--peers", peers, "--data-dir", data]
+        flags = ["--listen", f"{host.address}:{PORT}", "--peers", peers, "--data-dir", data]
+        return [name, *flags, "--protected-mode", "no"]
 
     def targets(self) -> list[str]:
         return [host.address for host in self.hosts if answers_ready(host.address)]
