@@ -116,7 +116,9 @@ fn another_machine_gets_only_health_checks() {
 
     local.expect(&[("CONFIG SET protected-mode no", "+OK")]);
     assert_eq!(get(STRANGER, &cluster), "value");
-    local.expect(&[("CONFIG SET protected-mode yes requirepass secret", "+OK")]);
+    local.expect(&[("CONFIG SET protected-mode yes", "+OK")]);
+    assert!(get(STRANGER, &cluster).starts_with("-DENIED "));
+    local.expect(&[("CONFIG SET requirepass secret", "+OK")]);
     Resp::over(connect(STRANGER, main)).expect(&[("AUTH secret", "+OK"), ("GET a", "value")]);
 }
 
