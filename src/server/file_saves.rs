@@ -7,11 +7,16 @@
 use super::{Server, ServerError};
 use crate::host;
 use crate::net::Net;
-use crate::wal::Disk;
+use crate::raft::{Entry, Index, Position};
+use crate::replica::Replica;
+use crate::takeover::JournalSource;
+use crate::wal::{Disk, SnapshotFile};
 use std::time::{Duration, Instant};
 
 /// One long turn must not cause another, and an idle node has to keep turning.
 const SLICE_MAX: Duration = Duration::from_millis(2);
+/// One step per turn keeps up with the log of a busy node.
+const JOURNAL_STEP_BYTES: usize = 1 << 20;
 
 impl<D: Disk> Server<D> {
     /// Ends the turn that began at `now`.
@@ -53,9 +58,10 @@ impl<D: Disk> Server<D> {
         }
         if let Some(files) = &mut self.handlers.redis.saves.files {
             files.go_on(self.replica.inputs(), now);
+            files.append(&self.replica, self.replica.node(), now);
             if files.lacks_space() && !self.replica.free_space().map_err(ServerError::Wal)? {
                 // The end of a snapshot makes the one before it needless, and most of the log.
-                files.note_no_more_space(self.replica.storage().is_taking_snapshot);
+                files.note_no_more_space(self.replica.storage().is_taking_snapshot, now);
             }
         }
         Ok(self.saves_have_work())
@@ -70,15 +76,44 @@ impl<D: Disk> Server<D> {
         let is_sigint = self.stopping.as_ref().is_some_and(|stopping| stopping.why == "SIGINT");
         let by_signal = if is_sigint { files.saves_at_sigint } else { files.saves_at_sigterm };
         if !files.begin_at_stop(by_signal, self.replica.inputs(), host::now()) {
+            files.close_journal();
             return Ok(());
         }
         while files.is_running() {
             files.wait_for_disk();
             files.go_on(self.replica.inputs(), host::now());
             if files.lacks_space() && !self.replica.free_space().map_err(ServerError::Wal)? {
-                files.note_no_more_space(false);
+                files.note_no_more_space(false, host::now());
             }
         }
+        files.close_journal();
         files.result_at_stop().map_err(ServerError::Files)
+    }
+}
+
+impl<D: Disk> JournalSource for Replica<D> {
+    fn applied(&self) -> Index {
+        self.node().machine().applied()
+    }
+
+    fn newest_snapshot(&self) -> Option<SnapshotFile> {
+        self.wal().snapshots().last().copied()
+    }
+
+    fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>> {
+        self.wal().read_kept_snapshot(position, offset, JOURNAL_STEP_BYTES)
+    }
+
+    fn applied_entries(&self, first: Index) -> Vec<Entry> {
+        let (log, applied) = (self.node().raft().log(), JournalSource::applied(self));
+        if log.get(first).is_none() {
+            return self
+                .wal()
+                .read_kept_entries(first..=applied, JOURNAL_STEP_BYTES)
+                .unwrap_or_default();
+        }
+        let mut entries = log.slice(first, JOURNAL_STEP_BYTES);
+        entries.retain(|entry| entry.index <= applied);
+        entries
     }
 }

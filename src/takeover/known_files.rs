@@ -19,6 +19,7 @@
 //! A save lists each file before the file gets its name, and forgets the former one afterwards. So the
 //! list has whichever of the two a crash leaves.
 
+use super::journal::MARK;
 use super::stamp::{stamp_at, stamp_of};
 use super::{RECEIPT_FILE, Syncs};
 use crate::host::aio::SyncKind;
@@ -27,6 +28,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::SystemTime;
+use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) const SAVED_FILES: &str = "saved-files";
 const NEXT_LIST: &str = "saved-files.tmp";
@@ -132,6 +134,10 @@ impl KnownFiles {
 
     /// Whether the node has left this file. Any other file is a restore.
     pub fn has(&self, path: &Path, hash: u64) -> bool {
+        // The node adds the mark to its increment between saves.
+        if hash == xxh3_64(MARK) && self.is_replaced(path) {
+            return true;
+        }
         let stamp = stamp_at(path);
         self.named(path).any(|it| it.hash == hash && (it.stamp.is_none() || it.stamp == stamp))
     }

@@ -5,6 +5,7 @@
 //! directory or any port, so no client sees a part of the data.
 
 mod file_hashes;
+mod journal;
 mod known_files;
 mod other_stores;
 mod plan;
@@ -15,6 +16,10 @@ mod stamp;
 mod syncs;
 
 pub(crate) use file_hashes::FileHashes;
+pub(crate) use journal::{
+    Journal, JournalPlace, JournalReader, JournalRecord, JournalSource, is_earlier_journal,
+    is_marked,
+};
 pub(crate) use known_files::{KnownFiles, SAVED_FILES};
 pub(crate) use plan::TakeoverPlan;
 pub(crate) use redis_files::RedisFiles;

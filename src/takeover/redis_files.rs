@@ -45,18 +45,23 @@ impl RedisFiles {
         paths.into_iter().find(|path| path.symlink_metadata().is_ok())
     }
 
-    /// A job from the time of Redis 6 copies the single file, so saves keep that form.
-    pub fn has_single_append_only_file(&self) -> bool {
-        self.append_only_file().is_file() && !self.part("manifest").exists()
+    pub fn manifest(&self) -> PathBuf {
+        self.part("manifest")
+    }
+
+    /// The only one in the files of a node.
+    pub fn increment(&self) -> PathBuf {
+        self.part("1.incr.aof")
+    }
+
+    pub fn journal(&self) -> PathBuf {
+        self.part("raftkv")
     }
 
     /// The file at which Redis begins to load with `appendonly yes`.
     pub fn append_only_entry(&self) -> PathBuf {
-        if self.has_single_append_only_file() {
-            self.append_only_file()
-        } else {
-            self.part("manifest")
-        }
+        let (single, manifest) = (self.append_only_file(), self.manifest());
+        if single.is_file() && !manifest.exists() { single } else { manifest }
     }
 
     /// The single file of Redis 6.2 and older, which later versions still load.

@@ -2,13 +2,14 @@
 //! or both. Both are links to one file, where the file system has links.
 //!
 //! Each file is written under a temporary name, so a save that fails leaves the earlier files. The names
-//! of the append-only files never change, and their increment is empty, so a copy of their directory is
-//! whole even during a save. A replaced file is never shortened, because a job may still be reading it.
-//! A file that the node has not left is a restore, and makes the save fail.
+//! of the append-only files never change, and their increment has no writes, so a copy of their
+//! directory is whole even during a save. A replaced file is never shortened, because a job may be
+//! reading it. A file that the node has not left is a restore, and makes the save fail.
 //!
 //! No method waits for a sync. Each adds its syncs to [`Syncs`], and the caller lets those complete
 //! before the next one. Abandoning a save between two methods leaves what a crash would.
 
+use super::journal::MARK;
 use super::known_files::KnownFile;
 use super::stamp::stamp_of;
 use super::syncs::release;
@@ -65,10 +66,7 @@ impl NewFile {
         files: &RedisFiles,
         data_dir: &Path,
     ) -> io::Result<Self> {
-        // Servers that share the directory have data directories of different names.
-        let [owner, name] =
-            [data_dir, &path].map(|it| it.file_name().unwrap_or_default().display());
-        let temporary = files.dir.join(format!("temp-{owner}-{name}.tmp"));
+        let temporary = temporary_path(&path, files, data_dir);
         // A crash may have left this name as a link to a finished file.
         let _ = remove(&temporary);
         let is_link = same.is_some_and(|same| fs::hard_link(&same.temporary, &temporary).is_ok());
@@ -105,10 +103,10 @@ impl Drop for NewFile {
 
 impl FileSave {
     pub fn begin(files: &RedisFiles, data_dir: &Path, kinds: FileKinds) -> io::Result<Self> {
-        let is_single = files.has_single_append_only_file();
-        let base = if is_single { files.append_only_file() } else { files.part("1.base.rdb") };
         let mut copies = Vec::new();
-        for (is_wanted, path) in [(kinds.aof, base), (kinds.rdb, files.snapshot())] {
+        for (is_wanted, path) in
+            [(kinds.aof, files.part("1.base.rdb")), (kinds.rdb, files.snapshot())]
+        {
             if is_wanted {
                 copies.push(NewFile::create(path, copies.first(), files, data_dir)?);
             }
@@ -116,7 +114,7 @@ impl FileSave {
         Ok(FileSave {
             new: copies,
             listed: Vec::new(),
-            has_manifest: kinds.aof && !is_single,
+            has_manifest: kinds.aof,
             known: KnownFiles::read(data_dir)?.unwrap_or_default(),
             log_device: data_dir.metadata()?.dev(),
         })
@@ -127,15 +125,12 @@ impl FileSave {
         let mut replaced: Vec<_> = self.new.iter().map(|copy| copy.path.clone()).collect();
         if self.has_manifest {
             replaced.extend(parts(files)?);
+            replaced.push(files.append_only_file());
         }
         for path in replaced.iter().filter(|path| path.is_file()) {
             let Some(hash) = hashes.of(path)? else { return Ok(false) };
             if !self.known.has(path, hash) {
-                return Err(io::Error::other(format!(
-                    "this node has not written {}, so it may be a restore. Restart the node to learn \
-                     how to load it, or move it away",
-                    path.display()
-                )));
+                return Err(may_be_restore(path));
             }
         }
         Ok(true)
@@ -157,17 +152,18 @@ impl FileSave {
     }
 
     /// Completes the files, and writes the next list of known files, which has both them and those that
-    /// they replace. `state` is the digest of their data.
+    /// they replace. `state` is the digest of their data. `is_outdated`: the journal has later writes.
     pub fn seal(
         &mut self,
-        state: u64,
+        (state, is_outdated): (u64, bool),
         files: &RedisFiles,
         data_dir: &Path,
         hashes: &mut FileHashes,
         syncs: &mut Syncs,
     ) -> io::Result<()> {
         if self.has_manifest {
-            let increment = NewFile::create(files.part("1.incr.aof"), None, files, data_dir)?;
+            let mut increment = NewFile::create(files.increment(), None, files, data_dir)?;
+            increment.write(if is_outdated { MARK } else { b"" }, syncs)?;
             let mut manifest = NewFile::create(files.part("manifest"), None, files, data_dir)?;
             let text = manifest_text(&files.appendfilename, self.new[0].hash.digest());
             manifest.write(text.as_bytes(), syncs)?;
@@ -228,11 +224,31 @@ impl FileSave {
             release(path, || fs::rename(temporary, path))?;
             known.replace(listed);
         }
+        // Redis 7 also moves the single file of Redis 6 away, so a job that copies it fails.
+        let single = files.append_only_file();
+        if self.has_manifest && single.is_file() {
+            let original = single.with_added_extension(ORIGINAL_EXTENSION);
+            if original.exists() { remove(&single) } else { fs::rename(&single, original) }?;
+        }
         Ok(())
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn temporary_path(path: &Path, files: &RedisFiles, data_dir: &Path) -> PathBuf {
+    // Servers that share the directory have data directories of different names.
+    let [owner, name] = [data_dir, path].map(|it| it.file_name().unwrap_or_default().display());
+    files.dir.join(format!("temp-{owner}-{name}.tmp"))
+}
+
+pub(super) fn may_be_restore(path: &Path) -> io::Error {
+    io::Error::other(format!(
+        "this node has not written {}, so it may be a restore. Restart the node to learn how to load \
+         it, or move it away",
+        path.display()
+    ))
+}
+
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     release(path, || fs::remove_file(path))
 }
 
@@ -273,8 +289,13 @@ fn clear_parts(files: &RedisFiles, known: &KnownFiles, new: &[NewFile]) -> io::R
     let originals = files.append_only_dir().with_added_extension(ORIGINAL_EXTENSION);
     let kept_as = |part: &Path| originals.join(part.file_name().unwrap_or_default());
     let keeps = !kept_as(&manifest).exists();
+    let mut parts = parts(files)?;
+    // The journal of a node that was taken over belongs to its files.
+    if !known.is_replaced(&manifest) && manifest.exists() && files.journal().exists() {
+        parts.insert(0, files.journal());
+    }
     // The manifest stays until it is replaced. So after a crash, Redis fails instead of starting empty.
-    for part in parts(files)? {
+    for part in parts {
         if keeps && !known.is_replaced(&part) {
             fs::create_dir_all(&originals)?;
             if part == manifest {

@@ -50,7 +50,7 @@ impl UnlistedFiles {
     /// comes later is a restore. Returns whether any name has it.
     pub fn add(&mut self, sent: &SentFile, files: &RedisFiles) -> bool {
         // A client that writes to `dump.rdb` also writes to the file's other name.
-        let mut paths = vec![files.snapshot(), files.part("1.base.rdb"), files.append_only_file()];
+        let mut paths = vec![files.snapshot(), files.part("1.base.rdb")];
         paths.retain(|path| sent.seems_to_be_at(path).unwrap_or(false));
         for path in &paths {
             self.files.push(KnownFile::own(path, sent.hash.digest(), None, stamp_at(path)));

@@ -7,14 +7,22 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A hash of the inode, and of the times of birth and of the last write.
-pub(super) fn stamp_of(file: &File) -> io::Result<u64> {
-    let metadata = file.metadata()?;
+/// A hash of the inode and of the time of birth.
+pub(super) fn identity_of(file: &File) -> io::Result<u64> {
     // A new file often gets the inode of one that was just removed. Not every system knows the birth.
     let born = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME)
         .map_or([0, 0], |it| [it.stx_btime.tv_sec, it.stx_btime.tv_nsec.into()]);
-    let parts = [metadata.ino() as i64, born[0], born[1], metadata.mtime(), metadata.mtime_nsec()];
-    Ok(xxh3_64(parts.map(i64::to_be_bytes).as_flattened()))
+    Ok(hash([file.metadata()?.ino() as i64, born[0], born[1]]))
+}
+
+/// A hash of the file's identity and of the time of its last write.
+pub(super) fn stamp_of(file: &File) -> io::Result<u64> {
+    let metadata = file.metadata()?;
+    Ok(hash([identity_of(file)? as i64, metadata.mtime(), metadata.mtime_nsec()]))
+}
+
+fn hash(parts: [i64; 3]) -> u64 {
+    xxh3_64(parts.map(i64::to_be_bytes).as_flattened())
 }
 
 pub(super) fn stamp_at(path: &Path) -> Option<u64> {

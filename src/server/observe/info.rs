@@ -354,6 +354,7 @@ impl View<'_> {
         let is_saving = is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
         let rdb_status = status(has_space && files.is_none_or(|it| it.rdb.error.is_none()));
         let aof_status = status(has_space && files.is_none_or(|it| it.aof.error.is_none()));
+        let appends = files.is_none_or(|it| it.failure_to_append().is_none());
         let aof_times = files.map(|it| it.aof.times).unwrap_or_default();
         fields(&[
             ("loading", &u8::from(node.is_loading() || node.machine().is_loading_exclusively())),
@@ -371,7 +372,7 @@ impl View<'_> {
             ("aof_last_rewrite_time_sec", &aof_times.last_s()),
             ("aof_current_rewrite_time_sec", &aof_times.current_s(self.now)),
             ("aof_last_bgrewrite_status", &aof_status),
-            ("aof_last_write_status", &status(!self.is_out_of_space())),
+            ("aof_last_write_status", &status(!self.is_out_of_space() && appends)),
         ])
     }
 

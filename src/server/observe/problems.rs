@@ -268,7 +268,14 @@ impl View<'_> {
                 keys (FLUSHALL)";
             add(ProblemKind::LoadIncomplete, what.to_string());
         }
-        if let Some(what) = self.handlers.redis.saves.files.as_ref().and_then(|it| it.failure()) {
+        if let Some(what) = self
+            .handlers
+            .redis
+            .saves
+            .files
+            .as_ref()
+            .and_then(|it| it.failure().or(it.failure_to_append()))
+        {
             add(ProblemKind::SaveFailed, what.clone());
         }
         if let Some(what) = parked_jobs(node.machine().store()) {

@@ -11,6 +11,8 @@ use std::process::Command;
 
 const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
 const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
+const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
+const JOURNAL: &str = "appendonlydir/appendonly.aof.raftkv";
 
 fn persistence(client: &mut Resp, field: &str) -> String {
     let info = client.ask("INFO persistence");
@@ -209,7 +211,10 @@ fn a_restore_into_a_running_node_is_neither_overwritten_nor_ignored() {
         dir.refuses(flags, &format!("{file} is new or has changed"));
         dir.remove_own_data();
         if file == BASE {
-            shell(&dir.path, &format!("cp manifest {MANIFEST}"));
+            shell(&dir.path, "rm dump.rdb");
+            dir.write(INCREMENT, b"*1\r\n$39\r\nonly-raftkv-can-load-the-latest-changes\r\n");
+            dir.refuses(flags, "does not belong to the files beside it");
+            shell(&dir.path, &format!("cp manifest {MANIFEST}; : > {INCREMENT}"));
         }
         dir.serve(flags).expect(&[("GET a", "backup"), ("DBSIZE", ":1")]);
     }
@@ -409,12 +414,103 @@ fn the_history_after_a_takeover_has_no_gap() {
 }
 
 #[test]
-fn the_single_file_of_redis_6_keeps_its_name() {
+fn the_single_file_of_redis_6_becomes_a_directory() {
     let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a old"]));
     dir.serve(&APPEND_ONLY).expect(&[("SET a new", "+OK"), ("SAVE", "+OK")]);
-    assert!(has(&dir, "appendonly.aof", "new") && has(&dir, "appendonly.aof.before-raftkv", "old"));
+    assert!(!dir.path.join("appendonly.aof").exists());
+    assert!(has(&dir, BASE, "new") && has(&dir, "appendonly.aof.before-raftkv", "old"));
     dir.remove_own_data();
     dir.serve(&APPEND_ONLY).expect(&[("GET a", "new")]);
+}
+
+/// Writes, and waits until a copy of the append-only files would have that.
+fn append(dir: &RedisDir, client: &mut Resp, value: &str) {
+    client.expect(&[(&format!("SET a {value}"), "+OK")]);
+    await_condition(value, || {
+        has(dir, JOURNAL, value) && (has(dir, INCREMENT, "only-raftkv") || has(dir, BASE, value))
+    });
+}
+
+fn copy_of_append_only_files(dir: &RedisDir) -> RedisDir {
+    let copy = RedisDir::with("unrelated", "");
+    shell(&dir.path, &format!("cp -r appendonlydir {}", copy.path.display()));
+    copy
+}
+
+/// Promise: A copy of the append-only files has the latest writes, without a save.
+#[test]
+fn a_copy_of_the_append_only_files_is_current_also_after_snapshots_and_restarts() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let flags = ["--appendonly", "yes", "--save", "", "--snapshot-log-bytes", "64KiB"];
+    for round in ["first", "second"] {
+        let mut client = dir.serve(&flags);
+        append(&dir, &mut client, &format!("{round}-begins"));
+        write_all_types(&mut client, round, 20, false);
+        for _ in 0..100 {
+            client.expect(&[(&format!("SET page {}", "p".repeat(10_000)), "+OK")]);
+        }
+        append(&dir, &mut client, &format!("{round}-ends"));
+        let mut copy = copy_of_append_only_files(&dir);
+        assert_eq!(contents(&mut copy.serve(&flags), false), contents(&mut client, false));
+        assert_eq!(persistence(&mut client, "aof_last_write_status"), "ok");
+    }
+    stop(&mut dir);
+    assert!(!dir.path.join(JOURNAL).exists() && has(&dir, BASE, "second-ends"));
+    assert_eq!(fs::read(dir.path.join(INCREMENT)).unwrap(), b"");
+}
+
+#[test]
+fn a_journal_may_be_cut_short_but_neither_damaged_nor_missing() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+    append(&dir, &mut client, "appended");
+    let mut copy = copy_of_append_only_files(&dir);
+    let whole = fs::read(copy.path.join(JOURNAL)).unwrap();
+    let mut damaged = whole.clone();
+    damaged[whole.len() / 2] ^= 1;
+    copy.write(JOURNAL, damaged);
+    copy.refuses(&APPEND_ONLY, "it is damaged");
+    fs::remove_file(copy.path.join(JOURNAL)).unwrap();
+    copy.refuses(&APPEND_ONLY, "To do without the writes since the last save");
+    copy.write(JOURNAL, [&whole[..], b"\x03\0\0"].concat());
+    copy.serve(&APPEND_ONLY).expect(&[("GET a", "appended")]);
+}
+
+#[test]
+fn an_earlier_journal_is_a_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+    append(&dir, &mut client, "backup");
+    shell(&dir.path, &format!("cp -p {JOURNAL} copy"));
+    let synced = || fs::read(dir.path.join("raftkv/journal-synced")).ok();
+    // The first sync that ends may have begun before the mistake.
+    for value in ["mistake", "another-mistake"] {
+        let before = synced();
+        append(&dir, &mut client, value);
+        await_condition("a sync", || synced() != before);
+    }
+    shell(&dir.path, &format!("cp -p copy {JOURNAL}"));
+    assert!(client.ask("SAVE").contains("appendonly.aof.raftkv, so it may be a restore"));
+    dir.refuses(&APPEND_ONLY, "appendonly.aof.raftkv is new or has changed");
+    dir.remove_own_data();
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "backup")]);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn redis_refuses_a_copy_whose_base_lacks_writes() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+    append(&dir, &mut client, "appended");
+    let copy = copy_of_append_only_files(&dir);
+    let mut redis =
+        Command::new(std::env::var("REDIS_SERVER").unwrap_or("redis-server".to_owned()));
+    redis.args(APPEND_ONLY).args(["--bind", "127.0.0.1", "--port", &copy.cluster.port(0)]);
+    let (status, log, _) = run(redis.current_dir(&copy.path));
+    assert!(status == Some(1) && log.contains("only-raftkv-can-load"), "{log}");
 }
 
 #[test]

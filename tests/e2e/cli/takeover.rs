@@ -230,8 +230,8 @@ fn a_stray_file_in_a_data_directory_only_gets_a_warning() {
 fn after_redis_has_written_again_a_person_chooses() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&[]).expect(&[("INCR a", ":2")]);
-    dir.serve(&APPEND_ONLY).expect(&[("INCR a", ":3")]);
-    dir.serve(&[]).expect(&[("INCR a", ":4")]);
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "2")]);
+    dir.serve(&[]).expect(&[("INCRBY a 2", ":4")]);
     dir.write("appendonly.aof", rdb(&[("a", "9")]));
     dir.refuses(&APPEND_ONLY, "appendonly.aof is new or has changed");
     fs::remove_file(dir.path.join("appendonly.aof")).unwrap();

@@ -4,6 +4,7 @@
 //! name in one step, so after a crash the node has all keys or is still new. A node that has data keeps
 //! them, but does not start if Redis's files were replaced since (`restart.rs`). Those are only read.
 
+mod journal;
 mod receipt;
 mod restart;
 mod source;
@@ -13,7 +14,7 @@ use crate::cltraft::backup::new_directory::NewDirectory;
 use crate::cltraft::commands::CliError;
 use crate::cltraft::{Exit, complain, exit_of};
 use crate::kv::RdbStream;
-use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
+use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan, is_marked};
 use crate::wal::{Disk, FileDisk, holds_log, holds_snapshot};
 use receipt::Receipt;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -54,7 +55,9 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     }
     complain(&format!("taking over Redis's data from {name}"));
     let receipt = Receipt::of(files).map_err(CliError::Input)?;
-    let mut machine = read_state(&source, plan).map_err(CliError::Input)?;
+    let has_journal = source == files.manifest() && source::has_own_form(files) && is_marked(files);
+    let machine = if has_journal { journal::read_state(files) } else { read_state(&source, plan) };
+    let mut machine = machine.map_err(CliError::Input)?;
     if Receipt::of(files).map_err(CliError::Input)? != receipt {
         return Err(CliError::Input(format!("{name} has changed meanwhile: stop Redis first")));
     }

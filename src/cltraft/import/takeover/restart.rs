@@ -9,7 +9,7 @@ use super::source;
 use crate::cltraft::backup::history;
 use crate::cltraft::complain;
 use crate::kv::RdbStream;
-use crate::takeover::{KnownFiles, TakeoverPlan};
+use crate::takeover::{KnownFiles, TakeoverPlan, is_earlier_journal, is_marked};
 use std::cell::LazyCell;
 use std::path::Path;
 
@@ -41,6 +41,7 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
         let entry = if path == files.snapshot() { path.into() } else { files.append_only_entry() };
         let state = known.state_in(path, hash).or(known.state_of(&entry));
         known.has_contents(path, hash)
+            && (path == files.snapshot() || !is_marked(files))
             && own_data.as_ref().is_some_and(|it| state == Some(it.state))
     };
     let (left, replaced): (Vec<_>, Vec<_>) = found
@@ -50,7 +51,8 @@ pub(super) fn check(plan: &TakeoverPlan) -> Result<(), String> {
     if let Err(error) = known.stamp(&left, data_dir) {
         complain(&format!("warning: {}", cannot("write to", data_dir, &error)));
     }
-    let replaced: Vec<_> = replaced.into_iter().map(|(path, _)| path).collect();
+    let mut replaced: Vec<_> = replaced.into_iter().map(|(path, _)| path).collect();
+    replaced.extend(Some(files.journal()).filter(|path| is_earlier_journal(path, data_dir)));
     let is_loaded = |path: &Path| (path == files.snapshot()) != files.appendonly;
     let Some(path) = replaced.iter().find(|path| is_loaded(path)).or(replaced.first()) else {
         return Ok(());

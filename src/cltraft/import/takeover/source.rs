@@ -69,6 +69,12 @@ pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
     }
 }
 
+/// Whether the manifest lists the files that a node writes. After a rewrite, those of Redis have higher
+/// numbers.
+pub(super) fn has_own_form(files: &RedisFiles) -> bool {
+    fs::read_to_string(files.manifest()).is_ok_and(|text| text.contains(".1.incr.aof"))
+}
+
 /// A save links `dump.rdb` and the base of the append-only files. `cp` writes through links, so after a
 /// restore both names have the file that was copied last, which may be of another time than the other.
 /// So the shared file is loaded only as what it says that it is. A base of Redis says so itself, and one

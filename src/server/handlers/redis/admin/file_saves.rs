@@ -1,8 +1,8 @@
 //! When a node in the place of a Redis writes that server's files, and how the last attempts have ended.
 //!
 //! One save runs at a time, and requests that come meanwhile share the next one. With `appendonly yes`,
-//! Redis would load only the append-only files, so every save renews those too. They get no writes in
-//! between, so they also have a schedule of their own.
+//! Redis would load only the append-only files, so every save renews those too. Their journal gets the
+//! writes in between.
 
 use super::running_save::{DataVersion, RunningSave, SaveTarget, Space};
 use super::saves::SaveTimes;
@@ -10,7 +10,8 @@ use crate::net::ConnId;
 use crate::node::Node;
 use crate::raft::Index;
 use crate::takeover::{
-    FileHashes, FileKinds, KnownFiles, RedisFiles, SentFile, Syncs, UnlistedFiles,
+    FileHashes, FileKinds, Journal, JournalSource, KnownFiles, RedisFiles, SentFile, Syncs,
+    UnlistedFiles, is_marked,
 };
 use crate::util::stamp::unix_time;
 use log::{info, warn};
@@ -20,12 +21,6 @@ use std::time::{Duration, Instant};
 
 /// After a failure, the save points wait so long, as in Redis.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Each save writes all data. So the time between two saves of the append-only files grows with the
-/// data, and their schedule writes no more than this on average, up to the longest time.
-const AOF_BYTES_PER_SECOND: usize = 32 * 1024;
-const AOF_INTERVAL_MIN: Duration = Duration::from_secs(60);
-/// It leaves the save some minutes until the files are an hour old.
-const AOF_INTERVAL_MAX: Duration = Duration::from_secs(55 * 60);
 
 pub struct FileSaves {
     target: SaveTarget,
@@ -42,6 +37,7 @@ pub struct FileSaves {
     /// The entry that the next save has to include.
     wanted_index: Index,
     running: Option<RunningSave>,
+    journal: Journal,
     unlisted: UnlistedFiles,
     flushes: FlushWatch,
     /// How many saves have begun.
@@ -64,8 +60,6 @@ pub struct SavedKind {
     changes: Option<u64>,
     /// The last save, or the start.
     at: Instant,
-    /// The files lacked writes at the start already, so they are older than `at`.
-    is_older: bool,
     pub error: Option<String>,
     pub times: SaveTimes,
 }
@@ -74,7 +68,7 @@ impl SavedKind {
     fn at_start(path: &Path, known: &KnownFiles, now: Instant) -> Self {
         let digest = known.state_of(path).filter(|_| path.exists());
         let times = SaveTimes::default();
-        SavedKind { digest, changes: None, at: now, is_older: false, error: None, times }
+        SavedKind { digest, changes: None, at: now, error: None, times }
     }
 
     /// As Redis counts them. What the store does not count, such as the writes before a crash or a new
@@ -88,9 +82,7 @@ impl SavedKind {
     }
 
     fn note_caught_up(&mut self, node: &Node) {
-        let DataVersion { changes, digest } = DataVersion::of(node);
-        self.changes = Some(changes);
-        self.is_older = self.digest != Some(digest);
+        self.changes = Some(node.machine().store().changes());
     }
 
     fn is_current(&self, path: &Path, node: &Node) -> bool {
@@ -104,7 +96,6 @@ impl SavedKind {
             self.digest = Some(version.digest);
             self.changes = Some(version.changes);
             self.at = now;
-            self.is_older = false;
         }
     }
 }
@@ -129,11 +120,6 @@ impl FlushWatch {
         self.is_announced &= !is_flushed;
         is_flushed
     }
-}
-
-fn aof_interval(data_bytes: usize) -> Duration {
-    let interval = Duration::from_secs((data_bytes / AOF_BYTES_PER_SECOND) as u64);
-    interval.clamp(AOF_INTERVAL_MIN, AOF_INTERVAL_MAX)
 }
 
 impl FileSaves {
@@ -161,6 +147,7 @@ impl FileSaves {
             wanted: FileKinds::default(),
             wanted_index: 0,
             running: None,
+            journal: Journal::new(now),
             unlisted: UnlistedFiles::default(),
             flushes: FlushWatch::default(),
             begun: 0,
@@ -193,6 +180,7 @@ impl FileSaves {
         if !is_on {
             self.wanted.aof &= !was_on;
             self.aof.error = None;
+            self.journal.close(&self.target.place_of_journal());
         } else if !was_on {
             self.want(FileKinds { rdb: false, aof: true }, 0);
         }
@@ -211,6 +199,11 @@ impl FileSaves {
         self.rdb.error.as_ref().or(self.aof.error.as_ref())
     }
 
+    /// Why the append-only files get no writes.
+    pub fn failure_to_append(&self) -> Option<&String> {
+        self.journal.error.as_ref()
+    }
+
     pub fn is_running(&self) -> bool {
         self.running.is_some()
     }
@@ -218,7 +211,8 @@ impl FileSaves {
     /// Whether a further step can follow at once. The completion of a sync wakes the loop.
     pub(crate) fn has_work(&self) -> bool {
         let can_go_on = self.running.as_ref().is_some_and(|running| !running.awaits_node());
-        (can_go_on || !self.unlisted.is_empty()) && !self.target.syncs.is_in_flight()
+        ((can_go_on || !self.unlisted.is_empty()) && !self.target.syncs.is_in_flight())
+            || self.journal.has_work()
     }
 
     /// The files that are being written, or wait for that.
@@ -254,7 +248,7 @@ impl FileSaves {
         self.flushes.is_announced = true;
     }
 
-    /// Follows the save points, and the schedule of the append-only files.
+    /// Follows the save points.
     pub(super) fn tick(&mut self, node: &Node, reserved_bytes: u64, now: Instant) {
         self.target.reserved_bytes = reserved_bytes;
         let may_retry = self.failure().is_none() || now >= self.ended_at + SAVE_RETRY_DELAY;
@@ -272,16 +266,23 @@ impl FileSaves {
                 || ((now - self.rdb.at).as_secs() >= seconds
                     && self.rdb.changes(node) >= changes.max(1))
         });
-        let aof = self.is_append_only() && self.is_aof_due(node, now);
+        let aof = self.is_append_only() && (self.aof.error.is_some() || self.journal.needs_save);
         if rdb || aof {
             self.want(FileKinds { rdb, aof }, 0);
         }
     }
 
-    fn is_aof_due(&self, node: &Node, now: Instant) -> bool {
-        let data_bytes = if self.aof.is_older { 0 } else { node.machine().store().total_bytes() };
-        self.aof.error.is_some()
-            || (now - self.aof.at >= aof_interval(data_bytes) && self.aof.changes(node) > 0)
+    /// Takes one short step of the journal, if one is due.
+    #[inline]
+    pub(crate) fn append(&mut self, source: &dyn JournalSource, node: &Node, now: Instant) {
+        if self.is_append_only() && self.journal.is_due(now) && self.aof.changes.is_some() {
+            let is_changed =
+                || match self.running.as_ref().and_then(RunningSave::digest_of_named_base) {
+                    Some(digest) => digest != DataVersion::of(node).digest,
+                    None => self.aof.changes(node) > 0,
+                };
+            self.journal.go_on(&self.target.place_of_journal(), source, &is_changed, now);
+        }
     }
 
     #[cold]
@@ -326,9 +327,10 @@ impl FileSaves {
         self.running.as_ref().is_some_and(|running| running.space == Space::Lacking)
     }
 
-    /// The node cannot free any space now. Unless `is_coming`, the running save fails if it still lacks
-    /// some.
-    pub(crate) fn note_no_more_space(&mut self, is_coming: bool) {
+    /// The node cannot free any space now. Unless `is_coming`, the journal goes, and then the running
+    /// save fails if it still lacks some.
+    pub(crate) fn note_no_more_space(&mut self, is_coming: bool, now: Instant) {
+        let is_coming = is_coming || self.journal.give_way(&self.target.place_of_journal(), now);
         if let Some(running) = &mut self.running {
             running.space = if is_coming { Space::Awaited } else { Space::Exhausted };
         }
@@ -359,7 +361,8 @@ impl FileSaves {
         }
         let is_needed = self.saves_at_stop == Some(true)
             || (kinds.rdb && !self.rdb.is_current(&files.snapshot(), node))
-            || (kinds.aof && !self.aof.is_current(&files.append_only_entry(), node));
+            || (kinds.aof && !self.aof.is_current(&files.append_only_entry(), node))
+            || (kinds.aof && is_marked(files));
         if is_needed {
             self.rdb.error = None;
             self.aof.error = None;
@@ -383,6 +386,15 @@ impl FileSaves {
         self.target.syncs.wait();
     }
 
+    /// The journal is needless once the base has every write.
+    pub(crate) fn close_journal(&mut self) {
+        let place = self.target.place_of_journal();
+        if !is_marked(place.files) {
+            self.journal.remove(&place);
+        }
+        self.journal.close(&place);
+    }
+
     pub(crate) fn result_at_stop(&self) -> Result<(), String> {
         if let Some(error) = self.failure() {
             return Err(error.clone());
@@ -398,7 +410,10 @@ impl FileSaves {
     fn begin(&mut self, kinds: FileKinds, node: &mut Node, now: Instant) {
         self.begun += 1;
         self.saved_kinds(kinds).for_each(|kind| kind.times.begin(now));
-        match RunningSave::begin(kinds, self.wanted_index, &self.target, node) {
+        let checked = if kinds.aof { self.journal.check(&self.target.files) } else { Ok(()) };
+        match checked
+            .and_then(|()| RunningSave::begin(kinds, self.wanted_index, &self.target, node))
+        {
             Ok(running) => self.running = Some(running),
             Err(error) => self.end(kinds, Err(error), now),
         }
@@ -408,6 +423,7 @@ impl FileSaves {
     fn end(&mut self, kinds: FileKinds, saved: io::Result<DataVersion>, now: Instant) {
         self.ended = self.begun;
         self.ended_at = now;
+        self.journal.note_save();
         let dir = self.target.files.dir.display();
         let saved = saved.map_err(|error| {
             format!(
@@ -425,16 +441,4 @@ impl FileSaves {
 /// The state of a node that has not caught up may be older than the files that it would replace.
 fn has_whole_state(node: &Node) -> bool {
     node.has_caught_up_once() && !node.raft().is_damaged() && !node.machine().is_applying()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_small_data_are_saved_every_minute_and_none_wait_for_an_hour() {
-        let minutes =
-            [0, 1 << 20, 30 << 20, usize::MAX].map(|bytes| aof_interval(bytes).as_secs() / 60);
-        assert_eq!(minutes, [1, 1, 16, 55]);
-    }
 }

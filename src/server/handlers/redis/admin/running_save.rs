@@ -4,7 +4,9 @@ use super::rdb::{NO_MEMORY, PIECE_BYTES, has_used_up_memory};
 use crate::kv::RdbStream;
 use crate::node::Node;
 use crate::raft::Index;
-use crate::takeover::{FileHashes, FileKinds, FileSave, KnownFiles, RedisFiles, Syncs};
+use crate::takeover::{
+    FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs,
+};
 use std::io;
 use std::path::PathBuf;
 
@@ -18,6 +20,14 @@ pub(super) struct SaveTarget {
     pub is_compressed: bool,
     /// The disk space that the node needs for its own files.
     pub reserved_bytes: u64,
+}
+
+impl SaveTarget {
+    pub fn place_of_journal(&self) -> JournalPlace<'_> {
+        // The journal gives way before the node would refuse writes.
+        let reserved_bytes = self.reserved_bytes + self.reserved_bytes / 2;
+        JournalPlace { files: &self.files, data_dir: &self.data_dir, reserved_bytes }
+    }
 }
 
 /// The state of the data at one moment.
@@ -115,6 +125,12 @@ impl RunningSave {
         self.space == Space::Awaited || self.stage == SaveStage::AwaitingLog
     }
 
+    /// The digest of the data in the new append-only files, once those have their names.
+    pub fn digest_of_named_base(&self) -> Option<u64> {
+        let is_named = matches!(self.stage, SaveStage::Forgetting | SaveStage::Done);
+        (is_named && self.kinds.aof && self.renamed.is_ok()).then_some(self.version.digest)
+    }
+
     /// Takes one step, after the syncs of the last one. Returns whether the files are durable under
     /// their names.
     pub fn go_on(&mut self, target: &mut SaveTarget, node: &Node) -> io::Result<bool> {
@@ -167,7 +183,9 @@ impl RunningSave {
         self.save.write(&self.piece, syncs)?;
         self.piece.clear();
         if self.is_last_piece {
-            self.save.seal(self.version.digest, files, data_dir, hashes, syncs)?;
+            let is_outdated =
+                files.appendonly && DataVersion::of(node).digest != self.version.digest;
+            self.save.seal((self.version.digest, is_outdated), files, data_dir, hashes, syncs)?;
             self.stage = SaveStage::Listing;
         }
         Ok(())

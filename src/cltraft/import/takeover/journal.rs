@@ -1,0 +1,57 @@
+//! Rebuilds the state from the journal among the append-only files of a node (`takeover/journal/`).
+
+use super::receipt::{cannot, hash_of};
+use crate::cltraft::backup::history;
+use crate::kv::{Loader, Machine};
+use crate::takeover::{JournalReader, JournalRecord, RedisFiles, comment_on_base};
+use std::io;
+
+pub(super) fn read_state(files: &RedisFiles) -> Result<Machine, String> {
+    let (path, base) = (files.journal(), files.part("1.base.rdb"));
+    let manifest = std::fs::read_to_string(files.manifest()).unwrap_or_default();
+    if hash_of(&base).is_ok_and(|hash| !manifest.contains(&comment_on_base(hash))) {
+        return Err(format!(
+            "{} does not belong to the files beside it. To load it, empty {}. To load {}, remove it",
+            base.display(),
+            files.increment().display(),
+            path.display()
+        ));
+    }
+    JournalReader::open(&path).and_then(replay).map_err(|error| {
+        format!(
+            "{}. To do without the writes since the last save, use {} as {}",
+            cannot("load", &path, &error),
+            base.display(),
+            files.dbfilename
+        )
+    })
+}
+
+fn replay(mut reader: JournalReader) -> io::Result<Machine> {
+    let (mut loader, mut machine) = (Loader::default(), Machine::default());
+    let damaged = |what: &dyn ToString| io::Error::other(what.to_string());
+    while let Some(record) = reader.next_record()? {
+        match record {
+            JournalRecord::Piece(piece) => loader.feed(&piece).map_err(|it| damaged(&it))?,
+            JournalRecord::EndOfSnapshot(0) => {}
+            JournalRecord::EndOfSnapshot(index) => {
+                machine = std::mem::take(&mut loader).finish().map_err(|it| damaged(&it))?;
+                if machine.applied() != index {
+                    return Err(damaged(&"its entries do not follow its snapshot"));
+                }
+            }
+            JournalRecord::Entries(entries) => {
+                for entry in &entries {
+                    history::apply(&mut machine, entry).map_err(|it| damaged(&it))?;
+                }
+            }
+        }
+    }
+    if machine.membership().is_empty() {
+        return Err(damaged(&"it is cut short"));
+    }
+    if machine.is_incomplete() {
+        return Err(damaged(&"a restore or an import had begun, so keys would lack"));
+    }
+    Ok(machine)
+}

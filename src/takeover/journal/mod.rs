@@ -1,0 +1,289 @@
+//! Keeps the append-only files current between saves.
+//!
+//! Entries of the log are no commands of Redis, and replay only on the node's own state. So the file
+//! `appendonly.aof.raftkv`, the journal, has a copy of the newest snapshot and of the applied entries
+//! after it. A node that takes over a copy of the directory loads that file, and Redis refuses the copy
+//! (`increment.rs`).
+//!
+//! The journal is one file that only grows, so every copy of it is a state that has existed. After each
+//! snapshot of the node, the next journal is written under a temporary name, and replaces the present
+//! one once it has caught up. A journal that cannot be kept current is removed. No call waits for a
+//! sync.
+
+mod format;
+mod increment;
+mod synced;
+mod writer;
+
+pub(crate) use format::{JournalReader, JournalRecord};
+pub(crate) use increment::{MARK, is_marked};
+pub(crate) use synced::is_earlier_journal;
+
+use super::RedisFiles;
+use super::saving::{remove, temporary_path};
+use super::syncs::release;
+use crate::raft::{Entry, Index, Position};
+use crate::wal::SnapshotFile;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use writer::{Progress, Writer};
+
+/// The entries of this time share one write.
+const APPEND_INTERVAL: Duration = Duration::from_millis(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The node whose data are copied. Each call returns a bounded part.
+pub(crate) trait JournalSource {
+    fn applied(&self) -> Index;
+    fn newest_snapshot(&self) -> Option<SnapshotFile>;
+    fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>>;
+    /// Empty if the node no longer has that entry.
+    fn applied_entries(&self, first: Index) -> Vec<Entry>;
+}
+
+pub(crate) struct JournalPlace<'a> {
+    pub files: &'a RedisFiles,
+    pub data_dir: &'a Path,
+    /// The disk space that the node needs for its own files.
+    pub reserved_bytes: u64,
+}
+
+pub(crate) struct Journal {
+    present: Option<Writer>,
+    next: Option<Writer>,
+    /// The next journal has caught up once, and that part is synced or on its way.
+    is_next_sealed: bool,
+    /// The last entry that the sync in flight covers.
+    syncing: Option<Index>,
+    sync_at: Instant,
+    /// The entry at which the increment was last found to be right.
+    checked: Option<Index>,
+    due_at: Instant,
+    has_backlog: bool,
+    /// The append-only files are not the node's own, so there is no journal until the next save.
+    awaits_save: bool,
+    /// The data have changed, and only a save can make the append-only files the node's own.
+    pub needs_save: bool,
+    pub error: Option<String>,
+}
+
+fn no_space() -> io::Error {
+    io::Error::other("the node needs the rest of the disk for its log, so give it more space")
+}
+
+impl Journal {
+    pub fn new(now: Instant) -> Self {
+        Journal {
+            present: None,
+            next: None,
+            is_next_sealed: false,
+            syncing: None,
+            sync_at: now,
+            checked: None,
+            due_at: now,
+            has_backlog: false,
+            awaits_save: false,
+            needs_save: false,
+            error: None,
+        }
+    }
+
+    /// Whether a further step can follow at once.
+    pub fn has_work(&self) -> bool {
+        self.has_backlog
+    }
+
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.has_backlog || now >= self.due_at
+    }
+
+    /// A save has ended, so the files may be new.
+    pub fn note_save(&mut self) {
+        (self.checked, self.awaits_save, self.needs_save) = (None, false, false);
+    }
+
+    /// Fails while another file is in the journal's place.
+    pub fn check(&self, files: &RedisFiles) -> io::Result<()> {
+        let path = files.journal();
+        match self.present.as_ref().map(|writer| writer.is_at(&path)) {
+            Some(Ok(false)) => Err(super::saving::may_be_restore(&path)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes one short step. `is_changed` tells whether the base lacks anything.
+    pub fn go_on(
+        &mut self,
+        place: &JournalPlace<'_>,
+        source: &dyn JournalSource,
+        is_changed: &dyn Fn() -> bool,
+        now: Instant,
+    ) {
+        (self.due_at, self.has_backlog) = (now + APPEND_INTERVAL, false);
+        let done = self
+            .check(place.files)
+            .and_then(|()| self.mark(place, source.applied(), is_changed))
+            .and_then(|()| self.append(place, source, now))
+            .and_then(|()| self.renew(place, source));
+        if let Err(error) = done {
+            self.fail(place, &error, now);
+        }
+    }
+
+    /// Frees the journal's disk space for a save. Returns whether it had any.
+    pub fn give_way(&mut self, place: &JournalPlace<'_>, now: Instant) -> bool {
+        let has_files = self.present.is_some() || self.next.is_some();
+        let gives_way = has_files && self.check(place.files).is_ok();
+        if gives_way {
+            self.fail(place, &no_space(), now);
+        }
+        gives_way
+    }
+
+    fn fail(&mut self, place: &JournalPlace<'_>, error: &io::Error, now: Instant) {
+        self.remove(place);
+        (self.due_at, self.has_backlog) = (now + RETRY_DELAY, false);
+        self.error = Some(format!(
+            "appending to the files in {} is not done: {error}. The node's log has every write",
+            place.files.append_only_dir().display()
+        ));
+    }
+
+    /// Removes the journal, unless another file is in its place.
+    pub fn remove(&mut self, place: &JournalPlace<'_>) {
+        let is_own = self.check(place.files).is_ok();
+        if self.present.take_if(|_| is_own).is_some() {
+            let _ = synced::forget(place.data_dir);
+            let _ = remove(&place.files.journal());
+        }
+        self.abandon_next(place);
+    }
+
+    /// Leaves the files as they are, as Redis does when `appendonly` is turned off.
+    pub fn close(&mut self, place: &JournalPlace<'_>) {
+        self.abandon_next(place);
+        *self = Journal::new(self.due_at);
+    }
+
+    fn abandon_next(&mut self, place: &JournalPlace<'_>) {
+        if self.next.take().is_some() {
+            let _ = remove(&temporary_path(&place.files.journal(), place.files, place.data_dir));
+        }
+    }
+
+    fn mark(
+        &mut self,
+        JournalPlace { files, data_dir, .. }: &JournalPlace<'_>,
+        applied: Index,
+        is_changed: &dyn Fn() -> bool,
+    ) -> io::Result<()> {
+        if self.checked != Some(applied) && !self.needs_save && is_changed() {
+            if self.present.is_none() || !is_marked(files) {
+                self.needs_save = !increment::has_own_manifest(files, data_dir)?;
+            }
+            if !self.needs_save && !is_marked(files) {
+                increment::mark(files)?;
+            }
+        }
+        self.checked = Some(applied);
+        Ok(())
+    }
+
+    fn append(
+        &mut self,
+        place: &JournalPlace<'_>,
+        source: &dyn JournalSource,
+        now: Instant,
+    ) -> io::Result<()> {
+        let Some(writer) = &mut self.present else { return Ok(()) };
+        let is_gone =
+            writer.is_at(&place.files.journal()).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        let progress =
+            if is_gone { Progress::Gap } else { writer.go_on(source, place.reserved_bytes)? };
+        if progress == Progress::Gap {
+            self.remove(place);
+            self.checked = None;
+            return Ok(());
+        }
+        self.has_backlog = progress == Progress::Behind;
+        let Some(result) = writer.syncs.poll() else { return Ok(()) };
+        result?;
+        if let Some(index) = self.syncing.take() {
+            synced::note(index, place.data_dir)?;
+        }
+        if writer.has_much_unsynced() || (writer.has_unsynced() && now >= self.sync_at) {
+            (self.syncing, self.sync_at) = (Some(writer.last_index), now + SYNC_INTERVAL);
+            writer.sync();
+        }
+        Ok(())
+    }
+
+    fn renew(&mut self, place: &JournalPlace<'_>, source: &dyn JournalSource) -> io::Result<()> {
+        let Some(writer) = &mut self.next else { return self.begin_next(place, source) };
+        let Some(result) = writer.syncs.poll() else { return Ok(()) };
+        result?;
+        match writer.go_on(source, place.reserved_bytes)? {
+            Progress::Gap if self.present.is_some() => self.abandon_next(place),
+            Progress::Gap => {
+                return Err(io::Error::other("the node's snapshots have overtaken it"));
+            }
+            Progress::CaughtUp if self.is_next_sealed => return self.name_next(place),
+            Progress::CaughtUp => {
+                self.is_next_sealed = true;
+                writer.sync();
+            }
+            Progress::Behind if writer.has_much_unsynced() => writer.sync(),
+            Progress::Behind => self.has_backlog = true,
+        }
+        Ok(())
+    }
+
+    fn begin_next(
+        &mut self,
+        place: &JournalPlace<'_>,
+        source: &dyn JournalSource,
+    ) -> io::Result<()> {
+        let (JournalPlace { files, data_dir, .. }, newest) = (place, source.newest_snapshot());
+        let is_needed = self.present.as_ref().is_none_or(|writer| writer.snapshot != newest);
+        if !is_needed || self.awaits_save {
+            return Ok(());
+        }
+        self.awaits_save = !increment::has_own_manifest(files, data_dir)?;
+        if self.awaits_save {
+            return Ok(());
+        }
+        if self.present.is_none() {
+            // A journal of an earlier run would pass for a current one.
+            synced::forget(data_dir)?;
+            let _ = remove(&files.journal());
+        }
+        let temporary = temporary_path(&files.journal(), files, data_dir);
+        let _ = remove(&temporary);
+        self.next = Some(Writer::create(&temporary, newest, data_dir)?);
+        (self.is_next_sealed, self.has_backlog) = (false, true);
+        Ok(())
+    }
+
+    fn name_next(
+        &mut self,
+        JournalPlace { files, data_dir, .. }: &JournalPlace<'_>,
+    ) -> io::Result<()> {
+        let path = files.journal();
+        if !increment::has_own_manifest(files, data_dir)? {
+            return Err(super::saving::may_be_restore(&files.manifest()));
+        }
+        synced::forget(data_dir)?;
+        let temporary = temporary_path(&path, files, data_dir);
+        release(&path, || {
+            std::fs::rename(temporary, &path)?;
+            // The former file is closed while `release` holds it, because the last close frees it.
+            self.present = self.next.take();
+            Ok(())
+        })?;
+        (self.syncing, self.error) = (None, None);
+        let directory = files.append_only_dir();
+        self.present.as_mut().map_or(Ok(()), |writer| writer.syncs.add_directory(&directory))
+    }
+}

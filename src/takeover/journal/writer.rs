@@ -1,0 +1,128 @@
+//! One file of the journal: a copy of one of the node's snapshots, and of the entries after it.
+
+use super::JournalSource;
+use super::format::{JournalRecord, TITLE};
+use crate::host::aio::SyncKind;
+use crate::raft::Index;
+use crate::takeover::Syncs;
+use crate::wal::SnapshotFile;
+use rustix::fs::{Advice, fadvise, fstatvfs};
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::rc::Rc;
+
+/// The syncs of the log never queue behind much more than this.
+const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+
+pub(super) struct Writer {
+    file: Rc<File>,
+    pub snapshot: Option<SnapshotFile>,
+    /// How much of the snapshot is copied. `None`: all of it.
+    copied_bytes: Option<u64>,
+    /// The last entry that the file has, or will have with the whole snapshot.
+    pub last_index: Index,
+    bytes: u64,
+    unsynced_bytes: u64,
+    pub syncs: Syncs,
+    /// The file shares its file system with the node's log.
+    is_beside_log: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    CaughtUp,
+    Behind,
+    /// The node no longer has what comes next.
+    Gap,
+}
+
+impl Writer {
+    /// Only the owner may read the file, because a snapshot has the hashes of passwords.
+    pub fn create(
+        path: &Path,
+        snapshot: Option<SnapshotFile>,
+        data_dir: &Path,
+    ) -> io::Result<Self> {
+        let mut file = File::options().append(true).create_new(true).mode(0o600).open(path)?;
+        file.write_all(TITLE)?;
+        Ok(Writer {
+            is_beside_log: file.metadata()?.dev() == data_dir.metadata()?.dev(),
+            file: Rc::new(file),
+            snapshot,
+            copied_bytes: Some(0),
+            last_index: snapshot.map_or(0, |it| it.position.index),
+            bytes: TITLE.len() as u64,
+            unsynced_bytes: 0,
+            syncs: Syncs::default(),
+        })
+    }
+
+    /// Whether that is this file, and nobody else has written to it.
+    pub fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let found = path.metadata()?;
+        Ok(found.ino() == self.file.metadata()?.ino() && found.len() == self.bytes)
+    }
+
+    /// Appends one record, if one is due. Fails unless that leaves `reserved_bytes` to the node.
+    pub fn go_on(
+        &mut self,
+        source: &dyn JournalSource,
+        reserved_bytes: u64,
+    ) -> io::Result<Progress> {
+        let unfinished = self.snapshot.zip(self.copied_bytes);
+        let record = match unfinished.filter(|(file, offset)| *offset < file.payload_bytes) {
+            Some((file, offset)) => {
+                let piece = source.snapshot_piece(file.position, offset);
+                let Some(piece) = piece else { return Ok(Progress::Gap) };
+                self.copied_bytes = Some(offset + piece.len() as u64);
+                JournalRecord::Piece(piece)
+            }
+            None if self.copied_bytes.take().is_some() => {
+                JournalRecord::EndOfSnapshot(self.last_index)
+            }
+            None if self.last_index >= source.applied() => return Ok(Progress::CaughtUp),
+            None => {
+                let entries = source.applied_entries(self.last_index + 1);
+                let Some(last) = entries.last() else { return Ok(Progress::Gap) };
+                self.last_index = last.index;
+                JournalRecord::Entries(entries)
+            }
+        };
+        self.write(&record.encode(), reserved_bytes)?;
+        let is_behind = self.copied_bytes.is_some() || self.last_index < source.applied();
+        Ok(if is_behind { Progress::Behind } else { Progress::CaughtUp })
+    }
+
+    fn write(&mut self, bytes: &[u8], reserved_bytes: u64) -> io::Result<()> {
+        let (disk, count) = (fstatvfs(&*self.file)?, bytes.len() as u64);
+        if self.is_beside_log
+            && disk.f_bavail.saturating_mul(disk.f_frsize) < reserved_bytes + count
+        {
+            return Err(super::no_space());
+        }
+        (&*self.file).write_all(bytes)?;
+        self.bytes += count;
+        self.unsynced_bytes += count;
+        Ok(())
+    }
+
+    pub fn has_unsynced(&self) -> bool {
+        self.unsynced_bytes > 0
+    }
+
+    pub fn has_much_unsynced(&self) -> bool {
+        self.unsynced_bytes >= UNSYNCED_BYTES_MAX
+    }
+
+    /// The last sync must be complete.
+    pub fn sync(&mut self) {
+        // This drops the synced pages. With dirty ones, the call could wait for the disk.
+        let synced_bytes = self.bytes - std::mem::take(&mut self.unsynced_bytes);
+        if let Some(whole_pages) = std::num::NonZero::new(synced_bytes >> 16 << 16) {
+            let _ = fadvise(&*self.file, 0, Some(whole_pages), Advice::DontNeed);
+        }
+        self.syncs.add(&self.file, SyncKind::Data);
+    }
+}
