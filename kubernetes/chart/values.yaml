@@ -48,8 +48,8 @@ storage:
   className: "" # empty: the cluster's default
   ephemeral: false # true: no volumes, and a pod's data lives as long as the pod
 
-# Queues that lose no popped job in a failover, such as [sidekiq] or [celery, "celery:emails"]. See
-# docs/guides/queues.md.
+# Further queues that lose no popped job in a failover, such as ["delivered:jobs:*"]. Those of Sidekiq,
+# Celery, RQ, Huey and Resque need no entry. See docs/guides/queues.md.
 protectQueues: []
 
 # Reads without a round trip: "on" at the leader, "all" at every voter, or by node, as in "all,raft-2=on". They rely on

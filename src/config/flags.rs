@@ -414,7 +414,7 @@ pub const FLAGS: &[Flag] = &[
         name: "protect-queues",
         value: "NAME,...",
         default: "",
-        help: "popped jobs return unless their delivery is confirmed: sidekiq, celery, rq, huey, resque",
+        help: "further queues that lose no popped job: delivered:PATTERN or next-pop:PATTERN",
         set: set!(protect_queues, Protected::parse_list),
     },
     Flag {

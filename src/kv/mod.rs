@@ -126,8 +126,9 @@ pub use machine::session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen
 pub(crate) use machine::settings::{ClusterSetting, Override, SettingChange, Settings};
 pub(crate) use machine::steps::moment_of;
 pub(crate) use queues::{
-    Confirmation, HeldPop, Holder, PARKED_PREFIX, PROTECTED_PATTERNS_MAX, Protected, Queues,
-    QueuesChange, Recorder, is_pop, parked_elements, parked_queues,
+    CELERY_BINDINGS, Confirmation, HeldPop, Holder, KNOWN_QUEUE_PREFIXES, PARKED_PREFIX,
+    PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Recorder, has_known_jobs, is_pop,
+    may_be_known_schedule, may_pop_known_job, parked_elements, parked_queues,
 };
 #[cfg(feature = "server")]
 pub use redis::rdb::rewrite_rdb;

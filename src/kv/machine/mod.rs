@@ -230,7 +230,7 @@ impl Machine {
         }
         // A job that was popped before must not return into the copy.
         if is_accepted && begins_alone {
-            self.queues.drop_all_holds();
+            self.queues.drop_all_holds(self.store.agreed_level());
         }
         Ok(outcome)
     }
@@ -331,8 +331,9 @@ impl Machine {
             self.queues.forget_copies();
         }
         if membership.level < super::LEVEL_10 {
-            self.queues.drop_deliveries();
+            self.queues.drop_deliveries(membership.level);
         }
+        self.queues.forget_if_unused(membership.level);
         if membership.level < super::LEVEL_10 {
             self.loads.setback = None;
             self.loads.is_exclusive = false;
@@ -508,7 +509,7 @@ impl Machine {
         }
         let outcome = self.execute_on_keys(index, op, is_remembered);
         if let Some(outcome) =
-            outcome.as_ref().filter(|_| delivery.is_some() || !self.queues.is_empty())
+            outcome.as_ref().filter(|it| self.queues.follow_writes() || op.may_be_held(it))
         {
             let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
             self.queues.note_write(&op.ops(), outcome, index, &mut self.store, at);

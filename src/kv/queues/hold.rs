@@ -1,7 +1,7 @@
 //! What one pop has taken from a protected queue, and who has to confirm it.
 
-use super::execute;
 use super::jobs::{self, Job, Recorder};
+use super::{execute, known};
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Invocation, read_db};
 use crate::kv::{EntryMoment, Store};
@@ -78,6 +78,7 @@ impl Place {
 }
 
 /// Whether a command of this name takes elements from a queue.
+#[inline]
 pub(crate) fn is_pop(name: &str) -> bool {
     let name = name.strip_prefix('b').unwrap_or(name);
     matches!(
@@ -155,6 +156,13 @@ impl HeldPop {
 
     pub(super) fn is_celery_task(&self) -> bool {
         self.recorder() == Some(Recorder::Celery) && jobs::is_celery_task(&self.words[0])
+    }
+
+    pub(super) fn has_only_known_jobs(&self, store: &Store) -> bool {
+        let mut elements = self.words.iter().step_by(self.words_per_element());
+        store.database(self.db).is_some_and(|store| {
+            elements.all(|it| known::is_known_job(store, &self.key, self.key_type(), it))
+        })
     }
 
     /// Huey takes all due jobs at once, and pushes them one by one. So each gets a hold of its own.

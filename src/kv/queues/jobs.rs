@@ -10,7 +10,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const CELERY_TAG: &[u8] = b"\"delivery_tag\"";
 const CELERY_TASK: &[u8] = b"\"task\"";
 const SIDEKIQ_ID: &[u8] = b"\"jid\"";
-const RQ_JOB: &[u8] = b"rq:job:";
+pub(super) const RQ_QUEUE: &[u8] = b"rq:queue:";
+pub(super) const RQ_JOB: &[u8] = b"rq:job:";
 const RQ_EXECUTIONS: &[u8] = b"rq:wip:";
 const UUID_BYTES: usize = 36;
 
@@ -49,14 +50,14 @@ impl Recorder {
 /// The job that an element of this key is, if its library may record it. Keys may have a prefix.
 pub(super) fn job_in(db: Db, key: &[u8], key_type: Type, element: &[u8]) -> Option<Job> {
     let (recorder, name) = match key_type {
-        Type::List if contains(key, b"rq:queue:") => (Recorder::Rq, element),
-        Type::List => match contains(key, b"queue:").then(|| json_text(element, SIDEKIQ_ID)) {
+        Type::List if contains(key, RQ_QUEUE) => (Recorder::Rq, element),
+        Type::List => match contains(key, b"queue:").then(|| sidekiq_id(element)) {
             Some(Some(id)) => (Recorder::SidekiqWorker, id),
-            _ => (Recorder::Celery, json_text(element, CELERY_TAG)?),
+            _ => (Recorder::Celery, celery_tag(element)?),
         },
         _ if contains(key, b"huey.schedule.") => (Recorder::HueyScheduler, first_uuid(element)?),
         _ if key.ends_with(b"schedule") || key.ends_with(b"retry") => {
-            (Recorder::SidekiqScheduler, json_text(element, SIDEKIQ_ID)?)
+            (Recorder::SidekiqScheduler, sidekiq_id(element)?)
         }
         _ => return None,
     };
@@ -95,11 +96,11 @@ pub(super) fn visit_recorded(
             arguments.filter_map(first_uuid).for_each(|id| visit(Recorder::HueyScheduler, id));
         }
         "lpush" if contains(key, b"queue:") => {
-            let ids = arguments.filter_map(|job| json_text(job, SIDEKIQ_ID));
+            let ids = arguments.filter_map(sidekiq_id);
             ids.for_each(|id| visit(Recorder::SidekiqScheduler, id));
         }
         "rpush" if contains(key, b"queue:") => {
-            let ids = arguments.filter_map(|job| json_text(job, SIDEKIQ_ID));
+            let ids = arguments.filter_map(sidekiq_id);
             ids.for_each(|id| visit(Recorder::SidekiqWorker, id));
         }
         _ => {}
@@ -117,13 +118,27 @@ fn rq_ids(member: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::once(member).chain(colon.map(|colon| &member[..colon]))
 }
 
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|it| it == part)
+pub(super) fn sidekiq_id(job: &[u8]) -> Option<&[u8]> {
+    json_text(job, SIDEKIQ_ID)
+}
+
+pub(super) fn celery_tag(message: &[u8]) -> Option<&[u8]> {
+    json_text(message, CELERY_TAG)
+}
+
+#[inline]
+pub(super) fn position_of(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|it| it[0] == part[0] && it == part)
+}
+
+#[inline]
+pub(super) fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    position_of(bytes, part).is_some()
 }
 
 /// What follows the first occurrence of `part`.
 fn after<'a>(bytes: &'a [u8], part: &[u8]) -> Option<&'a [u8]> {
-    Some(&bytes[bytes.windows(part.len()).position(|it| it == part)? + part.len()..])
+    Some(&bytes[position_of(bytes, part)? + part.len()..])
 }
 
 /// The string in the last field of this name. A job's own fields follow its arguments.

@@ -1,5 +1,6 @@
 //! Protected queues. A pop from one keeps its elements in a *hold* until they are known to be safe.
-//! Otherwise they return to the end that they left.
+//! Otherwise they return to the end that they left. Patterns name such queues, and the jobs of the known
+//! libraries need none (`known.rs`).
 //!
 //! A hold ends when the log shows the library's own record of its job (`records.rs`), or the next pop of
 //! its connection. Each node decides about the other holds of its own connections, and the leader about
@@ -11,6 +12,7 @@ mod change;
 mod deliveries;
 mod hold;
 mod jobs;
+mod known;
 mod parking;
 mod records;
 mod rules;
@@ -20,18 +22,21 @@ mod tests;
 pub(crate) use change::QueuesChange;
 pub(crate) use hold::{HeldPop, Holder, is_pop};
 pub(crate) use jobs::Recorder;
+pub(crate) use known::{
+    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, has_known_jobs, may_be_known_schedule, may_pop_known_job,
+};
 pub(crate) use parking::{PARKED_PREFIX, parked_elements, parked_queues};
 pub(crate) use rules::{Confirmation, Protected};
 
 use super::entry::op::{Op, Ops, Report, Step};
 use super::redis::{Db, Invocation, row_named};
-use super::{EntryMoment, FeatureLevel, LEVEL_9, Outcome, Store, glob, parse_integer};
+use super::{EntryMoment, FeatureLevel, LEVEL_9, LEVEL_13, Outcome, Store, glob, parse_integer};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_array, put_integer};
 use crate::util::sorting;
 use crate::util::vec_map::VecMap;
-use deliveries::Deliveries;
+use deliveries::{Deliveries, key_hash};
 use jobs::JobId;
 use records::WaitingCopy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +55,8 @@ const COUNTED_ELEMENTS_MAX: usize = 10_000;
 pub(crate) struct Queues {
     patterns: VecMap<Vec<u8>, Confirmation>,
     holds: BTreeMap<Holder, Rc<HeldPop>>,
+    /// The same, by [`key_hash`].
+    holds_by_key: BTreeSet<(u64, Holder)>,
     /// The holds whose jobs will be recorded.
     jobs: BTreeSet<(JobId, Holder)>,
     /// Such jobs that have returned, and have not been popped again.
@@ -68,15 +75,32 @@ pub(crate) struct Queues {
 
 /// What the state tells.
 impl Queues {
-    #[inline]
+    /// Then a snapshot has no queues.
     pub fn is_empty(&self) -> bool {
+        self.is_idle() && self.returned_elements == 0
+    }
+
+    /// Whether nothing is named by a pattern, or held.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
         !self.is_protecting() && self.deliveries.is_empty()
+    }
+
+    /// Whether a write without a holder may concern the queues.
+    #[inline]
+    pub(super) fn follow_writes(&self) -> bool {
+        !self.is_idle() || !self.copies.is_empty()
+    }
+
+    #[inline]
+    pub fn has_patterns(&self) -> bool {
+        !self.patterns.is_empty()
     }
 
     /// Whether any queue is protected, or still has holds.
     #[inline]
     pub fn is_protecting(&self) -> bool {
-        !self.patterns.is_empty() || !self.holds.is_empty()
+        self.has_patterns() || !self.holds.is_empty()
     }
 
     pub fn deliveries(&self) -> &Deliveries {
@@ -104,9 +128,17 @@ impl Queues {
         level >= LEVEL_9 && self.patterns.contains_key(rules::CELERY_PRIORITIES)
     }
 
+    /// Whether the jobs of the known libraries are protected without a pattern.
+    pub fn knows_jobs(level: FeatureLevel) -> bool {
+        level >= LEVEL_13
+    }
+
     /// Whether a pop with a holder keeps these elements.
-    pub fn protects(&self, taken: &HeldPop, level: FeatureLevel) -> bool {
-        self.rule_of(&taken.key).is_some() || (self.covers_celery(level) && taken.is_celery_task())
+    pub fn protects(&self, taken: &HeldPop, store: &Store) -> bool {
+        let level = store.agreed_level();
+        self.rule_of(&taken.key).is_some()
+            || (self.covers_celery(level) && taken.is_celery_task())
+            || (Queues::knows_jobs(level) && taken.has_only_known_jobs(store))
     }
 
     /// Who is expected to record the job of a hold. Messages like Celery's also serve programs that
@@ -194,7 +226,7 @@ impl Queues {
         }
         ops.for_each_step(|step| match step.op {
             Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
-                let is_held = self.note_pop((step.db, &pop), reply, index, level);
+                let is_held = self.note_pop((step.db, &pop), reply, index, store);
                 if pop.is_delivery && matches!(ops, Ops::One(_)) {
                     self.deliveries.end_pop(
                         step.db,
@@ -217,17 +249,17 @@ impl Queues {
             Op::FlushAll => self.drop_holds(|_| true),
             _ => {}
         });
-        self.forget_if_unused();
+        self.forget_if_unused(level);
     }
 
-    pub(super) fn drop_all_holds(&mut self) {
+    pub(super) fn drop_all_holds(&mut self, level: FeatureLevel) {
         self.drop_holds(|_| true);
-        self.drop_deliveries();
+        self.drop_deliveries(level);
     }
 
-    pub(super) fn drop_deliveries(&mut self) {
+    pub(super) fn drop_deliveries(&mut self, level: FeatureLevel) {
         self.deliveries = Deliveries::default();
-        self.forget_if_unused();
+        self.forget_if_unused(level);
     }
 
     /// Returns whether the elements are held.
@@ -236,8 +268,9 @@ impl Queues {
         (db, pop): (Db, &Invocation<'_>),
         reply: &[u8],
         index: Index,
-        level: FeatureLevel,
+        store: &Store,
     ) -> bool {
+        let level = store.agreed_level();
         let Some((holder, confirmed)) = pop.holder.map(Holder::from_bytes) else { return false };
         // The leader has named only the node, so no connection would confirm a hold.
         if pop.is_delivery && holder.pop == 0 {
@@ -248,7 +281,7 @@ impl Queues {
             self.remove(holder);
         }
         let taken = HeldPop::of_reply((holder, index), (db, pop), reply);
-        let Some(taken) = taken.filter(|taken| self.protects(taken, level)) else { return false };
+        let Some(taken) = taken.filter(|taken| self.protects(taken, store)) else { return false };
         for mut hold in if level >= LEVEL_9 { taken.into_parts() } else { vec![taken] } {
             if !self.returns.is_empty() {
                 hold.returns = self.returns.remove(&hold.fingerprint()).unwrap_or(0);
@@ -262,9 +295,15 @@ impl Queues {
     }
 
     fn drop_holds_of(&mut self, db: Db, key: &[u8], level: FeatureLevel) {
-        if !self.holds.is_empty() && (self.rule_of(key).is_some() || self.covers_celery(level)) {
-            self.drop_holds(|hold| hold.db == db && *hold.key == *key);
+        let is_covered = || Queues::knows_jobs(level) || self.covers_celery(level);
+        if self.holds.is_empty() || !(is_covered() || self.rule_of(key).is_some()) {
+            return;
         }
+        let hash = key_hash(db, key);
+        let later = self.holds_by_key.range((hash, Holder::default())..);
+        let holders = later.take_while(|it| it.0 == hash).map(|it| it.1);
+        let dropped = holders.filter(|it| self.holds[it].db == db && *self.holds[it].key == *key);
+        dropped.collect::<Vec<_>>().into_iter().for_each(|holder| drop(self.remove(holder)));
     }
 
     fn drop_holds(&mut self, is_dropped: impl Fn(&HeldPop) -> bool) {
@@ -277,6 +316,7 @@ impl Queues {
         self.holds_digest = self.holds_digest.wrapping_add(hold.digest());
         self.held_elements += hold.elements();
         self.held_bytes += hold.bytes();
+        self.holds_by_key.insert((key_hash(hold.db, &hold.key), hold.holder));
         self.jobs.extend(hold.job.map(|job| (job.id, hold.holder)));
         self.holds.insert(hold.holder, Rc::new(hold));
     }
@@ -286,15 +326,17 @@ impl Queues {
         self.holds_digest = self.holds_digest.wrapping_sub(hold.digest());
         self.held_elements -= hold.elements();
         self.held_bytes -= hold.bytes();
+        self.holds_by_key.remove(&(key_hash(hold.db, &hold.key), holder));
         if let Some(job) = hold.job {
             self.jobs.remove(&(job.id, holder));
         }
         Some(hold)
     }
 
-    /// A snapshot has no queues then, so a node that loads one must have the same state.
-    fn forget_if_unused(&mut self) {
-        if self.is_empty() {
+    /// A snapshot has no queues then, so a node that loads one must have the same state. The known
+    /// libraries have no patterns, so what has returned is remembered while nothing is held.
+    pub(super) fn forget_if_unused(&mut self, level: FeatureLevel) {
+        if self.is_empty() || (self.is_idle() && !Queues::knows_jobs(level)) {
             *self = Queues::default();
         }
     }
@@ -334,7 +376,7 @@ impl Queues {
             }
             QueuesChange::SettleDeliveries { sent, returned } => {
                 let back = self.deliveries.settle(&sent, &returned, store, at);
-                self.forget_if_unused();
+                self.forget_if_unused(store.agreed_level());
                 let mut reply = Vec::new();
                 put_array(&mut reply, back.len());
                 for index in back {
@@ -354,7 +396,7 @@ impl Queues {
                 usize::from(is_back)
             }
         };
-        self.forget_if_unused();
+        self.forget_if_unused(store.agreed_level());
         let mut reply = Vec::new();
         put_integer(&mut reply, changed as i64);
         Outcome::reply(reply)

@@ -1,7 +1,7 @@
 use super::*;
 use crate::kv::redis::{RedisOp, Writing, row_named};
 use crate::kv::{
-    Command, Downgrade, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, Loader, Machine, WriteOp,
+    Command, Downgrade, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp,
 };
 use crate::raft::{Entry, Payload};
 use crate::util::resp::Version;
@@ -219,6 +219,23 @@ fn protecting_libraries(level: FeatureLevel) -> Machine {
     let queues = Protected::parse_list("celery,rq,sidekiq,huey").unwrap();
     apply(&mut machine, QueuesChange::Protect(queues).to_bytes());
     machine
+}
+
+#[test]
+fn a_known_job_is_held_without_a_pattern_from_level_13_on() {
+    for (level, held) in [(LEVEL_12, 0), (LEVEL_13, 1)] {
+        let machine = &mut Machine::default();
+        machine.store_to_read().set_agreed_level(level);
+        run(machine, r#"rpush queue:a {"class":"Mail","jid":"a"} permit"#);
+        pop(machine, "rpop queue:a", holder(1, 1), 0);
+        pop(machine, "rpop queue:a", holder(2, 1), 0);
+        assert_eq!(machine.queues().held_elements(), held);
+        machine.give_back_all_holds();
+        run(machine, "del other");
+        assert_eq!(machine.queues().returned_elements(), held as u64);
+        machine.begin_snapshot();
+        assert_eq!(finish_and_load_snapshot(machine).1.queues(), machine.queues());
+    }
 }
 
 /// For each library: how a job is added and taken, the record of another job, and its own.

@@ -277,6 +277,24 @@ impl<'a> WriteOp<'a> {
         }
     }
 
+    /// Whether it is a single command with [`Invocation::holder`], which has had this outcome.
+    #[inline]
+    pub(in crate::kv) fn may_be_held(&self, outcome: &Outcome) -> bool {
+        match (self, outcome) {
+            (WriteOp::Timed { op: TimedOp::Redis(RedisOp { what, .. }), .. }, _) => {
+                matches!(what, Writing::Command(pop) if pop.holder.is_some())
+            }
+            (_, Outcome::Transaction(Some(steps))) if steps.len() == 1 => {
+                let mut has_holder = false;
+                self.ops().for_each_step(|step| {
+                    has_holder |= matches!(step.op, Op::Command(pop) if pop.holder.is_some());
+                });
+                has_holder
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it is a blocking command that has found nothing, so that its client goes on waiting.
     pub(in crate::kv) fn goes_on_waiting(&self, outcome: &Outcome) -> bool {
         outcome.as_reply().is_some_and(is_null)

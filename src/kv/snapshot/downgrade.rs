@@ -159,7 +159,7 @@ impl Downgrade {
             let field = next_field(reader.rest()).map_err(Incomplete::Malformed)?;
             let (hold, after) = field.ok_or(Incomplete::NeedMore)?;
             head.queues.load_hold(hold).map_err(Incomplete::Malformed)?;
-            head.queues.drop_deliveries();
+            head.queues.drop_deliveries(self.protocol);
             head.missing_holds -= 1;
             *reader = Reader::new(after);
         }

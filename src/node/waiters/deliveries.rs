@@ -21,10 +21,9 @@ impl Node {
     /// Whether a session remembers this reply, or a protected queue holds its elements.
     pub(crate) fn is_kept_elsewhere(&self, pop: &Request, reply: &[u8]) -> bool {
         let Some((db, pop, None)) = pop.invocation() else { return true };
-        let level = self.raft.membership().level;
         pop.holder.is_some()
             && HeldPop::of_reply((Holder::default(), 0), (db, &pop), reply)
-                .is_some_and(|taken| self.machine.queues().protects(&taken, level))
+                .is_some_and(|taken| self.machine.queues().protects(&taken, self.machine.store()))
     }
 
     /// The entry that puts back what a parked pop has taken without a delivery.

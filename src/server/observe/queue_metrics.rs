@@ -1,7 +1,10 @@
 //! The metrics of protected queues. Others have none, because the names of keys are data.
 
 use crate::kv::collections::Type;
-use crate::kv::{Machine, Store, glob, parked_elements};
+use crate::kv::{
+    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, Machine, Queues, Store, glob, has_known_jobs,
+    parked_elements,
+};
 use crate::protocol::http1::exposition::Exposition;
 use std::collections::BTreeMap;
 
@@ -9,8 +12,6 @@ use std::collections::BTreeMap;
 const SCRAPED_KEYS_MAX: usize = 2048;
 /// A queue with a longer name has no metric.
 const SCRAPED_NAME_BYTES_MAX: usize = 256;
-/// Celery declares a set with this prefix for each exchange, which has the name of its queue.
-const CELERY_BINDINGS: &[u8] = b"_kombu.binding.";
 
 pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
     let help =
@@ -55,13 +56,17 @@ fn candidates<'a>(machine: &Machine, store: &'a Store, keys_left: &mut usize) ->
         *keys_left -= keys.len();
         keys.into_iter().filter(|key| key.len() <= SCRAPED_NAME_BYTES_MAX)
     };
-    let mut found = Vec::new();
-    if machine.queues().covers_celery(machine.membership().level) {
-        found.extend(keys_with(CELERY_BINDINGS).map(|key| &key[CELERY_BINDINGS.len()..]));
-    }
+    let (mut found, level) = (Vec::new(), machine.membership().level);
     for protected in machine.queues().patterns() {
         let keys = keys_with(glob::literal_prefix(&protected.pattern));
         found.extend(keys.filter(|key| glob::matches(&protected.pattern, key)));
+    }
+    let covers_celery = machine.queues().covers_celery(level);
+    let is_known = |key: &&[u8]| Queues::knows_jobs(level) && has_known_jobs(store, key);
+    let declared = keys_with(CELERY_BINDINGS).map(|key| &key[CELERY_BINDINGS.len()..]);
+    found.extend(declared.filter(|key| covers_celery || is_known(key)));
+    for prefix in KNOWN_QUEUE_PREFIXES {
+        found.extend(keys_with(prefix).filter(is_known));
     }
     found
 }

@@ -204,22 +204,27 @@ pub async fn cache(run: &Run) {
 }
 
 /// Workers wait without a timeout. With `next-pop` they leave at any moment, and with `delivered` after
-/// a job. Every job of a protected queue reaches one.
+/// a job. Every job of a protected queue reaches one, and Sidekiq's jobs need no setting.
 pub async fn work_on_protected_queue(run: &Run) {
-    let needs_pop = fastrand::bool();
-    let protect =
-        format!("QUEUES PROTECT {}:jobs", if needs_pop { "next-pop" } else { "delivered" });
+    let is_of_sidekiq = run.level.get() >= 13 && fastrand::bool();
+    let needs_pop = !is_of_sidekiq && fastrand::bool();
     let leaves = || !run.is_healed() && fastrand::u8(..20) == 0;
-    insist(run, &protect).await;
-    // A node protects only the pops that it gets after it has learned of the setting.
-    await_applied(run).await;
+    let (push, pop) = if is_of_sidekiq {
+        (r#"LPUSH queue:a {"class":"Mail","jid":"a:#:"}"#, "BRPOP queue:a 0")
+    } else {
+        let rule = if needs_pop { "next-pop" } else { "delivered" };
+        insist(run, &format!("QUEUES PROTECT {rule}:jobs")).await;
+        // A node protects only the pops that it gets after it has learned of the setting.
+        await_applied(run).await;
+        ("LPUSH jobs #", "BRPOP jobs 0")
+    };
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
     let work = async || {
         while !is_over.get() {
             let mut client = run.connect().await;
             client.timeout = fastrand::u64(10 * MS..LOOK_EVERY);
             client.is_listening = true;
-            client.send(&["BRPOP jobs 0"]);
+            client.send(&[pop]);
             while !(is_over.get() || needs_pop && leaves()) {
                 match client.receive().await {
                     Ok(job) if job.starts_with('[') => {
@@ -227,7 +232,7 @@ pub async fn work_on_protected_queue(run: &Run) {
                         if leaves() {
                             break;
                         }
-                        client.send(&["BRPOP jobs 0"]);
+                        client.send(&[pop]);
                     }
                     Err(Lost::TimedOut) => {}
                     _ => break,
@@ -236,7 +241,7 @@ pub async fn work_on_protected_queue(run: &Run) {
         }
     };
     let check = async {
-        let pushes = produce(run, &["LPUSH jobs #"]).await;
+        let pushes = produce(run, &[push]).await;
         let mut jobs: Vec<_> = pushes.iter().map(|it| it.number).collect();
         run.await_calm().await;
         let deadline = run.cluster.now() + 15 * SECOND;

@@ -101,16 +101,17 @@ pub(super) const QUEUES: CommandRow = CommandRow {
     forms: &[
         ("list", "the protected queues, and their held, returned and parked elements"),
         ("protect NAME...", "a popped job returns unless its delivery is confirmed"),
-        ("unprotect NAME...", "pop from these queues as Redis does"),
+        ("unprotect NAME...", "end that; the jobs of the known libraries stay protected"),
         ("unpark [PATTERN]", "put parked jobs back into their queues, or into those that match"),
     ],
     options: &[],
     about: "\
-NAME is sidekiq, celery, rq, huey or resque. celery:QUEUE names a single queue of Celery.
-delivered:PATTERN and next-pop:PATTERN name any lists and sorted sets, with the rule that
-confirms a delivery: see docs/guides/queues.md. Each form prints what is protected afterwards.
+The jobs of Sidekiq, Celery, RQ, Huey and Resque are always protected. For other lists and sorted
+sets, NAME is delivered:PATTERN or next-pop:PATTERN, with the rule that confirms a delivery. It may
+also be sidekiq, celery, celery:QUEUE, rq, huey or resque, which cover any element of their keys.
+See docs/guides/queues.md. Each form prints the patterns afterwards.
 ",
-    examples: &["cltraft queues protect sidekiq", "cltraft queues unpark 'queue:*'"],
+    examples: &["cltraft queues protect 'delivered:jobs:*'", "cltraft queues unpark 'queue:*'"],
 };
 
 pub const LABEL_LEADER: CommandRow = CommandRow {

@@ -87,7 +87,7 @@ impl Delivery {
     }
 }
 
-fn key_hash(db: Db, key: &[u8]) -> u64 {
+pub(super) fn key_hash(db: Db, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, db.into())
 }
 

@@ -25,7 +25,7 @@ const QUEUES: &[Row] = &[
         .needs_level(LEVEL_8),
     command("queues|unprotect", at_least(1), TopLevel, "@admin @slow @dangerous", &[],
         |args| change(args, QueuesChange::Unprotect))
-        .doc("QUEUES UNPROTECT name [name ...]", "pop from them as Redis does")
+        .doc("QUEUES UNPROTECT name [name ...]", "end that, but for the known libraries' jobs")
         .needs_level(LEVEL_8),
     command("queues|unpark", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], unpark)
         .doc("QUEUES UNPARK [pattern]", "put back parked jobs; repeat it until it answers 0")

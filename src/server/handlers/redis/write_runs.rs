@@ -54,7 +54,7 @@ impl RedisHandler {
             && node.service() == Service::Serving
             && !node.machine().is_following()
             && redis.successor.is_none()
-            && !redis.held_pops.may_hold(node)
+            && !self.has_commands_noted(context)
             && !redis.oversight.is_active()
     }
 
@@ -129,6 +129,9 @@ impl RedisHandler {
         call: &Call<'_>,
         bytes: usize,
     ) -> bool {
+        if self.may_pop_known_job(context.node, call) {
+            return false;
+        }
         let action = call.action_in(scope, &context.node.cluster_limits().limits);
         let Action::Store { request: Request::Write { command }, format: Format::Shape(shape) } =
             action

@@ -269,8 +269,10 @@ impl Attempt {
             Body::Script(eval) => {
                 let script = find_script(eval, scripts)?;
                 let hold = eval.keys.first().copied().zip(call.holder.as_ref());
-                scratch.hold =
-                    hold.filter(|(key, _)| node.machine().queues().rule_of(key).is_some());
+                scratch.hold = hold.filter(|(key, _)| {
+                    node.machine().queues().rule_of(key).is_some()
+                        || crate::kv::may_be_known_schedule(node.machine().store(), eval.db, key)
+                });
                 Ok(run_script((&script, eval), call.version, scripts, &mut scratch, &mut host))
             }
             Body::Transaction { watched, parts } => {

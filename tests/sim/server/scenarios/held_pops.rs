@@ -183,6 +183,63 @@ fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() 
     assert!(python.is_over());
 }
 
+const SIDEKIQ_JOB: &str = r#"{"class":"Mail","args":[],"jid":"a"}"#;
+const CELERY_TASK: &str = r#"{"body":"","headers":{"task":"add"},"properties":{"delivery_tag":"t","routing_key":"task"}}"#;
+
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
+#[test]
+fn without_a_setting_the_jobs_of_the_known_libraries_return_and_nothing_else() {
+    let take_due =
+        |key| format!("EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 {key}");
+    let (of_sidekiq, of_huey) = (take_due("schedule"), take_due("huey.schedule.a"));
+    let resque_job = r#"{"class":"Mail","args":[]}"#;
+    let queues = [
+        ("LPUSH queue:a", SIDEKIQ_JOB, "BRPOP queue:a 0"),
+        ("LPUSH shop:queue:a", SIDEKIQ_JOB, "BRPOP queue:none shop:queue:a 0"),
+        ("ZADD schedule 1", SIDEKIQ_JOB, &of_sidekiq),
+        ("LPUSH mail", CELERY_TASK, "BRPOP mail 0"),
+        ("RPUSH rq:queue:a", "7", "LPOP rq:queue:a"),
+        ("RPUSH resque:queue:a", resque_job, "LPOP resque:queue:a"),
+        ("LPUSH huey.redis.a", "..huey.registry..", "BRPOP huey.redis.a 0"),
+        ("ZADD huey.schedule.a 1", "..huey.registry..", &of_huey),
+    ];
+    for (are_jobs, is_at_leader) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut cluster = Cluster::start(3, &STEADY);
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let victim = if is_at_leader { leader } else { (leader + 1) % 3 };
+        let mut client = Resp::connect(&cluster, (leader + 2) % 3);
+        client.expect(&[("HSET rq:job:7 status queued", ":1")]);
+        let _workers = queues.map(|(push, job, pop)| {
+            let element = if are_jobs { job } else { r#"{"jid":"a"}"# };
+            let mut worker = Resp::connect(&cluster, victim);
+            worker.expect(&[(&format!("{push} {element}"), ":1")]);
+            assert!(!worker.ask(pop).starts_with('-'), "{pop}");
+            worker
+        });
+        client.expect(&[("DBSIZE", ":1")]);
+        cluster.kill(victim);
+        sleep(Duration::from_secs(30));
+        client.expect(&[("DBSIZE", if are_jobs { ":9" } else { ":1" })]);
+    }
+}
+
+#[test]
+fn without_a_setting_a_job_that_ends_its_workers_is_parked_and_del_drops_a_hold() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("HSET rq:job:7 status queued", ":1"), ("RPUSH rq:queue:a 7", ":1")]);
+    for _ in 0..10 {
+        Resp::connect(&cluster, 0).expect(&[("LPOP rq:queue:a", "7")]);
+        sleep(Duration::from_secs(6));
+    }
+    client.expect(&[("LLEN rq:queue:a", ":0"), ("QUEUES UNPARK", ":1"), ("LPOP rq:queue:a", "7")]);
+    await_held(&cluster, 0, 1);
+    client.expect(&[("DEL rq:queue:a", ":0")]);
+    await_held(&cluster, 0, 0);
+}
+
 /// Three nodes that protect the queues of these libraries, their leader and a follower.
 fn protecting(libraries: &str) -> (Cluster, usize, usize) {
     let cluster = Cluster::start(3, &STEADY);

@@ -14,7 +14,10 @@ pub use settling::SETTLE_TICKET;
 use super::RedisHandler;
 use crate::host;
 use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::{Answer, Cause, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
+use crate::kv::{
+    Answer, Cause, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop,
+    may_be_known_schedule, may_pop_known_job,
+};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::redis::{Action, Call, ScriptCall};
@@ -35,7 +38,7 @@ pub struct HeldPops {
     /// `--protect-queues`
     configured: Vec<Protected>,
     is_settling: bool,
-    /// Some queue is protected.
+    /// Some queue is protected, or this node has workers.
     is_protecting: bool,
     /// The node closes its connections.
     is_closing: bool,
@@ -162,8 +165,8 @@ impl HeldPops {
 
     /// A node that is behind may not know the patterns yet. The state machine holds only what matches.
     #[inline]
-    pub(super) fn may_hold(&self, node: &Node) -> bool {
-        node.machine().queues().is_protecting()
+    pub(super) fn may_have_patterns(&self, node: &Node) -> bool {
+        node.machine().queues().has_patterns()
             || !node.has_caught_up_once()
             || !self.configured.is_empty()
     }
@@ -179,8 +182,28 @@ impl RedisHandler {
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
     ) -> bool {
-        context.shared.redis.held_pops.may_hold(context.node)
-            && self.note_command(context, (call, bytes), action)
+        let is_known = match action {
+            Action::Store { .. } => self.may_pop_known_job(context.node, call),
+            Action::Script(ScriptCall { keys, .. }) if keys.len() == 1 => {
+                may_be_known_schedule(context.node.machine().store(), self.info.db, &keys[0])
+            }
+            _ => false,
+        };
+        (is_known || self.has_commands_noted(context))
+            && self.note_command(context, (call, bytes), action, is_known)
+    }
+
+    /// Whether each command of this connection has to pass [`RedisHandler::hold_pops`].
+    #[inline]
+    pub(super) fn has_commands_noted(&self, context: &Context<'_>) -> bool {
+        self.consumer.has_held_pops()
+            || context.shared.redis.held_pops.may_have_patterns(context.node)
+    }
+
+    #[inline]
+    pub(super) fn may_pop_known_job(&self, node: &Node, call: &Call<'_>) -> bool {
+        let (store, name) = (node.machine().store(), call.row.name);
+        is_pop(name) && call.keys().any(|key| may_pop_known_job(store, self.info.db, name, key))
     }
 
     fn note_command(
@@ -188,6 +211,7 @@ impl RedisHandler {
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
+        is_known: bool,
     ) -> bool {
         let is_last = bytes == context.unread.len();
         let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
@@ -204,7 +228,8 @@ impl RedisHandler {
             _ => return false,
         };
         let queues = node.machine().queues();
-        let is_protected = call.keys().any(|key| queues.rule_of(key).is_some())
+        let is_protected = is_known
+            || call.keys().any(|key| queues.rule_of(key).is_some())
             || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
         if !is_protected || self.collected.is_queueing() || !node.traces_requests() {
             return false;

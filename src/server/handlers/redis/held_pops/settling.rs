@@ -40,8 +40,11 @@ impl HeldPops {
         net: &mut Net,
         now: Instant,
     ) {
-        self.is_protecting = node.machine().queues().is_protecting();
-        if self.receipts.is_empty() && node.machine().queues().is_empty() && !self.may_hold(node) {
+        self.is_protecting = node.machine().queues().is_protecting() || !self.receipts.is_empty();
+        if self.receipts.is_empty()
+            && node.machine().queues().is_idle()
+            && !self.may_have_patterns(node)
+        {
             return self.silent_since.clear();
         }
         if now < self.next_look {

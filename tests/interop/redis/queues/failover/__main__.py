@@ -2,8 +2,8 @@
 graceful stop of each server in turn, and a deployment: the warm stop of a consumer.
 
 Two producers and two consumers of one library run throughout, and a consumer that exits is counted and started again.
-On raftkv, the library's queues are protected. A job is lost if its enqueue was acknowledged, and it has not run when
-the queue is empty. The last line is JSON. The exit status is 0 if no job was lost, 3 if one was, and 1 if the run
+A job is lost if its enqueue was acknowledged, and it has not run when the queue is empty.
+The last line is JSON. The exit status is 0 if no job was lost, 3 if one was, and 1 if the run
 could not finish. It needs user namespaces, ip, mount, nsenter and unshare, and the packages of ../requirements.txt.
 """
 
@@ -96,7 +96,6 @@ class Trial:
             self.store.start(host)
         self.await_value("first leader", self.store.healthy_leader)
         if self.library != "bullmq":
-            self.store.protect(self.library)
             Balancer(self.store)
         for name in ("producer0", "producer1", "consumer0", "consumer1"):
             self.start_client(name)

@@ -35,9 +35,6 @@ class Store:
         """The addresses to which a balancer sends new connections."""
         raise NotImplementedError
 
-    def protect(self, library: str) -> None:
-        """Turns on what the store has against the loss of popped jobs."""
-
     def spawn(self, host: Host, name: str, arguments: list[str]) -> subprocess.Popen:
         with (self.directory / f"{name}.log").open("a") as log:
             return subprocess.Popen([*host.prefix, self.program, *arguments], stdout=log, stderr=log)
@@ -85,9 +82,6 @@ class Raftkv(Store):
 
     def targets(self) -> list[str]:
         return [host.address for host in self.hosts if answers_ready(host.address)]
-
-    def protect(self, library: str) -> None:
-        connect(self.hosts[0].address).execute_command("QUEUES", "PROTECT", library)
 
 
 def answers_ready(address: str) -> bool:
