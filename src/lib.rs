@@ -17,13 +17,12 @@
 //! server, Lua and both programs.
 //!
 //! The other modules are public for the programs and the tests, and hidden from this documentation.
-//! ARCHITECTURE.md is their map.
+//! They are unstable: any release may change them. ARCHITECTURE.md is their map.
 
 pub mod client;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod cltraft;
-mod compat;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod config;
@@ -66,44 +65,11 @@ pub mod server;
 #[doc(hidden)]
 pub mod takeover;
 #[doc(hidden)]
+pub mod util;
+#[doc(hidden)]
 pub mod version;
 #[doc(hidden)]
 pub mod wal;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod workload;
-
-/// Small pieces that several subsystems share: encodings, units, and files that people edit. None of
-/// them has state of its own or uses a module but `host`. They are declared here, so that the released
-/// paths at the end do not make `src/util/` depend on the modules above it.
-#[doc(hidden)]
-pub mod util {
-    pub mod base64;
-    pub mod characters;
-    pub mod codec;
-    pub mod duration;
-    pub mod environment;
-    pub mod json;
-    pub mod protobuf;
-    pub(crate) mod resp;
-    pub(crate) mod sorting;
-    pub mod stamp;
-    pub mod suggest;
-    pub(crate) mod text_file;
-    pub(crate) mod vec_map;
-    pub mod watched_files;
-
-    // Paths of earlier releases.
-    pub use crate::{address, payload, version};
-}
-
-// Paths of earlier releases.
-#[doc(hidden)]
-pub use util::{
-    base64, characters, codec, duration, environment, json, protobuf, stamp, suggest, watched_files,
-};
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub use workload as load;
-#[doc(hidden)]
-pub use {logging as lines, net::address, raft::payload};

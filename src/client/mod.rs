@@ -84,7 +84,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-// Names and paths of earlier releases.
+// Second names, which are as stable as the rest of this module.
 pub use self::{ErrorCause as Why, LeaderChange as Change};
 
 /// The most open connections that are kept. With more, an unused one is closed.

@@ -59,12 +59,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use verify::Verify;
 
-// Names and paths of earlier releases.
-pub use self::{
-    command_line::{args, help, servers, suggest, units},
-    demo_client::{self as main_job, lang, ledger},
-};
-
 /// How long a line of a long-running command waits for a slow reader. If the reader hangs, only one line
 /// waits. The next ones are dropped until the reader continues.
 const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -97,7 +91,7 @@ pub fn main() -> ExitCode {
     }
     let env = |name: &str| std::env::var(name).ok();
     let read = environment::check(std::env::vars_os())
-        .and_then(|()| args::read(std::env::args_os().skip(1), &env));
+        .and_then(|()| command_line::args::read(std::env::args_os().skip(1), &env));
     let (options, action) = match read {
         Ok(read) => read,
         Err(message) => {
@@ -182,7 +176,9 @@ fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCod
         logging::stderr().set_patience(SLOW_READER_TIMEOUT);
     }
     let exit = match *command {
-        CliCommand::Help(topic) => print(&topic.map_or_else(help::overview, help::of)),
+        CliCommand::Help(topic) => {
+            print(&topic.map_or_else(command_line::help::overview, command_line::help::of))
+        }
         CliCommand::Completion(shell) => print(&completion::script(shell)),
         CliCommand::Man => print(&man::page()),
         CliCommand::Version => print(&version::of("cltraft")),

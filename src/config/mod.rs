@@ -56,9 +56,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use typed::{Dialect, Typed};
 
-// Names and paths of earlier releases.
-pub use self::InitialMember as Member;
-
 /// The prefix of all variables.
 const VARIABLE_PREFIX: &str = "RAFTKV_";
 

@@ -130,6 +130,7 @@ pub(crate) use queues::{
     PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Recorder, has_known_jobs, is_pop,
     may_be_known_schedule, may_pop_known_job, parked_elements, parked_queues,
 };
+pub use redis::Db;
 #[cfg(feature = "server")]
 pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
@@ -168,6 +169,3 @@ pub use users::{
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
 pub(crate) use users::{Databases, Grant, USERS_MAX, rule_words, selector_rules};
-
-// Names and paths of earlier releases.
-pub use self::{EntryChanges as Batch, EntryMoment as Moment, TransactionStep as Step};

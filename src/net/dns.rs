@@ -25,9 +25,6 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-// Names and paths of earlier releases.
-pub use self::LookupStep as Step;
-
 /// The most addresses kept for one name.
 pub const ADDRESSES_MAX: usize = 16;
 /// The longest packet that is read, in bytes. Without EDNS servers may send 512, but some send more.

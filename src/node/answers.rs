@@ -2,7 +2,7 @@
 
 use crate::kv::{Answer, Executed, Failure, FailureCode, LeaderHint, USERS_HAVE_CHANGED};
 use crate::node::{Node, NodeMessage, Origin, Ticket};
-use crate::raft::{Index, NodeId, number};
+use crate::raft::{Index, number};
 
 impl Node {
     pub(super) fn answer_written(&mut self, origin: Origin, executed: Executed) {
@@ -32,12 +32,6 @@ impl Node {
     /// Answers a request that this node has not taken.
     pub(crate) fn refuse_request(&mut self, ticket: Ticket, failure: Failure) {
         self.answers.push((ticket, Answer::Failed(failure)));
-    }
-
-    /// Like `refuse_request`, for one that a peer has forwarded.
-    pub(crate) fn refuse_forward(&mut self, peer: NodeId, id: u64, failure: Failure) {
-        self.messages
-            .push((peer, NodeMessage::ForwardReply { id, answer: Answer::Failed(failure) }));
     }
 
     pub(super) fn leader_hint(&self) -> Option<LeaderHint> {

@@ -114,7 +114,7 @@ impl Node {
 
     /// This node has emptied its disk and keeps only its term and vote. Answers every waiting request:
     /// it was not done, or its outcome is unknown.
-    pub(crate) fn discard_state(&mut self) -> TurnOutput {
+    pub fn discard_state(&mut self) -> TurnOutput {
         let restored = Restored {
             hard_state: self.raft.hard_state(),
             lost_in_term: self.raft.term(),

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NodeMessage {
+pub enum NodeMessage {
     Raft(raft::Message),
     Notice {
         term: Term,
@@ -79,7 +79,7 @@ pub(crate) enum NodeMessage {
 
 /// A request of a node to its leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Forward {
+pub struct Forward {
     pub id: u64,
     /// The leader keeps the order of each client's requests. 0: the request is the node's own, or one of
     /// the two nodes is too old to tell clients apart.
@@ -92,7 +92,7 @@ pub(crate) struct Forward {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ForwardBody {
+pub enum ForwardBody {
     Submission(Submission),
     /// Asks which entry the sender must have applied to know every acknowledged write.
     ReadIndex,
@@ -129,7 +129,7 @@ impl NodeMessage {
 
 /// A term in 12 bits, which is enough because no request outlives thousands of elections. Never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TermTag(pub u16);
+pub struct TermTag(pub u16);
 
 impl TermTag {
     pub fn of(term: Term) -> Self {
@@ -139,7 +139,7 @@ impl TermTag {
 
 /// What leaves a node at the end of a turn.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct TurnOutput {
+pub struct TurnOutput {
     pub messages: Vec<(NodeId, NodeMessage)>,
     pub answers: Vec<(Ticket, Answer)>,
 }

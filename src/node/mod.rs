@@ -82,7 +82,7 @@ pub(crate) use memory::cache::{CacheReport, CacheSettings, Configured};
 pub use memory::growth::{DiskSpace, NoGrowth};
 pub(crate) use memory::recency::LfuSettings;
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
-pub(crate) use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
+pub use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
 pub use peers::{Peer, STANDING_VERSION};
 pub use pipeline::{RequestKind, Sequence};
 pub(crate) use reads::BINARY_CLIENT;
@@ -119,12 +119,7 @@ use std::time::Duration;
 use submission::{Origin, RequestIds, Submitted};
 use waiters::Waiters;
 
-// Names and paths of earlier releases.
-pub use self::NodeConfig as Config;
-pub use crate::compat::{Outgoing, PeerMessage};
-
-/// How many requests may wait for an answer. At the limit, a server holds those of its peers, and
-/// [`Node::request`] refuses new ones as not done.
+/// How many requests may wait for an answer. At the limit, a server holds those of its peers.
 pub const REQUESTS_MAX: usize = 65_536;
 
 /// The usual [`NodeConfig::snapshot_piece_bytes`]: a piece of this size is written in a millisecond.
@@ -441,12 +436,7 @@ impl Node {
     /// A client sends a request, and the present users allow that. A later flush returns the answer
     /// under the same ticket. Returns the approximate length of the answer in bytes, as far as this node
     /// knows.
-    pub(crate) fn take_request(
-        &mut self,
-        ticket: Ticket,
-        request: Request,
-        routing: Routing,
-    ) -> usize {
+    pub fn request(&mut self, ticket: Ticket, request: Request, routing: Routing) -> usize {
         self.request_as(self.machine.users().version(), ticket, request, routing)
     }
 
@@ -458,7 +448,7 @@ impl Node {
         Origin::Client { ticket, users: self.machine.users().version(), arrival: self.next_id() }
     }
 
-    pub(crate) fn receive(&mut self, from: NodeId, message: NodeMessage) -> Result<(), Distrust> {
+    pub fn receive(&mut self, from: NodeId, message: NodeMessage) -> Result<(), Distrust> {
         match message {
             NodeMessage::Raft(message) => {
                 self.check_sender(from)?;

@@ -135,7 +135,7 @@ impl Node {
 
     /// Entries that were read from the disk for a follower; none if they cannot be read. Then the
     /// follower gets a snapshot. If the log does not connect to the newest one, a new one is taken.
-    pub(crate) fn send_read_entries(
+    pub fn send_read_entries(
         &mut self,
         read: LogRead,
         entries: Vec<Entry>,

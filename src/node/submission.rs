@@ -6,18 +6,18 @@ use crate::raft::{Bytes, Index, NodeId};
 use std::rc::Rc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Submission {
+pub enum Submission {
     Store(Request),
     Script(ScriptCall),
 }
 
 /// The call of a script, or a transaction with scripts. Only its effects enter the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ScriptCall {
+pub struct ScriptCall {
     /// See `protocol/binary/scripts.rs`.
     pub bytes: Bytes,
     /// What a leader must know to read them.
-    pub needs: Feature,
+    pub(crate) needs: Feature,
 }
 
 impl From<Request> for Submission {

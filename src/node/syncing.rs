@@ -52,7 +52,7 @@ pub(super) fn stretch_rules() -> StretchRules {
 
 /// The values of Redis's setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum AppendFsync {
+pub enum AppendFsync {
     #[default]
     Always,
     EverySecond,

@@ -63,7 +63,7 @@ pub fn send_as(node: &mut Node, routing: Routing, line: &str) {
     let words = &Invocation::encode_words(row.signature.name, &arguments);
     let op = RedisOp::to_write(0, Writing::Command(Invocation::new(row, words, u32::MAX)));
     let command = Command::Write { request: None, op }.to_bytes().into();
-    node.take_request(1, Request::Write { command }, routing);
+    node.request(1, Request::Write { command }, routing);
 }
 
 pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) {

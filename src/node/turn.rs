@@ -56,7 +56,7 @@ impl Node {
 
     /// What the caller has to write, and the messages that it may send before that: a leader's entries
     /// and forwarded requests. While a `Ready` is outstanding, there is nothing to write.
-    pub(crate) fn begin_flush(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, NodeMessage)>) {
+    pub fn begin_flush(&mut self, waits: Waits) -> (Ready, Vec<(NodeId, NodeMessage)>) {
         self.evict_log();
         self.excuse_empty_voters();
         self.advance_pipelines();
@@ -85,7 +85,7 @@ impl Node {
 
     /// All of the `Ready` is on disk. Returns the messages that may be sent now, so that they need not
     /// wait for this node's state machine.
-    pub(crate) fn note_persisted(&mut self, ready: Ready) -> Vec<(NodeId, NodeMessage)> {
+    pub fn note_persisted(&mut self, ready: Ready) -> Vec<(NodeId, NodeMessage)> {
         self.raft.persisted();
         self.service.awaits_disk = false;
         self.notice_lost_leadership();
@@ -115,7 +115,7 @@ impl Node {
     }
 
     /// Applies committed entries, and answers every request that can be answered.
-    pub(crate) fn end_flush(&mut self) -> Result<TurnOutput, Unreadable> {
+    pub fn end_flush(&mut self) -> Result<TurnOutput, Unreadable> {
         self.abort_reads();
         for read in self.raft.take_reads() {
             // A read that waits for the log may depend on an entry that is lost.

@@ -22,7 +22,7 @@ impl Node {
         self.acl_check = check;
     }
 
-    /// As [`Node::take_request`]. `users` is the encoded grant, or the version of the users, that has
+    /// As [`Node::request`]. `users` is the encoded grant, or the version of the users, that has
     /// allowed the request.
     #[inline]
     pub(crate) fn request_as(

@@ -25,13 +25,3 @@ pub mod redis;
 pub mod sniff;
 
 pub use crate::kv::Limits;
-
-// Names and paths of earlier releases.
-pub use self::{
-    binary::{
-        MessageKind, MessageKind as Kind, PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, backup,
-        changes, client, client_frame_bytes_max, frame, hello, peer, peer_frame_bytes_max, proof,
-    },
-    http1::{self as http, exposition, histogram},
-    redis::{self as text, resp},
-};

@@ -8,7 +8,7 @@ use crate::util::vec_map::VecMap;
 use std::cmp::Reverse;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LogEnd {
+pub enum LogEnd {
     Whole(Position),
     /// The log counts as lost, except up to this entry, which the voter knows to be committed.
     Damaged(Position),

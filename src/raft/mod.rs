@@ -103,9 +103,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use stretch::Stretches;
 
-// Names and paths of earlier releases.
-pub use self::{MembershipChange as Change, RaftConfig as Config};
-
 /// What a node's disk remembers.
 #[derive(Debug, Default)]
 pub struct Restored {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// `asked_at` and `at` are times of the follower's clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Notice {
+pub enum Notice {
     /// The leader's disk has its log up to `index`, and the receiver's disk completes a majority. The
     /// `holders` of read leases must have an entry too before it is committed.
     Synced {

@@ -38,9 +38,6 @@ use std::rc::Rc;
 
 pub use crate::replica::INDEX_JUMP;
 
-// Names and paths of earlier releases.
-pub use self::RecoveryReport as Report;
-
 /// What was done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryReport {

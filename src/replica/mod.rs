@@ -25,9 +25,6 @@ pub(crate) use logged_users::LoggedUsers;
 pub use new_cluster::{INDEX_JUMP, write_first_snapshot};
 pub(crate) use reading::load;
 
-// Names and paths of earlier releases.
-pub use crate::compat::Speech;
-
 use crate::kv::{HistoryLimits, Loader, Machine};
 use crate::node::{
     self, DiskSpace, Divergence, Node, NodeMessage, SyncPolicy, TurnOutput, Unreadable,
@@ -41,7 +38,7 @@ use std::rc::Rc;
 
 /// When messages leave during a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SendPoint {
+pub enum SendPoint {
     /// Nothing in them has to be on disk first.
     BeforeSync,
     /// What they promise is on disk.
@@ -318,7 +315,7 @@ impl<D: Disk> Replica<D> {
     ///    sync, or into the tail.
     /// 3. Once that is done, this node's own disk counts, and messages that have waited go to `speak`.
     /// 4. The node applies committed entries. The caller may send what this returns.
-    pub(crate) fn flush_turn(
+    pub fn flush_turn(
         &mut self,
         wanted: Waits,
         mut speak: impl FnMut(SendPoint, Vec<(NodeId, NodeMessage)>),

@@ -11,7 +11,7 @@ use crate::protocol::redis::resp::{
 };
 use crate::protocol::redis::{
     self, Action, Admin, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
-    Spec, put_synced,
+    put_synced,
 };
 
 pub(crate) const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
@@ -23,23 +23,12 @@ const REPLY_CAPACITY_BYTES: usize = 64;
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 
 /// What a script asks of the node besides keys.
-pub trait Host {
+pub trait CallHost {
     /// Whether the client may send a command. The error is the reply.
-    fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String>;
-    /// Like `permit`, but for any command of the table, also one that has no [`Spec`]. A host that only
-    /// implements [`Host::permit`] refuses those.
-    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        self.permit(redis::look_up(words)?, words)
-    }
-    /// How many clients get messages of a channel.
-    fn listeners(&mut self, channel: &[u8]) -> usize;
-}
-
-/// Like [`Host`], but for a command that was looked up already.
-pub(crate) trait CallHost {
     fn permit(&mut self, call: &Call<'_>, db: Db) -> Result<(), String>;
     /// Only asks. A refusal is not logged.
     fn is_permitted(&mut self, call: &Call<'_>, db: Db) -> bool;
+    /// How many clients get messages of a channel.
     fn listeners(&mut self, channel: &[u8]) -> usize;
     /// The script is about to execute the command in this database.
     fn observe(&mut self, _: &Call<'_>, _: Db) {}
@@ -66,20 +55,6 @@ pub(crate) trait CallHost {
     /// The reply to `WAIT`.
     fn sure_replicas(&self) -> u32 {
         0
-    }
-}
-
-impl CallHost for &mut dyn Host {
-    fn permit(&mut self, call: &Call<'_>, _: Db) -> Result<(), String> {
-        self.permit_words(call.words)
-    }
-
-    fn is_permitted(&mut self, call: &Call<'_>, _: Db) -> bool {
-        self.permit_words(call.words).is_ok()
-    }
-
-    fn listeners(&mut self, channel: &[u8]) -> usize {
-        Host::listeners(*self, channel)
     }
 }
 

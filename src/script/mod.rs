@@ -62,8 +62,8 @@ mod unapplied;
 mod values;
 
 pub(crate) use clock::{PULSE_EVERY, Pulse};
-pub use commands::Host;
-pub(crate) use commands::{CallHost, UNKNOWN_COMMAND};
+pub use commands::CallHost;
+pub(crate) use commands::UNKNOWN_COMMAND;
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;
@@ -103,8 +103,6 @@ pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
 pub const SCRIPT_STRING_BYTES_MAX: usize = SCRIPT_MEMORY_MAX / 2;
 /// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
-#[deprecated = "only its memory limits what a script publishes"]
-pub const SCRIPT_PUBLISHED_BYTES_MAX: usize = 1024 * 1024;
 /// The CPU time for compiling a script, and for one that [`Scripts::run`] runs.
 pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 
@@ -113,25 +111,16 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 pub struct Script {
     pub hash: String,
     text: Arc<[u8]>,
-    #[deprecated = "it is always false, because no script is treated specially"]
-    pub is_release: bool,
-}
-
-#[deprecated = "it is always false, because no script is treated specially"]
-pub fn is_release(_text: &[u8]) -> bool {
-    false
 }
 
 impl Script {
-    #[allow(deprecated)]
     pub fn new(text: Vec<u8>) -> Self {
-        Script { hash: library::sha1hex(&text), text: text.into(), is_release: false }
+        Script { hash: library::sha1hex(&text), text: text.into() }
     }
 
     /// What stands for a function in a call, if `hash` names one. It has no text.
-    #[allow(deprecated)]
     pub(crate) fn of_function(hash: &str) -> Option<Rc<Self>> {
-        let script = || Script { hash: hash.to_owned(), text: Arc::default(), is_release: false };
+        let script = || Script { hash: hash.to_owned(), text: Arc::default() };
         hash.starts_with(FUNCTION_PREFIX).then(script).map(Rc::new)
     }
 
@@ -311,7 +300,7 @@ impl Scripts {
         script: &Rc<Script>,
         inputs: &Inputs<'_>,
         known: KnownKeys<'_>,
-        host: &mut dyn Host,
+        host: &mut dyn CallHost,
     ) -> Result<Ran, String> {
         self.run_in(Version::Resp2, script, inputs, known, host)
     }
@@ -323,7 +312,7 @@ impl Scripts {
         script: &Rc<Script>,
         inputs: &Inputs<'_>,
         known: KnownKeys<'_>,
-        mut host: &mut dyn Host,
+        host: &mut dyn CallHost,
     ) -> Result<Ran, String> {
         let Inputs { keys, arguments, may_write, limits, now_ms } = *inputs;
         let keys = &keys.iter().map(|key| &**key).collect::<Vec<_>>();
@@ -347,7 +336,7 @@ impl Scripts {
         self.load(script)?;
         let store = &mut Store::scratch();
         let mut scratch = Scratch::new(setting, known, store, &|_| {});
-        let reply = self.execute(script, &arguments, &mut scratch, &mut host)?;
+        let reply = self.execute(script, &arguments, &mut scratch, host)?;
         let Effects { seen, written, steps, published, missing, .. } = scratch.finish();
         if !missing.is_empty() {
             return Ok(Ran::Needs(missing));

@@ -94,9 +94,6 @@ pub use admission::resident::available_memory_bytes;
 pub use error::ServerError;
 pub use observe::timed_disk::{Syncs, TimedDisk};
 
-// Names and paths of earlier releases.
-pub use crate::protocol::http1::histogram::{Histogram, SECONDS};
-
 pub struct Server<D: Disk> {
     config: Config,
     replica: Replica<D>,

@@ -219,15 +219,6 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// The name of [`Wal::write_tail`] in release 0.7.0.
-    ///
-    /// # Errors
-    ///
-    /// See there.
-    pub fn hold(&mut self) -> Result<bool, WalError> {
-        self.write_tail()
-    }
-
     /// Whether a start on a full disk could move both batches into the log.
     fn has_room_for_tail(&self, may_use_reserve: bool) -> bool {
         let bytes = self.batch.bytes.len() as u64;

@@ -139,7 +139,7 @@ fn lead_alone(disk: &MemDisk) -> Replica<MemDisk> {
     let mut replica = start(disk);
     for _ in 0..100 {
         replica.inputs().tick();
-        replica.flush(Waits::default(), |_| {}).expect("the disk works");
+        replica.flush_turn(Waits::default(), |_, _| {}).expect("the disk works");
     }
     assert!(replica.node().raft().is_leader(), "it needs nobody else");
     replica

@@ -3,7 +3,7 @@
 
 use raftkv::kv::Limits;
 use raftkv::protocol::acl::names_in;
-use raftkv::protocol::redis::{TextCommand, markdown_table, parse};
+use raftkv::protocol::redis::{Action, Call, markdown_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
@@ -117,8 +117,9 @@ fn an_acl_rule_may_name_every_command_of_redis() {
         REDIS_COMMANDS.lines().chain(VALKEY_COMMANDS.lines()).filter(|it| !it.starts_with('#'))
     {
         let rule = format!("-{name}");
-        let parsed = parse(&[b"ACL", b"SETUSER", b"me", rule.as_bytes()], &Limits::default());
-        assert!(matches!(parsed, TextCommand::Ask { .. }), "{name}: {parsed:?}");
+        let words: [&[u8]; 4] = [b"ACL", b"SETUSER", b"me", rule.as_bytes()];
+        let parsed = Call::new(&words).expect("a command").action(&Limits::default());
+        assert!(matches!(parsed, Action::Store { .. }), "{name}: {parsed:?}");
     }
 }
 

@@ -87,19 +87,6 @@ fn a_server_takes_time_and_secrets_only_from_its_host() {
     none("use src/host/", &found.map(|it| it.path).collect::<Vec<_>>());
 }
 
-/// These two keep a copy of each key that they return until the next write.
-#[test]
-fn only_released_programs_borrow_items_from_the_store() {
-    let borrows = |it: &Source| {
-        let code =
-            it.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default().replace(".item()", "");
-        !it.path.contains("tests")
-            && [".item(", "store.range(", "store().range("].iter().any(|call| code.contains(call))
-    };
-    let found = sources().into_iter().filter(borrows).map(|it| it.path);
-    none("use Store::string or Store::strings", &found.collect::<Vec<_>>());
-}
-
 #[test]
 fn functions_and_lines_are_short() {
     let (sources, mut found) = (sources(), Vec::new());
@@ -194,8 +181,6 @@ fn references(source: &Source) -> Vec<Vec<String>> {
         .text
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"))
-        // A module exports its released paths, and never calls the adapters behind them.
-        .filter(|line| !line.starts_with("pub use crate::compat::"))
         .flat_map(|line| [line, "\n"])
         .collect();
     for (root, mut base) in [

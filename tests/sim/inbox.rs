@@ -38,7 +38,7 @@ pub fn is_thrown_away(bound_to: Option<ConnId>, conn_now: Option<ConnId>) -> boo
 
 pub fn words(input: &Input) -> String {
     match input {
-        Input::Peer { from, bytes, .. } => format!("{:?} of {from}", peer::decode(bytes)),
+        Input::Peer { from, bytes, .. } => format!("{:?} of {from}", peer::read_message(bytes)),
         other => format!("{other:?}"),
     }
 }

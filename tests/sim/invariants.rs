@@ -18,8 +18,8 @@ use super::model::Model;
 use super::reference::{Read, Reference};
 use raftkv::kv::Seen;
 use raftkv::node::Node;
+use raftkv::raft::payload::put_payload;
 use raftkv::raft::{Entry, HardState, Index, Membership, NodeId, Position, Raft, Term, number};
-use raftkv::util::payload::put_payload;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -363,7 +363,8 @@ impl Judge {
         assert_eq!(node.machine().applied(), self.committed(), "node {id:x} is behind");
         assert_eq!(store.len() as u64, self.model.keys(), "keys of node {id:x}");
         for (key, newest) in self.model.newest() {
-            let held = store.item(key).map(|item| (&*item.value, item.modified, item.stay));
+            let item = store.item(key);
+            let held = item.as_ref().map(|item| (&*item.value, item.modified, item.stay));
             let expected =
                 newest.value.as_ref().map(|value| (&**value, newest.begins, newest.stay));
             assert_eq!(held, expected, "key {key:?} of node {id:x}");

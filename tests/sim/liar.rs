@@ -9,7 +9,8 @@
 use super::faults::Fault;
 use super::world::{Input, Number, World};
 use raftkv::kv::Request;
-use raftkv::node::{DiskSpace, PeerMessage, Standing};
+use raftkv::node::{DiskSpace, NodeMessage, Standing};
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::protocol::binary::peer;
 use raftkv::raft::{
     AppendOutcome, Entry, INDEX_JUMP_MAX, Index, Message, NodeId, Payload, Raft, TERM_MAX, Term,
@@ -67,7 +68,7 @@ impl World {
     /// may know more by now than when the message left, so the lie is made only now.
     pub fn lie_in_place_of(&mut self, id: Number, input: &mut Input) {
         let Input::Peer { from, to, bytes, .. } = input else { return };
-        let is_raft = || matches!(peer::decode(bytes), Ok(PeerMessage::Raft(_)));
+        let is_raft = || matches!(peer::read_message(bytes), Ok(NodeMessage::Raft(_)));
         let liar = self.swarm.liar.filter(|liar| liar.number == number(*from));
         if self.is_healed || !liar.is_some_and(|liar| self.liar.f64() < liar.chance) || !is_raft() {
             return;
@@ -80,7 +81,7 @@ impl World {
         let target = Target::of(raft);
         let mut lie = Vec::new();
         match self.lie(&target) {
-            Some(message) => peer::encode(&message, &mut lie),
+            Some(message) => peer::put_message(&message, &mut lie),
             None => lie.extend((0..GARBAGE_BYTES_MAX).map(|_| self.liar.u8(..))),
         }
         self.trace.bytes(&lie);
@@ -104,30 +105,26 @@ impl World {
     }
 
     /// Something that no correct member says, or that is wrong. `None`: bytes that mean nothing.
-    fn lie(&mut self, target: &Target) -> Option<PeerMessage> {
+    fn lie(&mut self, target: &Target) -> Option<NodeMessage> {
         let any = self.liar.u64(..1000);
         let index = self.liar.u64(..target.last + 5);
         Some(match self.liar.u32(0..12) {
             0 => return None,
-            1..6 => PeerMessage::Raft(self.lie_of_raft(target, index)),
-            6 => PeerMessage::Raft(self.entries_that_cannot_be(target)),
-            7 => PeerMessage::Forward {
-                id: any,
-                request: Request::Get { key: b"k"[..].into() },
-                users: any,
-            },
+            1..6 => NodeMessage::Raft(self.lie_of_raft(target, index)),
+            6 => NodeMessage::Raft(self.entries_that_cannot_be(target)),
+            7 => NodeMessage::Forward(of_fields(any, any, Request::Get { key: b"k"[..].into() })),
             8 => {
                 let standing = match self.liar.u32(0..3) {
                     0 => Standing::Empty,
                     1 => Standing::Lost,
                     _ => Standing::Member { cluster_id: target.cluster_id ^ 1 },
                 };
-                PeerMessage::Standing { question: any, standing }
+                NodeMessage::Standing { question: any, standing }
             }
             // A later report of the truth replaces it.
-            9 => PeerMessage::DigestReport { index: (target.last + any) & !511, digest: any },
-            10 => PeerMessage::Acknowledged { leader_term: TERM_MAX, index, term: 1 },
-            _ => PeerMessage::NodeStatus {
+            9 => NodeMessage::DigestReport { index: (target.last + any) & !511, digest: any },
+            10 => NodeMessage::Acknowledged { leader_term: TERM_MAX, index, term: 1 },
+            _ => NodeMessage::NodeStatus {
                 disk: DiskSpace::Full,
                 http_port: 1,
                 stays_learner: false,

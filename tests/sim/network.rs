@@ -10,7 +10,7 @@ use super::faults::{Fault, NODES_MAX, Swarm};
 use super::turn::{CLUSTER_ID, address, name};
 use super::world::{Event, Input, MS, Micros, Number, World};
 use raftkv::kv::Limits;
-use raftkv::node::{Peer, PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Peer, Standing};
 use raftkv::protocol::binary::hello::{
     self, Hello, RefusedCode, Speaker, VERSION_MAX, VERSION_MIN, Welcome,
 };
@@ -126,12 +126,17 @@ impl Network {
     }
 }
 
+/// Whether the message may be lost, repeated and reordered.
+pub fn is_of_raft(message: &NodeMessage) -> bool {
+    matches!(message, NodeMessage::Raft(_) | NodeMessage::Notice { .. })
+}
+
 impl World {
-    pub fn send(&mut self, from: Number, addressee: NodeId, message: &PeerMessage) {
+    pub fn send(&mut self, from: Number, addressee: NodeId, message: &NodeMessage) {
         let to = number(addressee);
         let Some(conn) = self.network.conn_with(from, addressee) else { return };
         let mut bytes = Vec::with_capacity(MESSAGE_BYTES);
-        peer::encode(message, &mut bytes);
+        peer::put_message(message, &mut bytes);
         self.note_piece(from, to, message);
         self.trace.bytes(&bytes);
         self.trace.event(self.now, &[1, from, to], || format!("{from} -> {to} {message:?}"));
@@ -149,7 +154,7 @@ impl World {
             self.trace.tell(self.now, || format!("{from} -> {to} is lost"));
             return self.faults.add(Fault::MessageLost);
         }
-        let is_bound = self.swarm.ordered || !message.is_of_raft();
+        let is_bound = self.swarm.ordered || !is_of_raft(message);
         let bytes: Rc<[u8]> = bytes.into();
         self.carry(from, addressee, is_bound.then_some(conn), bytes.clone());
         if !is_bound && self.network.rng.f64() < self.swarm.duplication {

@@ -6,7 +6,7 @@ use super::faults::Fault;
 use super::image::newest_snapshot;
 use super::network::ConnId;
 use super::world::{Health, MS, Number, World};
-use raftkv::node::{DiskSpace, PeerMessage};
+use raftkv::node::{DiskSpace, NodeMessage};
 use raftkv::raft::{Message, Position, Term};
 use raftkv::replica::Replica;
 use raftkv::wal::SnapshotKind;
@@ -119,8 +119,8 @@ impl World {
         }
     }
 
-    pub fn note_piece(&mut self, from: Number, to: Number, message: &PeerMessage) {
-        let PeerMessage::Raft(Message::InstallSnapshot {
+    pub fn note_piece(&mut self, from: Number, to: Number, message: &NodeMessage) {
+        let NodeMessage::Raft(Message::InstallSnapshot {
             term,
             last_included_index: index,
             last_included_term,

@@ -5,7 +5,7 @@ use super::disk::SimDisk;
 use super::faults::Fault;
 use super::image::{Image, newest_snapshot, snapshot_name};
 use super::invariants::{Judge, View};
-use raftkv::node::PeerMessage;
+use raftkv::node::NodeMessage;
 use raftkv::raft::{AppendOutcome, HardState, Index, Message, NodeId, Position, Term};
 use raftkv::replica::Replica;
 use raftkv::wal::{Recovered, SnapshotKind};
@@ -132,8 +132,8 @@ impl Judge {
 
     /// Checks what leaves before the sync. It may not depend on anything that this turn writes, or that
     /// an outstanding one does.
-    pub fn check_early(&mut self, id: NodeId, to: NodeId, message: &PeerMessage, disk: &SimDisk) {
-        let PeerMessage::Raft(message) = message else { return };
+    pub fn check_early(&mut self, id: NodeId, to: NodeId, message: &NodeMessage, disk: &SimDisk) {
+        let NodeMessage::Raft(message) = message else { return };
         match message {
             Message::AppendReply {
                 term, outcome: AppendOutcome::Accepted { match_index }, ..
@@ -177,10 +177,10 @@ impl Judge {
         &mut self,
         id: NodeId,
         to: NodeId,
-        message: &PeerMessage,
+        message: &NodeMessage,
         replica: &Replica<SimDisk>,
     ) {
-        let PeerMessage::Raft(message) = message else { return };
+        let NodeMessage::Raft(message) = message else { return };
         let View { durable, gave_up_incoming: (this, last), .. } = &self.views[&id];
         let HardState { term, voted_for } = durable.hard_state;
         let is_promised = match message {

@@ -10,10 +10,10 @@ use super::world::{
     CrashPoint, Ending, Event, Health, Host, Input, MS, Number, Process, State, TICK, World,
 };
 use raftkv::kv::Limits;
-use raftkv::node::{self, DiskSpace, Outgoing, PeerMessage};
+use raftkv::node::{self, DiskSpace, NodeMessage, TurnOutput};
 use raftkv::protocol::binary::peer;
 use raftkv::raft::{self, Distrust, Index, Message, NodeId, Waits, node_id};
-use raftkv::replica::{Replica, ReplicaError, Speech};
+use raftkv::replica::{Replica, ReplicaError, SendPoint};
 use raftkv::wal::{Disk, Identity, Recovered, SnapshotKind, Wal, WalConfig, WalError};
 
 /// In the hello of all these nodes.
@@ -233,14 +233,14 @@ impl World {
                     // A real node says this on its own, again and again.
                     let (from, disk) = (peer.id, DiskSpace::Ok);
                     let status =
-                        PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
+                        NodeMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
                     node.peer_connected(peer);
-                    node.peer_message(from, status).expect("a status is never wrong");
+                    node.receive(from, status).expect("a status is never wrong");
                 }
                 Input::Unreachable(peer) => node.peer_unreachable(peer),
                 Input::Ended(peer) => node.peer_process_ended(peer),
                 Input::Request { ticket, request, routing } => {
-                    node.simulate_request(ticket, request, routing);
+                    node.request(ticket, request, routing);
                 }
             }
             // One input may change the members, the next may commit by them, and a third may undo the
@@ -251,7 +251,7 @@ impl World {
 
     fn hear(&mut self, id: Number, from: NodeId, bytes: &[u8]) {
         let node = self.process(id).expect("it is its turn").replica.inputs();
-        let why = match peer::decode(bytes).map(|message| node.simulate_message(from, message)) {
+        let why = match peer::read_message(bytes).map(|message| node.receive(from, message)) {
             Ok(Ok(())) => return,
             Ok(Err(distrust @ (Distrust::Stranger | Distrust::OtherCluster))) => {
                 return self.refuse(id, from, &distrust.to_string());
@@ -310,8 +310,9 @@ impl World {
             unreachable!("its turn")
         };
         let judge = &mut self.judge;
-        let mut result = process.replica.flush(wanted, |speech| match speech {
-            Speech::Early(messages) => {
+        process.replica.inputs().release_queue_untried();
+        let mut result = process.replica.flush_turn(wanted, |point, messages| match point {
+            SendPoint::BeforeSync => {
                 // The rest of the flush may remove what these messages are about.
                 messages.iter().for_each(|(to, it)| judge.check_early(me, *to, it, &disk));
                 early = messages;
@@ -319,7 +320,7 @@ impl World {
                     disk.arm(Failure::Crash, 0);
                 }
             }
-            Speech::Durable(messages) => durable = messages,
+            SendPoint::AfterSync => durable = messages,
         });
         if let Ok(outgoing) = &mut result {
             durable.append(&mut outgoing.messages);
@@ -336,7 +337,7 @@ impl World {
             if is_read_again(&message, evicted) {
                 self.faults.add(Fault::LogReadAgain);
             }
-            if matches!(message, PeerMessage::Raft(Message::AppendReply { .. })) {
+            if matches!(message, NodeMessage::Raft(Message::AppendReply { .. })) {
                 self.faults.add(Fault::AcknowledgedEarly);
             }
             self.send(id, to, &message);
@@ -394,7 +395,7 @@ impl World {
         is_planned
     }
 
-    fn flushed(&mut self, id: Number, mut outgoing: Outgoing, wrote: bool, before: &Before) {
+    fn flushed(&mut self, id: Number, mut outgoing: TurnOutput, wrote: bool, before: &Before) {
         let State::Up(process) = &self.hosts[id as usize - 1].state else {
             unreachable!("its turn")
         };
@@ -443,7 +444,7 @@ impl World {
 
     /// What the flush held back leaves when its blocking calls are over. Until then the process does
     /// nothing else.
-    fn end_turn(&mut self, id: Number, outgoing: Outgoing) {
+    fn end_turn(&mut self, id: Number, outgoing: TurnOutput) {
         let now = self.now;
         let replica = &self.process_ref(id).expect("it is its turn").replica;
         let computes = if replica.node().machine().is_applying() { LONG_TURN } else { 0 };
@@ -457,7 +458,7 @@ impl World {
         let next = if has_work { now } else { process.next_tick };
         let next = completion.map_or(next, |at| at.min(next)).max(process.busy_until);
         let number = process.number;
-        if takes == 0 || outgoing == Outgoing::default() {
+        if takes == 0 || outgoing == TurnOutput::default() {
             self.wake(id, next);
             self.leave(id, outgoing);
             return self.stop_if_it_may(id);
@@ -467,7 +468,7 @@ impl World {
         self.wake(id, next);
     }
 
-    pub fn leave(&mut self, id: Number, outgoing: Outgoing) {
+    pub fn leave(&mut self, id: Number, outgoing: TurnOutput) {
         for (to, message) in &outgoing.messages {
             self.send(id, *to, message);
         }
@@ -476,11 +477,11 @@ impl World {
         }
     }
 
-    fn recover_now_and_then(&mut self, id: Number, outgoing: &Outgoing, has_changed: bool) {
-        let is_vote = |message: &PeerMessage| {
+    fn recover_now_and_then(&mut self, id: Number, outgoing: &TurnOutput, has_changed: bool) {
+        let is_vote = |message: &NodeMessage| {
             matches!(
                 message,
-                PeerMessage::Raft(
+                NodeMessage::Raft(
                     Message::VoteReply { granted: true, .. } | Message::RequestVote { .. }
                 )
             )
@@ -605,7 +606,7 @@ pub fn recover<D: Disk>(id: Number, mut disk: D, config: WalConfig) -> Result<Re
 }
 
 /// Whether the message has entries that the sender had to read from its disk.
-fn is_read_again(message: &PeerMessage, evicted: Index) -> bool {
-    let PeerMessage::Raft(Message::AppendEntries { entries, .. }) = message else { return false };
+fn is_read_again(message: &NodeMessage, evicted: Index) -> bool {
+    let NodeMessage::Raft(Message::AppendEntries { entries, .. }) = message else { return false };
     entries.first().is_some_and(|entry| entry.index <= evicted)
 }

@@ -16,7 +16,7 @@ use super::read_leases::Clock;
 use super::schedule::Schedule;
 use super::trace::Trace;
 use raftkv::kv::{Answer, Request};
-use raftkv::node::{Outgoing, Peer, Routing};
+use raftkv::node::{Peer, Routing, TurnOutput};
 use raftkv::raft::{NodeId, node_id};
 use raftkv::replica::Replica;
 use raftkv::wal::Identity;
@@ -78,7 +78,7 @@ pub enum Event {
     Leave {
         node: Number,
         process: u64,
-        outgoing: Outgoing,
+        outgoing: TurnOutput,
     },
     Start(Number),
     /// The disk has room again, unless it was filled again meanwhile.

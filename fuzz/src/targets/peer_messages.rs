@@ -1,11 +1,17 @@
 //! Messages from other nodes. Input: the payload of a frame.
 
+use raftkv::node::NodeMessage;
 use raftkv::protocol::binary::peer;
 
-/// A message has one encoding, so what was decoded is encoded to the same bytes.
+/// What was decoded is encoded to the same bytes. Only a forward has a shorter type, which leaves out
+/// fields that are 0.
 pub fn run(payload: &[u8]) {
-    let Ok(message) = peer::decode(payload) else { return };
+    let Ok(message) = peer::read_message(payload) else { return };
     let mut encoded = Vec::new();
-    peer::encode(&message, &mut encoded);
-    assert_eq!(encoded, payload, "{message:?}");
+    peer::put_message(&message, &mut encoded);
+    if matches!(message, NodeMessage::Forward(_)) && encoded[0] != payload[0] {
+        assert_eq!(peer::read_message(&encoded), Ok(message));
+    } else {
+        assert_eq!(encoded, payload, "{message:?}");
+    }
 }

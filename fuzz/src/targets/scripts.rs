@@ -6,11 +6,11 @@
 
 use super::input::Input;
 use super::reply::check_reply;
-use raftkv::kv::Limits;
-use raftkv::protocol::redis::Spec;
+use raftkv::kv::{Db, Limits};
+use raftkv::protocol::redis::Call;
 use raftkv::protocol::redis::resp::Version;
 use raftkv::script::{
-    Host, Inputs, KnownKeys, Ran, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script, Scripts,
+    CallHost, Inputs, KnownKeys, Ran, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script, Scripts,
     convert_reply,
 };
 use rustix::time::{ClockId, clock_gettime};
@@ -252,9 +252,13 @@ pub fn survey(scripts: &mut Scripts) -> Vec<String> {
 
 struct Anybody;
 
-impl Host for Anybody {
-    fn permit(&mut self, _: &'static Spec, _: &[&[u8]]) -> Result<(), String> {
+impl CallHost for Anybody {
+    fn permit(&mut self, _: &Call<'_>, _: Db) -> Result<(), String> {
         Ok(())
+    }
+
+    fn is_permitted(&mut self, _: &Call<'_>, _: Db) -> bool {
+        true
     }
 
     fn listeners(&mut self, _: &[u8]) -> usize {

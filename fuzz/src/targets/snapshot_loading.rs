@@ -10,9 +10,9 @@ use super::input::{Input, Pieces};
 use crate::support::mem_disk::{Files, MemDisk};
 use crate::support::wal_model as model;
 use raftkv::kv::{Command, Condition, Expiry, Loader, Machine, TimedOp, WriteOp};
+use raftkv::raft::payload::put_membership;
 use raftkv::raft::{Entry, Index, Membership, Payload, Position};
 use raftkv::util::codec::{Reader, put_sized, put_u8, put_u64};
-use raftkv::util::payload::put_membership;
 use raftkv::wal::{Recovered, SnapshotKind, Wal, WalError};
 
 const INJURIES: usize = 2;

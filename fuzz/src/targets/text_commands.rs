@@ -9,7 +9,7 @@ use crate::support::streams::{Said, TEXT_LIMITS, cut_commands};
 use raftkv::kv::{Command, Request};
 use raftkv::protocol::Limits;
 use raftkv::protocol::redis::resp::{TextStep, next_command, put_array, put_bulk, put_error};
-use raftkv::protocol::redis::{self, TextCommand};
+use raftkv::protocol::redis::{self, Action, Call, Local};
 
 pub fn run(input: &[u8]) {
     let mut input = Input::new(input);
@@ -31,12 +31,12 @@ pub fn run(input: &[u8]) {
 
 fn check_command(args: &[&[u8]]) {
     check_array(args);
-    match redis::parse(args, &Limits::default()) {
-        TextCommand::Ask { request, .. } => check_request(&request),
-        TextCommand::Error(error) => check_error(&error),
-        _ => {}
+    match Call::new(args).map(|call| call.action(&Limits::default())) {
+        Ok(Action::Store { request, .. }) => check_request(&request),
+        Ok(Action::Local(Local::Error(error))) | Err(error) => check_error(&error),
+        Ok(_) => {}
     }
-    // `parse` assumes a cluster with an older member.
+    // `Call::action` assumes a cluster with an older member.
     redis::store_request(0, args).iter().for_each(check_request);
 }
 

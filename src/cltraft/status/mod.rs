@@ -14,9 +14,6 @@ use crate::util::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use survey::Survey;
 
-// Names and paths of earlier releases.
-pub use self::ServerReport as Report;
-
 /// One server's answer, or why it has none.
 pub struct ServerReport {
     pub server: String,

@@ -36,7 +36,7 @@ pub(crate) type Pair<'a> = (Bytes<'a>, Bytes<'a>);
 
 /// What `TYPE` reports. The numbers are those of the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Type {
+pub enum Type {
     String = 0,
     List = 1,
     Hash = 2,

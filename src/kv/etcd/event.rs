@@ -123,6 +123,19 @@ impl Store {
         }))
     }
 
+    /// The events that a watch of all keys with their old values gets from this revision on.
+    pub fn events_since(&self, from: Index) -> Result<impl Iterator<Item = Event<'_>>, Compacted> {
+        let first = self.compact_revision();
+        if from < first {
+            return Err(Compacted { first });
+        }
+        let old_values_from = self.old_values_from(from);
+        Ok(self.events_at(ChangeId::first_of(from), |_| Some(true))?.map(move |(_, event)| Event {
+            before: event.before.filter(|_| event.revision >= old_values_from),
+            ..event
+        }))
+    }
+
     fn event<'a>(&'a self, index: Index, change: KeptChange<'a>) -> Option<Event<'a>> {
         let before = self.key_before(&change);
         let shown = before.filter(|_| self.history().without_old_values != Some(index));

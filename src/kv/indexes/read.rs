@@ -39,7 +39,7 @@ pub(crate) enum IndexQuestion {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct IndexRead {
+pub struct IndexRead {
     question: IndexQuestion,
     version: Version,
     words: Vec<u8>,
@@ -93,7 +93,7 @@ impl IndexAnswer {
 }
 
 impl IndexRead {
-    pub fn new(question: IndexQuestion, words: &[&[u8]], version: Version) -> Self {
+    pub(crate) fn new(question: IndexQuestion, words: &[&[u8]], version: Version) -> Self {
         let words = if words.is_empty() { &[&b""[..]] } else { words };
         IndexRead { question, version, words: Blobs::to_bytes(words.iter().copied()) }
     }

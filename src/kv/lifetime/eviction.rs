@@ -22,7 +22,7 @@ pub(crate) struct Evictable(Vec<(Range<Db>, Vec<u8>)>);
 
 /// Redis's `maxmemory-policy`. The numbers are part of the peer protocol.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum EvictionPolicy {
+pub enum EvictionPolicy {
     VolatileLru = 0,
     VolatileLfu = 1,
     VolatileRandom = 2,

@@ -58,7 +58,7 @@ pub(crate) struct Library {
 
 /// What becomes of the existing libraries when others are added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AddPolicy {
+pub enum AddPolicy {
     /// They stay, and one of the same name is an error.
     Append = 0,
     /// Those of the same names are replaced.
@@ -81,7 +81,7 @@ pub(crate) enum FunctionsChange {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Functions {
+pub struct Functions {
     libraries: BTreeMap<String, Rc<Library>>,
     /// Each function's library and its place there, by its name in lower case.
     by_name: BTreeMap<String, (Rc<Library>, usize)>,
@@ -207,7 +207,7 @@ impl Functions {
     }
 
     /// In the order of their names.
-    pub fn libraries(&self) -> impl ExactSizeIterator<Item = &Rc<Library>> {
+    pub(crate) fn libraries(&self) -> impl ExactSizeIterator<Item = &Rc<Library>> {
         self.libraries.values()
     }
 
@@ -217,12 +217,12 @@ impl Functions {
     }
 
     /// The function with this name in lower case.
-    pub fn find(&self, name: &str) -> Option<(&Rc<Library>, &Function)> {
+    pub(crate) fn find(&self, name: &str) -> Option<(&Rc<Library>, &Function)> {
         self.by_name.get(name).map(|(library, place)| (library, &library.functions[*place]))
     }
 
     /// Whether this very library is still loaded.
-    pub fn has(&self, library: &Rc<Library>) -> bool {
+    pub(crate) fn has(&self, library: &Rc<Library>) -> bool {
         self.libraries.get(&library.name).is_some_and(|it| Rc::ptr_eq(it, library))
     }
 

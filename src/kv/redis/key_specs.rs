@@ -14,7 +14,7 @@ use crate::kv::{KeyAccess, parse_integer};
 use std::ops::Range;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct KeySpec {
+pub struct KeySpec {
     positions: Positions,
     access: Access,
 }

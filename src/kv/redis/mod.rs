@@ -65,7 +65,7 @@ use crate::util::resp::error_reply;
 use std::mem::take;
 
 /// The number of a database.
-pub(crate) type Db = u8;
+pub type Db = u8;
 /// As in Redis.
 pub(crate) const DATABASES: usize = 16;
 

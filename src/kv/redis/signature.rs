@@ -5,7 +5,7 @@ use super::key_specs::KeySpec;
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Signature {
+pub struct Signature {
     /// In lower case. A subcommand is named as in Redis: `client|list`.
     pub name: &'static str,
     pub arity: Arity,
@@ -58,7 +58,7 @@ impl Signature {
 
 /// How many arguments follow the name, or the name of the subcommand.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arity {
+pub struct Arity {
     pub min: usize,
     pub max: usize,
 }
@@ -83,7 +83,7 @@ impl Arity {
 
 /// Whether `MULTI` may queue the command, and whether a script may call it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Nesting {
+pub enum Nesting {
     Anywhere,
     NoScript,
     /// A transaction runs it as a script.
@@ -96,7 +96,7 @@ pub(crate) enum Nesting {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Flag {
+pub enum Flag {
     Write,
     ReadOnly,
     DenyOom,
@@ -174,7 +174,7 @@ pub(crate) const CATEGORIES: [&str; 23] = [
 
 /// A set of [`CATEGORIES`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Categories(u32);
+pub struct Categories(u32);
 
 impl Categories {
     /// The words of `text` that begin with `@`.

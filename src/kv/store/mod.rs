@@ -131,10 +131,9 @@ impl Store {
         self.string(key).map(|record| record.value())
     }
 
-    /// The value of a key, its last change and its lifetime. The store keeps this copy until the next
-    /// write, which [`Store::get`] and [`Store::stat`] avoid.
-    pub fn item(&self, key: &[u8]) -> Option<&Item> {
-        Some(&self.strings.lend_item(self.string(key)?).1)
+    /// A copy of the value of a key, with its last change and its lifetime.
+    pub fn item(&self, key: &[u8]) -> Option<Item> {
+        self.string(key).map(|record| record.item())
     }
 
     /// The length of the value, in bytes.
@@ -194,14 +193,13 @@ impl Store {
         Table::look_ahead([&self.strings, &self.collections], keys)
     }
 
-    /// Keys with their values, from `start` on and before `end`. They are copies, as in [`Store::item`].
+    /// Copies of the keys with their values, from `start` on and before `end`.
     pub fn range(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
-        let items = self.strings.between(start, end).map(|record| self.strings.lend_item(record));
-        items.map(|(key, item)| (key, &item.value))
+    ) -> impl DoubleEndedIterator<Item = (Key, Value)> {
+        self.strings.between(start, end).map(|record| (record.key.into(), record.value()))
     }
 
     /// Picks a key by a random number with one lookup: the first key after a random place between the

@@ -1,14 +1,12 @@
-//! Copies for callers that need a reference to something that a table keeps in another form.
+//! Copies of ropes, for callers that need a value as one slice.
 
-use super::{Item, KeyRecord, Table};
-use crate::kv::{Key, Value};
-use elsa::{FrozenBTreeMap, FrozenVec};
-use std::cell::{Cell, OnceCell};
+use super::Table;
+use crate::kv::Value;
+use elsa::FrozenVec;
+use std::cell::Cell;
 
 #[derive(Default)]
 pub(super) struct Copies {
-    /// For the released functions that lend an [`Item`]. The next write drops them.
-    pub items: OnceCell<FrozenBTreeMap<Key, Box<(Key, Item)>>>,
     /// The ropes that were read as one slice in this turn and in the one before. A reader that sends
     /// one in pieces therefore joins its blocks only once.
     joined: [FrozenVec<Box<Value>>; 2],
@@ -24,12 +22,6 @@ impl Copies {
 }
 
 impl Table {
-    pub(in crate::kv) fn lend_item(&self, record: KeyRecord<'_>) -> &(Key, Item) {
-        let items = self.copies.items.get_or_init(FrozenBTreeMap::new);
-        let copy = || items.insert(record.key.into(), Box::new((record.key.into(), record.item())));
-        items.get(record.key).unwrap_or_else(copy)
-    }
-
     /// The bytes of a value that the store keeps. Dereferencing a rope itself would keep the copy for as
     /// long as the rope.
     #[inline]

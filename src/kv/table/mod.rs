@@ -403,7 +403,7 @@ impl Table {
 impl Table {
     #[inline(always)]
     fn before_write(&mut self, lookup: Lookup, key: &[u8], new: Option<&KeyRecord<'_>>) -> Listed {
-        if self.journal.has_pins() || self.undo.is_some() || self.copies.items.get().is_some() {
+        if self.journal.has_pins() || self.undo.is_some() {
             self.keep_old(lookup, key, new);
         }
         if self.watch.is_some() {
@@ -417,7 +417,6 @@ impl Table {
 
     fn keep_old(&mut self, lookup: Lookup, key: &[u8], new: Option<&KeyRecord<'_>>) {
         let old = lookup.place.map(|place| self.segments.get(place));
-        self.copies.items.take();
         self.journal.keep(key, old, new);
         if let Some(undo) = &mut self.undo {
             undo.entry(key.into()).or_insert_with(|| {

@@ -4,7 +4,7 @@
 //! once it has closed the gate, so one pipeline keeps no other client waiting.
 
 use super::queue::{Gate, RequestSource};
-use crate::kv::{Answer, ENTRY_WORK_MAX, Failure, Request, Seen};
+use crate::kv::{Answer, Request};
 use crate::node::checks::Checked;
 use crate::node::{Node, Submitted};
 use crate::raft::{Bytes, Index};
@@ -71,8 +71,8 @@ impl Node {
         }
     }
 
-    /// Like [`Node::release_queue`], for a caller that cannot try builders.
-    pub(crate) fn release_queue_untried(&mut self) {
+    /// Releases all that may pass the gate, for a caller that cannot try builders: each counts as large.
+    pub fn release_queue_untried(&mut self) {
         self.release_queue(|node, builder| {
             node.release_builder(builder, BuilderSize::Large);
             true
@@ -137,34 +137,5 @@ impl Node {
         }
         self.rotate_if_closed_by(source);
         (self.raft.log().last().index == index && self.writes.contains(index)).then_some(index)
-    }
-
-    /// Takes an `input` whose request must not wait, whatever the gate says. `check_work` gets the work
-    /// that would be pending with a write, and may refuse it.
-    pub(crate) fn bypass_gate<T>(
-        &mut self,
-        input: impl FnOnce(&mut Node) -> T,
-        check_work: fn(u64) -> Result<(), Failure>,
-    ) -> T {
-        self.advance_pipelines();
-        self.queue.gate = Gate::LanesFirst;
-        let result = input(self);
-        self.queue.gate = Gate::Clear;
-        while self.serves_queue()
-            && let Some((_, mut request)) = self.queue.pop()
-        {
-            let checked = self.check_limits(&mut request).and_then(|checked| {
-                let is_done = |id| matches!(self.machine.sessions().seen(id), Seen::Before(_));
-                if checked.needs.work > 0 && !checked.id.is_some_and(is_done) {
-                    check_work(self.writes.work() + checked.needs.work.min(ENTRY_WORK_MAX))?;
-                }
-                Ok(checked)
-            });
-            match checked {
-                Ok(checked) => drop(self.execute_at_leader(request, &checked)),
-                Err(failure) => self.answer(request.origin, Answer::Failed(failure)),
-            }
-        }
-        result
     }
 }

@@ -172,7 +172,7 @@ impl Node {
             return false;
         }
         let token = self.prepare_order(sequence, kind, client);
-        self.take_request(ticket, request, sequence.routing(client));
+        self.request(ticket, request, sequence.routing(client));
         sequence.asked(kind, token, self.last_write_of(client));
         true
     }

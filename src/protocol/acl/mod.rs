@@ -30,8 +30,8 @@ pub(crate) use commands::{
 pub(crate) use in_flight::{readmit, readmit_declared, readmit_ops, readmit_row};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
-pub use permissions::{Audited, Denial, check_sets, names_in};
-pub(crate) use permissions::{admit_call, audited_call, check_call, has_first_argument};
+pub use permissions::{Audited, Denial, audited_call, check_call, check_sets, names_in};
+pub(crate) use permissions::{admit_call, has_first_argument};
 pub(crate) use requests::{
     admit_request, admit_request_in, check_leader_change, check_lock, check_subcommand,
 };
@@ -41,5 +41,3 @@ pub use requests::{
 };
 pub(crate) use tokens::{SEALED_TOKENS_VERSION, TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};
 pub use tokens::{token_of, user_of_token};
-
-pub use crate::compat::{audited_command, check_command, check_lease_end, is_free};

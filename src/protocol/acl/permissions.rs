@@ -159,7 +159,7 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Den
 }
 
 /// [`admit_call`] for a caller that does not know the keys of leases. Ending one then needs all keys.
-pub(crate) fn check_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
+pub fn check_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
     admit_call(user, call, db)?;
     if call.row.has(Flag::EndsLease) { check_all_keys(user) } else { Ok(()) }
 }
@@ -181,7 +181,7 @@ pub struct Audited {
 }
 
 /// `None`: the command neither administrates nor writes.
-pub(crate) fn audited_call(call: &Call<'_>) -> Option<Audited> {
+pub fn audited_call(call: &Call<'_>) -> Option<Audited> {
     if call.row.has(Flag::Wraps) {
         return audited_call(&call.wrapped()?);
     }

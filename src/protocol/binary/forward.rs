@@ -1,12 +1,11 @@
 //! The bytes of a [`Forward`].
 //!
-//! Released nodes know a forward only as a client's request with the version of the users. So the term
+//! On the wire, a forward is always a client's request with the version of the users. So the term
 //! shares the field of the users, a fence and the question for a read index are reads of no keys, and
 //! the rest are writes whose first byte is no opcode. The protocol of clients refuses such writes.
 
 use super::MessageKind;
 use super::client::{put_request_body, read_request, request_kind};
-use super::message::NewerKind;
 use super::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL, submission_of};
 use crate::kv::Request;
 use crate::node::{Forward, ForwardBody, Submission, TermTag};
@@ -28,7 +27,7 @@ pub(super) fn put(forward: &Forward, out: &mut Vec<u8>) {
             put_u64(out, users);
         }
         (client, users) => {
-            put_u8(out, NewerKind::ForwardNamed as u8);
+            put_u8(out, MessageKind::ForwardNamed as u8);
             put_u64(out, client);
             put_u64(out, users);
         }
@@ -40,12 +39,13 @@ pub(super) fn put(forward: &Forward, out: &mut Vec<u8>) {
 }
 
 #[inline]
-pub(crate) fn users_field(forward: &Forward) -> u64 {
+fn users_field(forward: &Forward) -> u64 {
     forward.term.map_or(0, |tag| u64::from(tag.0) << USERS_BITS) | forward.users
 }
 
+/// The request that stands for the body on the wire.
 #[inline]
-pub(crate) fn request_field(body: &ForwardBody) -> Cow<'_, Request> {
+pub fn request_field(body: &ForwardBody) -> Cow<'_, Request> {
     let numbered = |kind, number: &u64, rest| [&[kind], &number.to_be_bytes()[..], rest].concat();
     let command = match body {
         ForwardBody::Submission(Submission::Store(request)) => return Cow::Borrowed(request),
@@ -80,8 +80,9 @@ pub(super) fn read(users: u64, reader: &mut Reader<'_>) -> Result<Forward, Malfo
     Ok(of_fields(id, users, request))
 }
 
+/// What the fields on the wire mean, in a forward that names no client.
 #[inline]
-pub(crate) fn of_fields(id: u64, users: u64, request: Request) -> Forward {
+pub fn of_fields(id: u64, users: u64, request: Request) -> Forward {
     let term = Some(TermTag((users >> USERS_BITS) as u16)).filter(|tag| tag.0 != 0);
     let body = match request {
         Request::Write { command } => body_of_write(command),

@@ -19,9 +19,6 @@ use crate::util::codec::{
 use std::collections::BTreeMap;
 use std::fmt;
 
-// Names and paths of earlier releases.
-pub use self::{Speaker as Role, WelcomingNode as Identity};
-
 /// The oldest version of the messages that this program speaks.
 pub const VERSION_MIN: u16 = 2;
 /// The newest version of the messages that this program speaks.

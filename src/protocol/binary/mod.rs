@@ -8,7 +8,7 @@ pub mod backup;
 pub mod changes;
 pub mod client;
 pub(crate) mod credentials;
-pub(crate) mod forward;
+pub mod forward;
 pub mod frame;
 pub mod hello;
 mod limits;
@@ -78,10 +78,12 @@ pub enum MessageKind {
     ForwardAllowed = 0x5c,
     RequestPromise = 0x5d,
     Promise = 0x5e,
+    ForwardNamed = 0x5f,
+    Notice = 0x60,
 }
 
 impl MessageKind {
-    pub const ALL: [MessageKind; 47] = [
+    pub const ALL: [MessageKind; 49] = [
         MessageKind::Hello,
         MessageKind::Welcome,
         MessageKind::Refused,
@@ -129,6 +131,8 @@ impl MessageKind {
         MessageKind::ForwardAllowed,
         MessageKind::RequestPromise,
         MessageKind::Promise,
+        MessageKind::ForwardNamed,
+        MessageKind::Notice,
     ];
 
     pub fn from_u8(byte: u8) -> Option<Self> {

@@ -1,6 +1,6 @@
 //! The bytes of Raft's notices.
 
-use super::message::NewerKind;
+use super::MessageKind;
 use super::peer::{micros, number, term_of_message};
 use crate::node::NodeMessage;
 use crate::raft::{LogEnd, Notice, Position, Term};
@@ -37,7 +37,7 @@ pub(super) fn put(term: Term, notice: &Notice, out: &mut Vec<u8>) {
         Notice::LogEnd(LogEnd::Whole(end)) => (WHOLE_LOG_END, &[end.index, end.term]),
         Notice::LogEnd(LogEnd::Damaged(end)) => (DAMAGED_LOG_END, &[end.index, end.term]),
     };
-    put_u8(out, NewerKind::Notice as u8);
+    put_u8(out, MessageKind::Notice as u8);
     put_u64(out, term);
     put_u8(out, kind);
     numbers.iter().for_each(|number| put_u64(out, *number));

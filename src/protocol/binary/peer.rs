@@ -20,9 +20,6 @@ use crate::util::codec::{
 use std::rc::Rc;
 use std::time::Duration;
 
-// Names and paths of earlier releases.
-pub use crate::compat::{decode, encode};
-
 /// The end of terms, log indexes and read rounds. No cluster ever gets there.
 pub const NUMBER_MAX: u64 = INDEX_MAX;
 
@@ -33,7 +30,7 @@ const REJECTED: u8 = 0;
 const ACCEPTED: u8 = 1;
 
 /// Appends a message as the payload of a frame.
-pub(crate) fn put_message(message: &NodeMessage, out: &mut Vec<u8>) {
+pub fn put_message(message: &NodeMessage, out: &mut Vec<u8>) {
     match message {
         NodeMessage::Raft(message) => put_raft(out, message),
         NodeMessage::Notice { term, notice } => notice::put(*term, notice, out),
@@ -118,11 +115,13 @@ fn put_point(out: &mut Vec<u8>, kind: MessageKind, index: Index, digest: u64) {
 
 /// Reads the payload of a frame. All commands in it are copied together into one block, which the log
 /// keeps.
-pub(crate) fn read_message(payload: &[u8]) -> Result<NodeMessage, Malformed> {
+pub fn read_message(payload: &[u8]) -> Result<NodeMessage, Malformed> {
     let mut reader = Reader::new(payload);
     let message = match MessageKind::read(&mut reader)? {
         MessageKind::Forward => NodeMessage::Forward(forward::read(0, &mut reader)?),
         MessageKind::ForwardAllowed => NodeMessage::Forward(forward::read_allowed(&mut reader)?),
+        MessageKind::ForwardNamed => NodeMessage::Forward(forward::read_named(&mut reader)?),
+        MessageKind::Notice => notice::read(&mut reader)?,
         MessageKind::ForwardReply => NodeMessage::ForwardReply {
             id: reader.u64("forward id")?,
             answer: read_answer(MessageKind::read(&mut reader)?, &mut reader)?,

@@ -4,8 +4,6 @@
 use super::requests::LeaderKey;
 use crate::util::protobuf::{put_bytes, put_message, put_nested, put_number};
 
-pub use crate::compat::split_events;
-
 /// The ID of a watch that could not begin. An answer to a request for progress has it, too: it tells how
 /// far all watches of the stream are.
 pub const NO_WATCH: i64 = -1;

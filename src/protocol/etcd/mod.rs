@@ -27,7 +27,6 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use crate::compat::{only_range, txn_response_of_range};
 pub(crate) use framing::framed_bytes;
 pub use framing::{message_prefix, next_message, timeout};
 pub(crate) use header::with_revision;

@@ -264,9 +264,6 @@ fn requests_that_the_node_reads() {
     assert!(login(b"\x0a\x01\xff").is_err());
     let claim = Claim { name: b"l", lease: 77, value: b"" };
     assert_eq!(Claim::read(&bytes("0a016c104d")), Ok(claim));
-    let (put, range) = (txn_of_put(b"\x0a\x01a"), bytes("12050a030a0161"));
-    assert_eq!((only_range(&range), only_range(&put)), (Some(&b"\x0a\x01a"[..]), None));
-    assert_eq!(only_range(&[range, put].concat()), None);
     for (request, address) in [
         (&b"\x12\x0ahttp://a:1\x12\x01b"[..], Ok("a:1")),
         (b"\x12\x0bhttps://a:1", Ok("a:1")),

@@ -17,9 +17,6 @@ use crate::util::base64;
 use std::borrow::Cow;
 use std::fmt::Write;
 
-// Names and paths of earlier releases.
-pub use self::{AfterAnswer as Connection, HttpRequest as Request};
-
 /// The longest head of a request, from its first line to its empty one, in bytes.
 pub const HEAD_BYTES_MAX: usize = 8 * 1024;
 

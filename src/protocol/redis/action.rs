@@ -17,8 +17,8 @@ use std::rc::Rc;
 /// What a handler returns. An error is the reply, and begins with its code.
 pub(crate) type Parsed = Result<Action, String>;
 
-#[derive(Debug)]
-pub(crate) enum Action {
+#[derive(Debug, PartialEq)]
+pub enum Action {
     /// One request to the store. Most commands are this.
     Store {
         request: Request,
@@ -40,8 +40,8 @@ pub(crate) enum Action {
     Local(Local),
 }
 
-#[derive(Debug)]
-pub(crate) enum TransactionCommand {
+#[derive(Debug, PartialEq)]
+pub enum TransactionCommand {
     Multi,
     /// With a request id if the command was sent in a session.
     Exec(Option<RequestId>),
@@ -50,8 +50,8 @@ pub(crate) enum TransactionCommand {
     Unwatch,
 }
 
-#[derive(Debug)]
-pub(crate) enum Local {
+#[derive(Debug, PartialEq)]
+pub enum Local {
     /// `+OK`, without any effect.
     Ok,
     /// An error reply, with its code.
@@ -130,8 +130,8 @@ pub(crate) enum Local {
 }
 
 /// A change of a user about which this node has more to do than to pass it on.
-#[derive(Debug)]
-pub(crate) struct PasswordChange {
+#[derive(Debug, PartialEq)]
+pub struct PasswordChange {
     pub request: Request,
     /// The user, if its password is short enough for a warning.
     pub short_for: Option<String>,
@@ -141,7 +141,7 @@ pub(crate) struct PasswordChange {
 
 /// The commands that ZooKeeper's tools send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FourLetterWord {
+pub enum FourLetterWord {
     Ruok,
     Srvr,
     Mntr,

@@ -6,8 +6,8 @@ use super::table::Call;
 use crate::kv::KeyAccess;
 
 /// Each key with its flags, which have a space between two.
-#[derive(Debug)]
-pub(crate) struct KeyFlags(Vec<(Vec<u8>, &'static str)>);
+#[derive(Debug, PartialEq)]
+pub struct KeyFlags(Vec<(Vec<u8>, &'static str)>);
 
 /// The commands that Redis describes otherwise than [`usual_flags`]: for their keys with this access,
 /// these flags.

@@ -48,7 +48,7 @@ impl Row {
     }
 
     /// For a command that is older than level 7. Its handler chooses a form, as [`invoke_or`] does.
-    pub const fn below_level_7(mut self, handler: Handler) -> Row {
+    pub(crate) const fn below_level_7(mut self, handler: Handler) -> Row {
         (self.signature.level, self.handler, self.is_only_logged) = (FIRST_LEVEL, handler, false);
         self
     }
@@ -65,7 +65,7 @@ impl Call<'_> {
     /// The logged command, and whether it needs an entry. `words` are those of
     /// [`Invocation::encode_words`].
     #[inline]
-    pub fn invocation<'w>(
+    pub(crate) fn invocation<'w>(
         &self,
         words: &'w [u8],
         version: Version,

@@ -32,20 +32,21 @@ pub(crate) mod shard_channels;
 pub(crate) mod stock_settings;
 pub(super) mod table;
 
-pub(crate) use action::{Action, FourLetterWord, Local, PasswordChange, TransactionCommand};
+pub use action::{Action, FourLetterWord, Local, PasswordChange, TransactionCommand};
 pub(crate) use args::unknown_command;
 pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::{checked_rule, joined_selectors, shown_rule};
 pub(crate) use commands::admin::{
     Admin, LatencyQuery, NO_REPLICAS, NeededDisks, PauseScope, RdbOption, put_synced,
 };
-pub(crate) use commands::client::TrackingOptions;
+pub use commands::client::TrackingOptions;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
 pub(crate) use commands::cluster_mode::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS, hash_slot};
 pub use commands::connection::Greeting;
 pub use commands::expiry::Time;
-pub(crate) use commands::functions::{FUNCTION_PREFIX, FunctionCommand};
+pub(crate) use commands::functions::FUNCTION_PREFIX;
+pub use commands::functions::FunctionCommand;
 pub use commands::introspection::CommandQuery;
 pub use commands::leases::LeaseReply;
 pub use commands::pubsub::{
@@ -63,16 +64,11 @@ pub(crate) use help::{help_on, put_subcommands};
 pub(crate) use modules::{MODULES, put_modules};
 pub use notifications::Notifications;
 pub(crate) use reply::user_error;
-pub(crate) use reply::{ExecPart, Format, Formatter, exec_to_resp};
-pub use reply::{Reply, Shape, answer_to_resp};
+pub use reply::{ExecPart, Format, Formatter, Reply, Shape, answer_to_resp, exec_to_resp};
 #[doc(hidden)]
 pub use requests::{store_request, watch_step};
 pub(crate) use scope::{Scope, Support};
-pub use table::AllowedCommands;
-pub(crate) use table::{Call, Flag, Row, find, rows};
-
-pub use crate::compat::{Planned, SPECS, Spec, TextCommand, Verb, Word};
-pub use crate::compat::{look_up, names, parse, parse_as, transaction_to_resp};
+pub use table::{AllowedCommands, Call, Flag, Row, find, names, rows};
 
 /// The version of Redis that this server is compatible with: the newest one whose commands on
 /// Redis's own data types all exist here.

@@ -18,8 +18,8 @@ use std::fmt;
 const LCS_NEEDS_STRINGS: &str = "ERR The specified keys must contain string values";
 
 /// How a command's reply is made from the store's answer.
-#[derive(Debug)]
-pub(crate) enum Format {
+#[derive(Debug, PartialEq)]
+pub enum Format {
     /// One of the common forms, which cost no allocation.
     Shape(Shape),
     Custom(Formatter),
@@ -27,7 +27,7 @@ pub(crate) enum Format {
 
 /// Writes a reply that no [`Shape`] describes. It never sees failures and refusals: they get their usual
 /// errors.
-pub(crate) struct Formatter(Box<PutReply>);
+pub struct Formatter(Box<PutReply>);
 
 type PutReply = dyn Fn(&StepOutcome, Version, &mut Vec<u8>);
 
@@ -99,6 +99,13 @@ impl Formatter {
     }
 }
 
+/// Closures cannot be compared, so a formatter equals only itself.
+impl PartialEq for Formatter {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
 impl fmt::Debug for Formatter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Formatter")
@@ -112,7 +119,7 @@ pub struct Reply {
     pub version: Version,
 }
 
-/// The common forms of replies. This enum is public and frozen: other replies use `Format::with`.
+/// The common forms of replies. Other replies use `Format::with`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Shape {
     /// As the kind of the answer suggests.
@@ -187,7 +194,7 @@ pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
 
 /// One part of the reply to `EXEC`.
 #[derive(Debug)]
-pub(crate) enum ExecPart {
+pub enum ExecPart {
     /// Known before the transaction runs.
     Ready(Vec<u8>),
     /// The outcome of the next step.
@@ -195,7 +202,7 @@ pub(crate) enum ExecPart {
 }
 
 /// Appends the reply to `EXEC`.
-pub(crate) fn exec_to_resp(answer: &Answer, parts: &[ExecPart], reply: Reply, out: &mut Vec<u8>) {
+pub fn exec_to_resp(answer: &Answer, parts: &[ExecPart], reply: Reply, out: &mut Vec<u8>) {
     let queued = parts.iter().filter(|part| matches!(part, ExecPart::Step(_))).count();
     match answer {
         // Another node has answered, and has made a mistake.

@@ -4,15 +4,11 @@
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
 //! long is skipped as it arrives, and gets an error. The connection stays open.
 
-pub use crate::compat::keys_to_get;
 use crate::kv::parse_integer;
 use crate::protocol::Limits;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::binary::frame::{SKIP_BYTES_MAX, Skip};
 pub use crate::util::resp::*;
-
-// Names and paths of earlier releases.
-pub use crate::kv::parse_integer as parse_i64;
 
 /// The longest line that counts as a command, without its end, in bytes (as in Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -96,7 +92,7 @@ pub fn next_command<'a>(
 
 /// A `GET`, or with a field an `HGET`.
 #[derive(Clone, Copy)]
-pub(crate) struct PlainGet<'a> {
+pub struct PlainGet<'a> {
     pub key: &'a [u8],
     pub field: Option<&'a [u8]>,
 }
@@ -104,7 +100,7 @@ pub(crate) struct PlainGet<'a> {
 /// The `GET`s and `HGET`s at the front of `inbox`, if they have arrived and are written as libraries
 /// write them. Each comes with the bytes after its command.
 #[inline]
-pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (PlainGet<'_>, &[u8])> {
+pub fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (PlainGet<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let (has_field, rest) = match inbox.split_first_chunk()? {
             (b"*2\r\n$3\r\n", rest) => (false, rest),

@@ -13,8 +13,9 @@ use super::logged::LOGGED;
 use super::resp::ARGUMENTS_MAX;
 use super::scope::Scope;
 use crate::kv::redis::key_specs::KeySpec;
+pub use crate::kv::redis::signature::Flag;
 use crate::kv::redis::signature::{Arity, Nesting, Signature};
-pub(crate) use crate::kv::redis::signature::{CATEGORIES, Categories, Flag};
+pub(crate) use crate::kv::redis::signature::{CATEGORIES, Categories};
 use crate::kv::redis::{self, NameIndex};
 use crate::kv::{FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
 use crate::protocol::acl::{Denial, guards};
@@ -33,7 +34,7 @@ pub(crate) struct Family {
 
 /// One command or subcommand. [`command`] builds it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Row {
+pub struct Row {
     pub signature: Signature,
     pub(super) handler: Handler,
     /// Its row in the state machine, if that executes it.
@@ -131,7 +132,7 @@ impl Row {
 
 /// A command with the words that a client or a script has sent.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub struct Call<'a> {
     /// The row of the first word.
     pub command: &'static Row,
     /// The row of the subcommand if there is one, otherwise the same.
@@ -177,7 +178,7 @@ impl<'a> Call<'a> {
 
     /// Like `action`, but for a connection and a cluster.
     #[inline]
-    pub fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
+    pub(crate) fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
         let parsed = match self.row.arity.allows(self.args.len()) {
             true => (self.row.handler)(&mut Args::new(*self, limits, scope))
                 .and_then(|it| scope.place(it)),
@@ -317,7 +318,7 @@ pub(super) fn rows_of_group(group: &str) -> impl Iterator<Item = &'static Row> {
 }
 
 /// All commands without their subcommands, group by group.
-pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
+pub fn rows() -> impl Iterator<Item = &'static Row> {
     ROWS.iter().copied()
 }
 
@@ -326,7 +327,7 @@ static ROWS: LazyLock<Vec<&Row>> =
     LazyLock::new(|| groups().into_iter().flat_map(rows_of_group).collect());
 
 /// The names of all commands, in lower case.
-pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+pub fn names() -> impl Iterator<Item = &'static str> {
     rows().map(|row| row.name)
 }
 
@@ -360,7 +361,7 @@ const fn is_subcommand(name: &[u8]) -> bool {
 
 /// The command with this name, in any case.
 #[inline]
-pub(crate) const fn find(name: &[u8]) -> Option<&'static Row> {
+pub const fn find(name: &[u8]) -> Option<&'static Row> {
     INDEX.find(name)
 }
 
@@ -381,7 +382,7 @@ impl AllowedCommands {
     pub const STREAMING: AllowedCommands =
         AllowedCommands { flag: Flag::Streaming, in_words: "PING / QUIT / RESET" };
 
-    pub(crate) fn check_row(&self, row: &Row) -> Result<(), String> {
+    pub fn check_row(&self, row: &Row) -> Result<(), String> {
         if row.has(self.flag) {
             return Ok(());
         }

@@ -272,7 +272,7 @@ impl Requests {
         let answer_bytes = node.expected_answer_bytes(&request);
         let authority = login.authority(node);
         self.deferred.insert(ticket, DeferredRequest { request, routing, login, authority });
-        node.take_request(ticket, Request::barrier(), routing);
+        node.request(ticket, Request::barrier(), routing);
         answer_bytes
     }
 

@@ -69,9 +69,10 @@ impl Scene {
     fn turn(&mut self) -> Vec<(node::Ticket, crate::kv::Answer)> {
         let mut answers = Vec::new();
         while self.node.has_work(Waits::default()) {
-            let (ready, _) = self.node.take_ready(Waits::default());
-            self.node.persisted(ready);
-            answers.extend(self.node.carry_out().expect("entries can be applied").answers);
+            self.node.release_queue_untried();
+            let (ready, _) = self.node.begin_flush(Waits::default());
+            self.node.note_persisted(ready);
+            answers.extend(self.node.end_flush().expect("entries can be applied").answers);
         }
         answers
     }

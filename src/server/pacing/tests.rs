@@ -3,7 +3,7 @@
 
 use super::Pacing;
 use crate::kv::{Answer, Command, Machine, Request, WriteOp};
-use crate::node::{Node, NodeConfig, Peer, PeerMessage, Routing, Standing, testing};
+use crate::node::{Node, NodeConfig, NodeMessage, Peer, Routing, Standing, testing};
 use crate::protocol::binary::hello::VERSION_MAX;
 use crate::raft::{Index, NodeId, RaftConfig, Ready, Restored, Waits};
 use std::collections::{BTreeMap, VecDeque};
@@ -30,7 +30,7 @@ enum Load {
 }
 
 enum Input {
-    Message(NodeId, PeerMessage),
+    Message(NodeId, NodeMessage),
     /// The next request of this client.
     Client(u64),
 }
@@ -170,7 +170,7 @@ impl Cluster {
         while let Some(input) = self.host(id).inbox.first_entry().filter(|it| it.key().0 <= now) {
             match input.remove_entry() {
                 (_, Input::Message(from, message)) => {
-                    self.host(id).node.peer_message(from, message).expect("a correct node");
+                    self.host(id).node.receive(from, message).expect("a correct node");
                 }
                 ((sent_at, _), Input::Client(client)) => self.request(id, client, sent_at),
             }
@@ -200,16 +200,17 @@ impl Cluster {
         if waits.sending && outstanding.is_none() && !node.has_work(waits) {
             return waits;
         }
-        let (ready, mut messages) = node.take_ready(waits);
+        node.release_queue_untried();
+        let (ready, mut messages) = node.begin_flush(waits);
         let syncs = !ready.entries.is_empty();
         outstanding.get_or_insert((ready, if syncs { now + sync } else { now }));
         if let Some((ready, _)) = outstanding.take_if(|(_, at)| *at <= now) {
             if !ready.entries.is_empty() {
                 pacing.synced(sync, now);
             }
-            messages.extend(node.persisted(ready));
+            messages.extend(node.note_persisted(ready));
         }
-        let outgoing = node.carry_out().expect("entries can be applied");
+        let outgoing = node.end_flush().expect("entries can be applied");
         pacing.flushed(node, waits, now, now);
         messages.extend(outgoing.messages);
         self.counts.leader_syncs += u32::from(syncs && id == LEADER);

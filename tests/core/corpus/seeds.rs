@@ -43,10 +43,7 @@ pub fn client_messages() -> Vec<Seed> {
 }
 
 pub fn peer_messages() -> Vec<Seed> {
-    payloads(
-        MessageKind::RequestPreVote,
-        *MessageKind::ALL.last().expect("there are message types"),
-    )
+    payloads(MessageKind::RequestPreVote, MessageKind::Notice)
 }
 
 pub fn frames() -> Vec<Seed> {

@@ -197,8 +197,11 @@ fn a_store_of_many_keys_is_what_a_map_is() {
             }
         }
         assert_eq!(store.len(), model.len(), "round {round}");
-        let items = store.range(b"", None).map(|(key, value)| (&**key, &**value));
-        assert!(items.eq(model.iter().map(|(key, value)| (&**key, &**value))), "round {round}");
+        let items = store.range(b"", None).map(|(key, value)| (key.to_vec(), value.to_vec()));
+        assert!(
+            items.eq(model.iter().map(|(key, value)| (key.to_vec(), value.to_vec()))),
+            "round {round}"
+        );
         for key in &keys {
             assert_eq!(store.get(key).as_deref(), model.get(key).map(|value| &**value));
         }

@@ -111,7 +111,7 @@ fn a_transaction_whose_answers_are_too_long_leaves_everything_as_it_was() {
         let until = Op::SetUntil(5, b"t".into(), b"v".into(), When::Always, false, Expiry::At(9));
         apply(&mut machine, plain(until.as_write()));
         let before = machine.store().digest();
-        let known = ["a", "t"].map(|key| machine.store().item(key.as_bytes()).cloned());
+        let known = ["a", "t"].map(|key| machine.store().item(key.as_bytes()));
         if is_frozen {
             machine.begin_snapshot();
         }
@@ -128,7 +128,7 @@ fn a_transaction_whose_answers_are_too_long_leaves_everything_as_it_was() {
         assert_eq!(run(&mut machine, &[], 100, parts), refused);
         let store = machine.store();
         assert_eq!((store.digest(), store.next_expiry()), (before, Some(9)));
-        assert_eq!(["a", "t"].map(|key| store.item(key.as_bytes()).cloned()), known);
+        assert_eq!(["a", "t"].map(|key| store.item(key.as_bytes())), known);
         if is_frozen {
             let (bytes, _) = machine.snapshot_piece(usize::MAX);
             let mut loader = Loader::default();

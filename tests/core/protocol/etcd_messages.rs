@@ -5,17 +5,17 @@ use raftkv::kv::{
     USERS_HAVE_CHANGED, UsersChange,
 };
 use raftkv::protocol::etcd::answers::{
-    EtcdMember, NO_WATCH, StatusAnswer, WatchAnswer, put_alarm, put_auth_status, put_event,
-    put_hash, put_leader, put_leader_key, put_lease, put_leases, put_lock, put_snapshot,
-    put_time_to_live, put_token, split_events,
+    EtcdMember, NO_WATCH, StatusAnswer, WatchAnswer, put_alarm, put_auth_status, put_hash,
+    put_leader, put_leader_key, put_lease, put_leases, put_lock, put_snapshot, put_time_to_live,
+    put_token,
 };
 use raftkv::protocol::etcd::requests::{
     AlarmRequest, CompactRequest, LeaderKey, LeaseTimeToLive, WatchCreate, WatchRequest,
     requested_bytes, requested_number,
 };
 use raftkv::protocol::etcd::{
-    Code, Method, Responder, RpcStatus, auth, from_json, revision_in, status_of_failure,
-    status_of_member_failure, to_json, txn_response_of_range,
+    Code, Method, RpcStatus, auth, from_json, revision_in, status_of_failure,
+    status_of_member_failure, to_json,
 };
 use raftkv::raft::{ChangeError, Entry, Payload};
 
@@ -128,38 +128,10 @@ fn put_refused_watch(out: &mut Vec<u8>) {
 }
 
 #[test]
-fn long_events_are_split_between_two_of_them() {
-    for (lengths, bytes_max, parts) in [
-        (&[][..], 30, &[][..]),
-        (&[10, 10, 10], 30, &[30]),
-        (&[10, 10, 10], 29, &[20, 10]),
-        (&[10, 10, 10], 20, &[20, 10]),
-        (&[10, 10, 10], 19, &[10, 10, 10]),
-        (&[10, 10, 10], 5, &[10, 10, 10]),
-        (&[10, 50, 10, 10], 20, &[10, 50, 20]),
-    ] {
-        let mut events = Vec::new();
-        for length in lengths {
-            // The number of the field and the length take five bytes.
-            put_event(&mut events, |out| out.extend(vec![0; length - 5]));
-        }
-        let split: Vec<&[u8]> = split_events(&events, bytes_max).collect();
-        let found: Vec<usize> = split.iter().map(|part| part.len()).collect();
-        assert_eq!(found, parts, "{lengths:?} in parts of {bytes_max} bytes");
-        assert_eq!(split.concat(), events);
-    }
-}
-
-#[test]
-fn a_range_alone_is_answered_as_a_transaction() {
+fn the_revision_of_an_answer_is_found() {
     let answer = br#"{"header":{"revision":"9"},"count":"2"}"#;
     let range = from_json(Method::Range.response(), answer).expect("an answer");
     assert_eq!((revision_in(&range), revision_in(b"")), (9, 0));
-    let responder = Responder { cluster_id: 1, member_id: 2, raft_term: 3 };
-    assert_eq!(
-        json(Method::Txn, &txn_response_of_range(&range, &responder)),
-        r#"{"header":{"cluster_id":"1","member_id":"2","revision":"9","raft_term":"3"},"succeeded":true,"responses":[{"response_range":{"header":{"revision":"9"},"count":"2"}}]}"#
-    );
 }
 
 /// A client repeats reads more freely than writes, and a stream stays open.

@@ -8,3 +8,14 @@ mod messages;
 mod parsers;
 mod redis;
 mod wire;
+
+use raftkv::kv::Limits;
+use raftkv::protocol::redis::{Action, Call, Local};
+
+/// What a server makes of a Redis command. `words` begins with its name.
+fn action_of(words: &[&[u8]], limits: &Limits) -> Action {
+    match Call::new(words) {
+        Ok(call) => call.action(limits),
+        Err(error) => Action::Local(Local::Error(error)),
+    }
+}

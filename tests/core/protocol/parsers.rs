@@ -1,6 +1,7 @@
 //! The parsers of `protocol` against what a network can do: garbage, missing halves, slow bytes, wrong
 //! lengths, flipped bits.
 
+use super::action_of;
 use crate::support::streams::{Cut, FRAME_LIMIT, Said, TEXT_LIMITS, cut_commands, cut_frames};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -11,14 +12,18 @@ use raftkv::protocol::binary::frame::{
     FrameError, FrameStep, HEADER_BYTES, MAGIC, OVERSIZED_HEAD_BYTES, SKIP_BYTES_MAX, next_frame,
     put_frame,
 };
+use raftkv::protocol::redis::Action;
 use raftkv::protocol::redis::resp::{
-    self, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, keys_to_get, next_command, put_array,
-    put_bulk,
+    self, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, leading_gets, next_command,
+    put_array, put_bulk,
 };
-use raftkv::protocol::redis::{self, TextCommand};
 use raftkv::protocol::sniff::{Sniffed, sniff};
 
 // ---------------------------------------------------------------- keys of the next GETs
+
+fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
+    leading_gets(inbox).map(|(get, _)| get.key)
+}
 
 proptest! {
     #[test]
@@ -398,7 +403,7 @@ fn the_default_limits_let_the_longest_command_through() {
         panic!("the longest command is taken");
     };
     assert_eq!(consumed, longest.len());
-    let TextCommand::Ask { request, .. } = redis::parse(&args, &limits) else {
+    let Action::Store { request, .. } = action_of(&args, &limits) else {
         panic!("a compare-and-set");
     };
     assert_eq!(limits.check(&request), Ok(()));
@@ -483,7 +488,7 @@ proptest! {
         for said in whole {
             if let Said::Command(args) = said {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                redis::parse(&args, &Limits::default());
+                action_of(&args, &Limits::default());
             }
         }
     }

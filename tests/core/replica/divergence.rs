@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::support::common::core::{accepted, accepted_in_round, entries};
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::raft::{AppendOutcome, Entry, Index, Payload};
 
 /// The first index at which replicas compare their states.
@@ -30,16 +31,16 @@ fn a_follower_that_differs_drops_its_state_and_is_whole_once_it_has_it_again() {
     hear(&mut replica, append(1, (0, 0), POINT, log(POINT)));
     let messages = turn(&mut replica).messages;
     let reported = messages.iter().find_map(|(_, message)| match message {
-        PeerMessage::DigestReport { index, digest } => Some((*index, *digest)),
+        NodeMessage::DigestReport { index, digest } => Some((*index, *digest)),
         _ => None,
     });
     let digest = replica.node().machine().store().digest();
     assert_eq!(reported, Some((POINT, digest)));
 
     // The replica ignores a node that does not lead, and an equal digest.
-    let told = |digest| PeerMessage::Diverged { index: POINT, digest };
-    replica.inputs().peer_message(3, told(digest ^ 1)).expect("no contradiction");
-    replica.inputs().peer_message(2, told(digest)).expect("no contradiction");
+    let told = |digest| NodeMessage::Diverged { index: POINT, digest };
+    replica.inputs().receive(3, told(digest ^ 1)).expect("no contradiction");
+    replica.inputs().receive(2, told(digest)).expect("no contradiction");
     turn(&mut replica);
     assert!(!replica.node().raft().is_damaged());
 
@@ -49,7 +50,7 @@ fn a_follower_that_differs_drops_its_state_and_is_whole_once_it_has_it_again() {
         Routing::Forward { client: 1, after: 0 },
     );
     turn(&mut replica);
-    replica.inputs().peer_message(2, told(digest ^ 1)).expect("no contradiction");
+    replica.inputs().receive(2, told(digest ^ 1)).expect("no contradiction");
     let answers = turn(&mut replica).answers;
     let [(7, Answer::Failed(failure))] = &answers[..] else { panic!("{answers:?}") };
     assert_eq!(failure.code, FailureCode::NoLeader, "a read was not done: {failure:?}");
@@ -85,25 +86,25 @@ fn a_leader_that_differs_from_its_followers_steps_down_and_drops_its_state() {
     turn(&mut replica);
     assert_eq!(replica.node().machine().applied(), POINT);
     let digest = replica.node().machine().store().digest();
-    let report = |digest| PeerMessage::DigestReport { index: POINT, digest };
+    let report = |digest| NodeMessage::DigestReport { index: POINT, digest };
 
     // If two replicas differ, nobody knows which one is right.
-    replica.inputs().peer_message(2, report(digest ^ 1)).expect("no contradiction");
+    replica.inputs().receive(2, report(digest ^ 1)).expect("no contradiction");
     turn(&mut replica);
     assert!(replica.node().raft().is_leader());
     // A read and a write would get their answers in the same turn in which the leader finds out.
     replica.inputs().request(POINT, Request::Get { key: b"k"[..].into() }, Routing::Redirect);
     replica.inputs().request(POINT + 1, put("k", b"v"), Routing::Redirect);
     let (id, users) = (5, 0);
-    let forward = PeerMessage::Forward { id, request: put("k", b"v"), users };
-    replica.inputs().peer_message(2, forward).expect("a client of node 2");
+    let forward = NodeMessage::Forward(of_fields(id, users, put("k", b"v")));
+    replica.inputs().receive(2, forward).expect("a client of node 2");
     turn(&mut replica);
     let accepted_in_first_round = accepted_in_round(1, POINT + 3, 1);
     hear(&mut replica, accepted_in_first_round);
-    replica.inputs().peer_message(3, report(digest ^ 1)).expect("no contradiction");
-    let Outgoing { messages, answers } = turn(&mut replica);
-    let is_told = |message: &(NodeId, PeerMessage)| {
-        matches!(message, (2, PeerMessage::ForwardReply { id: 5, answer: Answer::Failed(failure) })
+    replica.inputs().receive(3, report(digest ^ 1)).expect("no contradiction");
+    let TurnOutput { messages, answers } = turn(&mut replica);
+    let is_told = |message: &(NodeId, NodeMessage)| {
+        matches!(message, (2, NodeMessage::ForwardReply { id: 5, answer: Answer::Failed(failure) })
             if failure.code == FailureCode::OutcomeUnknown)
     };
     assert!(messages.iter().any(is_told), "{messages:?}");
@@ -140,27 +141,27 @@ fn leader_at_a_point() -> (Replica<MemDisk>, u64) {
 fn a_leader_tells_the_one_that_differs() {
     let (mut replica, digest) = leader_at_a_point();
     for (node, digest) in [(2, digest), (3, digest ^ 1)] {
-        let report = PeerMessage::DigestReport { index: POINT, digest };
-        replica.inputs().peer_message(node, report).expect("no contradiction");
+        let report = NodeMessage::DigestReport { index: POINT, digest };
+        replica.inputs().receive(node, report).expect("no contradiction");
     }
     let messages = turn(&mut replica).messages;
     assert!(
-        messages.contains(&(3, PeerMessage::Diverged { index: POINT, digest })),
+        messages.contains(&(3, NodeMessage::Diverged { index: POINT, digest })),
         "{messages:?}"
     );
-    assert!(!messages.iter().any(|(to, m)| *to == 2 && matches!(m, PeerMessage::Diverged { .. })));
+    assert!(!messages.iter().any(|(to, m)| *to == 2 && matches!(m, NodeMessage::Diverged { .. })));
 }
 
 #[test]
 fn reports_about_later_points_do_not_make_a_leader_forget_the_present_one() {
     let (mut replica, digest) = leader_at_a_point();
-    let report = |index, digest| PeerMessage::DigestReport { index, digest };
+    let report = |index, digest| NodeMessage::DigestReport { index, digest };
     for later in 2..100 {
-        replica.inputs().peer_message(2, report(later * POINT, 0)).expect("no contradiction");
+        replica.inputs().receive(2, report(later * POINT, 0)).expect("no contradiction");
     }
-    replica.inputs().peer_message(2, report(POINT, digest)).expect("no contradiction");
-    replica.inputs().peer_message(3, report(POINT, digest ^ 1)).expect("no contradiction");
-    let told = (3, PeerMessage::Diverged { index: POINT, digest });
+    replica.inputs().receive(2, report(POINT, digest)).expect("no contradiction");
+    replica.inputs().receive(3, report(POINT, digest ^ 1)).expect("no contradiction");
+    let told = (3, NodeMessage::Diverged { index: POINT, digest });
     assert!(turn(&mut replica).messages.contains(&told));
 }
 
@@ -176,8 +177,8 @@ fn a_follower_whose_folder_is_an_older_copy_drops_its_vote_and_its_state() {
     let older = disk.copy();
     hear(&mut replica, append(1, (2, 1), 52, log(52).split_off(2)));
     turn(&mut replica);
-    let told = |leader_term| PeerMessage::Acknowledged { leader_term, index: 52, term: 1 };
-    replica.inputs().peer_message(2, told(1)).expect("no contradiction");
+    let told = |leader_term| NodeMessage::Acknowledged { leader_term, index: 52, term: 1 };
+    replica.inputs().receive(2, told(1)).expect("no contradiction");
     turn(&mut replica);
     assert!(!replica.node().raft().is_damaged(), "it has what it acknowledged");
     drop(replica);
@@ -185,11 +186,11 @@ fn a_follower_whose_folder_is_an_older_copy_drops_its_vote_and_its_state() {
     let mut replica = follower(&older);
     let answer = turn_of(&mut replica, append(1, (52, 1), 52, Vec::new()));
     assert!(matches!(answer, AppendOutcome::Rejected { hint_index: 2, .. }), "{answer:?}");
-    replica.inputs().peer_message(2, told(7)).expect("no contradiction");
-    replica.inputs().peer_message(3, told(1)).expect("no contradiction");
+    replica.inputs().receive(2, told(7)).expect("no contradiction");
+    replica.inputs().receive(3, told(1)).expect("no contradiction");
     turn(&mut replica);
     assert!(!replica.node().raft().is_damaged(), "neither of them leads this term");
-    replica.inputs().peer_message(2, told(1)).expect("no contradiction");
+    replica.inputs().receive(2, told(1)).expect("no contradiction");
     turn(&mut replica);
     assert!(replica.node().raft().is_damaged(), "it does not vote");
     assert!(replica.wal().damaged().is_some_and(|what| what.contains("older copy")));
@@ -199,7 +200,7 @@ fn turn_of(replica: &mut Replica<MemDisk>, message: Message) -> AppendOutcome {
     hear(replica, message);
     let messages = turn(replica).messages;
     let outcome = messages.iter().find_map(|(_, message)| match message {
-        PeerMessage::Raft(Message::AppendReply { outcome, .. }) => Some(*outcome),
+        NodeMessage::Raft(Message::AppendReply { outcome, .. }) => Some(*outcome),
         _ => None,
     });
     outcome.expect("every append is answered")
@@ -224,10 +225,10 @@ fn a_leader_tells_a_follower_what_it_has_forgotten_and_sends_it_again() {
         AppendOutcome::Rejected { prev_log_index: 52, hint_index, hint_term, lost_entries: false };
     hear(&mut replica, Message::AppendReply { term: 1, round: 0, outcome });
     let messages = turn(&mut replica).messages;
-    let told = PeerMessage::Acknowledged { leader_term: 1, index: 52, term: 1 };
+    let told = NodeMessage::Acknowledged { leader_term: 1, index: 52, term: 1 };
     assert!(messages.contains(&(2, told)), "{messages:?}");
     let sent_again = messages.iter().any(|(to, message)| {
-        matches!(message, PeerMessage::Raft(Message::AppendEntries { prev_log_index: 2, entries, .. })
+        matches!(message, NodeMessage::Raft(Message::AppendEntries { prev_log_index: 2, entries, .. })
             if *to == 2 && !entries.is_empty())
     });
     assert!(sent_again, "{messages:?}");

@@ -52,7 +52,7 @@ fn catch_up(
         let was_heard = has_spoken;
         let messages = turn(replica).messages.into_iter().filter(|(to, _)| *to == 3);
         for (_, message) in messages {
-            let PeerMessage::Raft(message) = message else { continue };
+            let NodeMessage::Raft(message) = message else { continue };
             if let Message::InstallSnapshot { last_included_index, .. } = message
                 && was_heard
             {
@@ -243,6 +243,6 @@ fn a_leader_ends_if_it_cannot_read_entries_that_it_has_not_applied() {
         disk.corrupt(&name, 2000);
     }
     hear(&mut replica, rejected(2, 100, (0, 0)));
-    let error = replica.flush(Waits::default(), |_| {}).err();
+    let error = replica.flush_turn(Waits::default(), |_, _| {}).err();
     assert!(matches!(error, Some(ReplicaError::Wal(WalError::BadLog { .. }))), "{error:?}");
 }

@@ -12,7 +12,7 @@ use raftkv::wal::WalError;
 fn fails<D: Disk>(replica: &mut Replica<D>) -> String {
     let mut flush = || {
         replica.inputs().tick();
-        replica.flush(Waits::default(), |_| {}).err()
+        replica.flush_turn(Waits::default(), |_, _| {}).err()
     };
     let error = (0..20).find_map(|_| flush()).expect("the disk fails");
     assert!(matches!(error, ReplicaError::Wal(WalError::Io { .. })), "{error}");

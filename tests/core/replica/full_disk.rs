@@ -6,7 +6,8 @@ use super::*;
 use crate::support::common::core::{accepted, append, entry};
 use crate::support::mem_disk::MemDisk;
 use raftkv::kv::Outcome;
-use raftkv::node::{DiskSpace, PeerMessage, Ticket};
+use raftkv::node::Forward;
+use raftkv::node::{DiskSpace, NodeMessage, Ticket};
 use raftkv::raft::{Bytes, Entry, NodeId, Payload};
 use std::cell::RefCell;
 
@@ -158,9 +159,9 @@ fn large_entries(count: u64) -> Vec<Entry> {
     (1..=count).map(command).collect()
 }
 
-fn accepted_upto(messages: &[(NodeId, PeerMessage)]) -> bool {
+fn accepted_upto(messages: &[(NodeId, NodeMessage)]) -> bool {
     let is_reply =
-        |message: &PeerMessage| matches!(message, PeerMessage::Raft(Message::AppendReply { .. }));
+        |message: &NodeMessage| matches!(message, NodeMessage::Raft(Message::AppendReply { .. }));
     messages.iter().any(|(_, message)| is_reply(message))
 }
 
@@ -175,16 +176,18 @@ fn a_full_follower_acknowledges_nothing_and_passes_requests_on() {
     hear(&mut replica, append(1, (0, 0), 0, large_entries(1)));
     let outgoing = turn(&mut replica);
     assert!(replica.storage().space == DiskSpace::Full);
-    let messages = vec![(2, PeerMessage::Raft(accepted(1, 0)))];
-    assert_eq!(outgoing, Outgoing { messages, answers: Vec::new() }, "nothing is on its disk");
+    let messages = vec![(2, NodeMessage::Raft(accepted(1, 0)))];
+    assert_eq!(outgoing, TurnOutput { messages, answers: Vec::new() }, "nothing is on its disk");
 
     const TICKET: Ticket = 9;
     replica.inputs().request(TICKET, put("k", b"v"), Routing::Forward { client: 1, after: 0 });
     let messages = turn(&mut replica).messages;
-    let [(2, PeerMessage::Forward { id, .. })] = &messages[..] else { panic!("{messages:?}") };
+    let [(2, NodeMessage::Forward(Forward { id, .. }))] = &messages[..] else {
+        panic!("{messages:?}")
+    };
     let answer = Answer::Written { outcome: Outcome::Put, index: 5, leader: 2 };
-    let reply = PeerMessage::ForwardReply { id: *id, answer: answer.clone() };
-    replica.inputs().peer_message(2, reply).expect("a leader's answer");
+    let reply = NodeMessage::ForwardReply { id: *id, answer: answer.clone() };
+    replica.inputs().receive(2, reply).expect("a leader's answer");
     assert_eq!(turn(&mut replica).answers, [(TICKET, answer)]);
 
     for _ in 0..TICKS_MAX {
@@ -247,7 +250,7 @@ fn a_follower_with_little_room_refuses_nothing() {
     assert_eq!(failure.code, FailureCode::NotLeader);
     replica.inputs().request(2, put("k", b"v"), Routing::Forward { client: 1, after: 0 });
     let messages = turn(&mut replica).messages;
-    assert!(matches!(messages[..], [(2, PeerMessage::Forward { .. })]), "{messages:?}");
+    assert!(matches!(messages[..], [(2, NodeMessage::Forward(_))]), "{messages:?}");
 }
 
 #[test]

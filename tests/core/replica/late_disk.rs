@@ -11,7 +11,7 @@ const SNAPSHOT_LOG_BYTES: usize = 4 << 10;
 /// Both followers have the entry on disk, and the leader's log does not.
 fn late_turn(replica: &mut Replica<MemDisk>) {
     replica.inputs().tick();
-    replica.flush(LATE, |_| {}).expect("a disk that works");
+    replica.flush_turn(LATE, |_, _| {}).expect("a disk that works");
     assert!(replica.waits().own_disk, "its own disk is late");
     all_accept(replica);
 }
@@ -60,7 +60,7 @@ fn a_leader_needs_no_flush_for_entries_that_may_wait() {
     meet(&mut replica, 3);
     all_accept(&mut replica);
     turn(&mut replica);
-    replica.flush(LATE, |_| {}).expect("a disk that works");
+    replica.flush_turn(LATE, |_, _| {}).expect("a disk that works");
     assert!(!replica.waits().own_disk, "there is nothing to write");
     replica.inputs().request(1, put("k", b"v"), Routing::Redirect);
     assert!(replica.has_work());

@@ -148,9 +148,9 @@ fn a_new_leader_gives_every_lease_its_whole_time() {
 }
 
 /// Node 2 accepts all that the leader has sent. Returns what the leader answers then.
-fn accept(replica: &mut Replica<MemDisk>, sent: Outgoing) -> Vec<(u64, Answer)> {
+fn accept(replica: &mut Replica<MemDisk>, sent: TurnOutput) -> Vec<(u64, Answer)> {
     for (to, message) in sent.messages {
-        if let (2, PeerMessage::Raft(message)) = (to, message)
+        if let (2, NodeMessage::Raft(message)) = (to, message)
             && let Message::AppendEntries { term, prev_log_index, entries, round, .. } = message
         {
             let match_index = prev_log_index + entries.len() as u64;
@@ -186,7 +186,7 @@ fn a_renewal_waits_for_an_entry_that_ends_the_lease() {
     let mut asked = turn(&mut replica);
     // Node 2 has heard the question, but not the entry.
     for (_, message) in &mut asked.messages {
-        if let PeerMessage::Raft(Message::AppendEntries { prev_log_index, .. }) = message {
+        if let NodeMessage::Raft(Message::AppendEntries { prev_log_index, .. }) = message {
             *prev_log_index = granted;
         }
     }

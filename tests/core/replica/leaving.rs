@@ -42,5 +42,5 @@ fn a_removed_node_leaves_an_empty_folder_and_writes_nothing_more() {
     let entry = common::core::entry(1, 1);
     let noop = raftkv::raft::Entry { payload: raftkv::raft::Payload::Noop, ..entry };
     hear(&mut replica, append(1, (0, 0), 0, vec![noop]));
-    assert!(replica.flush(Waits::default(), |_| {}).is_err());
+    assert!(replica.flush_turn(Waits::default(), |_, _| {}).is_err());
 }

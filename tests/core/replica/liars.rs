@@ -50,7 +50,7 @@ fn messages_of_any_content_and_order_end_no_node() {
 }
 
 fn accepts(replica: &mut Replica<MemDisk>, message: Message) -> bool {
-    replica.inputs().peer_message(2, PeerMessage::Raft(message)).is_ok()
+    replica.inputs().receive(2, NodeMessage::Raft(message)).is_ok()
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn nobody_applies_under_the_name_of_a_member_with_another_number() {
     let mut replica = leader(&MemDisk::default(), 32 << 10);
     for (id, name, is_heard) in [(node_id(9, 1), "2", false), (node_id(9, 1), "raft-9", true)] {
         let (name, address) = (name.to_string(), "node-9:6000".to_string());
-        let applies = PeerMessage::Applies(Applicant { id, name, address });
-        replica.inputs().peer_message(2, applies).expect("it is no message of Raft");
+        let applies = NodeMessage::Applies(Applicant { id, name, address });
+        replica.inputs().receive(2, applies).expect("it is no message of Raft");
         assert_eq!(replica.node().applicants().count(), usize::from(is_heard));
     }
 }

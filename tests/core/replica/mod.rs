@@ -18,12 +18,11 @@ mod transfers;
 use crate::support::common::core::{append, config, pre_vote, vote};
 use crate::support::mem_disk::MemDisk;
 use raftkv::kv::{Answer, Command, FailureCode, Limits, Request, WriteOp};
-use raftkv::node::{self, Outgoing, Peer, PeerMessage, Routing, Standing};
+use raftkv::node::{self, NodeMessage, Peer, Routing, Standing, TurnOutput};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::Waits;
 use raftkv::raft::{Message, NodeId};
 use raftkv::replica::Replica;
-use raftkv::replica::Speech;
 use raftkv::wal::{Disk, WalConfig};
 use std::collections::BTreeMap;
 
@@ -54,15 +53,13 @@ fn open_with<D: Disk>(disk: D, voters: u64, snapshot_log_bytes: usize) -> Replic
 }
 
 /// One turn. Messages that may leave early come first.
-fn turn<D: Disk>(replica: &mut Replica<D>) -> Outgoing {
+fn turn<D: Disk>(replica: &mut Replica<D>) -> TurnOutput {
     let mut messages = Vec::new();
-    let outgoing = replica.flush(Waits::default(), |speech| {
-        let (Speech::Early(spoken) | Speech::Durable(spoken)) = speech;
-        messages.extend(spoken);
-    });
+    replica.inputs().release_queue_untried();
+    let outgoing = replica.flush_turn(Waits::default(), |_, spoken| messages.extend(spoken));
     let outgoing = outgoing.expect("a full disk ends nothing");
     messages.extend(outgoing.messages);
-    Outgoing { messages, answers: outgoing.answers }
+    TurnOutput { messages, answers: outgoing.answers }
 }
 
 fn write(op: WriteOp<'_>) -> Request {
@@ -140,5 +137,5 @@ fn hear<D: Disk>(replica: &mut Replica<D>, message: Message) {
 }
 
 fn hear_from<D: Disk>(replica: &mut Replica<D>, from: NodeId, message: Message) {
-    replica.inputs().peer_message(from, PeerMessage::Raft(message)).expect("one leader a term");
+    replica.inputs().receive(from, NodeMessage::Raft(message)).expect("one leader a term");
 }

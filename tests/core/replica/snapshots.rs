@@ -63,10 +63,10 @@ pub fn piece((file, bytes): &(SnapshotFile, Vec<u8>), term: Term, offset: usize)
 /// Passes a piece to the follower. Returns how much of the snapshot the follower reports. It does so in
 /// the next turn, when the piece is on disk.
 fn send<D: Disk>(replica: &mut Replica<D>, from: u64, message: Message) -> Option<u64> {
-    replica.inputs().peer_message(from, PeerMessage::Raft(message)).expect("one leader a term");
+    replica.inputs().receive(from, NodeMessage::Raft(message)).expect("one leader a term");
     turn(replica);
     turn(replica).messages.into_iter().find_map(|(_, message)| match message {
-        PeerMessage::Raft(Message::SnapshotReply { offset, .. }) => Some(offset),
+        NodeMessage::Raft(Message::SnapshotReply { offset, .. }) => Some(offset),
         _ => None,
     })
 }

@@ -83,7 +83,7 @@ fn tick<D: Disk>(replica: &mut Replica<D>, behind: &mut Behind, answers: bool) {
         let (term, last) = (replica.node().raft().term(), replica.node().raft().log().last().index);
         hear_from(replica, 2, accepted(term, last));
         for (_, message) in messages.into_iter().filter(|(to, _)| *to == 3) {
-            let PeerMessage::Raft(message) = message else { continue };
+            let NodeMessage::Raft(message) = message else { continue };
             behind.inbox.push(message);
         }
     }

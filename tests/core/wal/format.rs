@@ -343,7 +343,7 @@ fn members_count_about_as_many_bytes_as_they_have_on_disk() {
     let membership = Membership { cluster_id: 1, members, removed, level: 0 };
     let payload = Payload::Members(membership.into());
     let mut bytes = Vec::new();
-    raftkv::util::payload::put_payload(&mut bytes, &payload);
+    raftkv::raft::payload::put_payload(&mut bytes, &payload);
     let (counted, length) = (payload.len(), bytes.len());
     assert!(counted.abs_diff(length) <= length / 10, "{counted} bytes, and {length} on disk");
 }

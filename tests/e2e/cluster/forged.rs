@@ -3,7 +3,7 @@
 use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
 use crate::support::processes::{Cluster, Info, STEADY};
 use raftkv::kv::Machine;
-use raftkv::node::{PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Standing};
 use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
 use raftkv::raft::{
     AppendOutcome, Entry, Index, Member, Membership, Message, Payload, TERM_MAX, Term,
@@ -92,7 +92,7 @@ fn no_message_in_the_name_of_a_member_ends_a_node_or_a_cluster() {
             let (message, line) = forged(end).swap_remove(number);
             let (mut forger, reply) = Forger::connect(&cluster, node, speaker.clone());
             assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
-            forger.send(&[PeerMessage::Raft(message)]);
+            forger.send(&[NodeMessage::Raft(message)]);
             cluster.await_log(node, line);
             forger.await_end();
         }
@@ -136,7 +136,7 @@ fn a_cluster_with_a_secret_hears_nobody_who_does_not_know_it() {
         let speaker = member(&cluster, (node + 1) % 3, &info((node + 1) % 3));
         for (message, _) in forged(End::of(&info(node))) {
             let mut forger = refuse(node, speaker.clone());
-            forger.send(&[PeerMessage::Raft(message)]);
+            forger.send(&[NodeMessage::Raft(message)]);
             forger.await_end();
         }
     }

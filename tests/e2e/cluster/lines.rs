@@ -5,7 +5,7 @@ use crate::support::processes::{
     Cluster, QUICK, await_condition, cltraft_at, free_ports, wait_for_exit,
 };
 use raftkv::config::cluster_id;
-use raftkv::lines;
+use raftkv::logging;
 use raftkv::node::Standing;
 use raftkv::protocol::binary::frame::{MAGIC, put_frame};
 use raftkv::protocol::binary::hello::{Hello, Speaker};
@@ -206,7 +206,7 @@ fn names_from_strangers_stay_one_log_line_without_control_characters() {
     });
     let log = cluster.log(leader);
     assert!(
-        log.chars().all(|letter| letter == '\n' || lines::clean(&letter.to_string()).len() == 1)
+        log.chars().all(|letter| letter == '\n' || logging::clean(&letter.to_string()).len() == 1)
     );
     assert_eq!(cluster.info(leader).expect("it answers")["raft_role"], "leader");
 }
@@ -247,7 +247,7 @@ fn a_panic_is_one_line_and_waits_for_no_reader() {
 #[ignore = "panics: the test before this one runs it"]
 fn a_panic() {
     if std::env::var_os(CHILD).is_some() {
-        lines::set_panic_hook(|line| format!("dressed: {}", lines::clean(line)));
+        logging::set_panic_hook(|line| format!("dressed: {}", logging::clean(line)));
         let panicked = std::panic::catch_unwind(|| panic!("the first line\nthe second"));
         std::process::exit(i32::from(panicked.is_ok()));
     }

@@ -4,7 +4,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::forger::{Forger, stranger};
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition, run};
 use raftkv::kv::MemberRequest;
-use raftkv::node::{PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Standing};
 use raftkv::protocol::binary::frame::{self, FrameStep};
 use raftkv::protocol::binary::hello::{HELLO_BYTES_MAX, Hello, Speaker};
 use raftkv::raft::Message;
@@ -328,7 +328,7 @@ fn a_stranger_with_the_last_possible_term_does_not_depose_the_leader() {
     let (mut stranger, _) = Forger::connect(&cluster, follower, stranger(7, Standing::Empty));
     let (term, by_leader) = (i64::MAX as u64, true);
     let vote = Message::RequestVote { term, last_log_index: 9, last_log_term: term, by_leader };
-    stranger.send(&[PeerMessage::Raft(vote)]);
+    stranger.send(&[NodeMessage::Raft(vote)]);
     stranger.await_end();
     let now = cluster.info(follower).expect("it answers");
     assert_eq!(

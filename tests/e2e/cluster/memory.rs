@@ -5,7 +5,8 @@ use crate::support::processes::forger::{Forger, member, standing_of_a_member, st
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
 use raftkv::kv::{Answer, FailureCode, Request};
-use raftkv::node::PeerMessage;
+use raftkv::node::NodeMessage;
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
 use raftkv::protocol::binary::peer;
 use raftkv::raft::MEMBERS_MAX;
@@ -59,20 +60,20 @@ fn watch_much(client: usize) -> Vec<u8> {
 }
 
 /// `count` requests for the value of `k`, as a node passes them on for its clients.
-fn forwards(count: u64) -> Vec<PeerMessage> {
+fn forwards(count: u64) -> Vec<NodeMessage> {
     let request = || Request::Get { key: b"k"[..].into() };
-    (0..count).map(|id| PeerMessage::Forward { id, request: request(), users: 0 }).collect()
+    (0..count).map(|id| NodeMessage::Forward(of_fields(id, 0, request()))).collect()
 }
 
 /// The answers to these requests.
 fn answers(peer: &mut Forger, count: usize) -> Vec<Answer> {
     let mut answers = Vec::new();
     while answers.len() < count {
-        match peer::decode(&peer.next_payload().expect("it answers")).expect("a message") {
-            PeerMessage::ForwardReply { answer, .. } => answers.push(answer),
-            PeerMessage::Raft(_)
-            | PeerMessage::Standing { .. }
-            | PeerMessage::NodeStatus { .. } => {}
+        match peer::read_message(&peer.next_payload().expect("it answers")).expect("a message") {
+            NodeMessage::ForwardReply { answer, .. } => answers.push(answer),
+            NodeMessage::Raft(_)
+            | NodeMessage::Standing { .. }
+            | NodeMessage::NodeStatus { .. } => {}
             message => panic!("{message:?}"),
         }
     }

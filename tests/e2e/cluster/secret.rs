@@ -5,7 +5,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::forger::{Forger, member};
 use crate::support::processes::{Cluster, STEADY};
 use raftkv::kv::Limits;
-use raftkv::node::PeerMessage;
+use raftkv::node::NodeMessage;
 use raftkv::protocol::binary::frame;
 use raftkv::protocol::binary::hello::{HelloReply, RefusedCode, Speaker};
 use raftkv::protocol::binary::proof::{Greetings, Secrets};
@@ -77,7 +77,7 @@ fn who_proves_another_secret_is_refused_before_its_first_message() {
     let term = before["raft_term"].parse::<u64>().expect("a number") + 5;
     let (last_log_index, last_log_term, by_leader) = (1 << 40, term, true);
     let vote = Message::RequestVote { term, last_log_index, last_log_term, by_leader };
-    forger.send(&[PeerMessage::Raft(vote)]);
+    forger.send(&[NodeMessage::Raft(vote)]);
     let refused = HelloReply::decode(&forger.next_payload().expect("it is told why"));
     let Ok(HelloReply::Refused(refused)) = refused else { panic!("{refused:?}") };
     assert_eq!(refused.code, RefusedCode::Secret);

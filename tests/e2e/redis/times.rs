@@ -427,7 +427,7 @@ fn write_an_hour_ahead(cluster: &Cluster) {
     replica.inputs().set_time(ahead);
     while !replica.node().raft().is_leader() {
         replica.inputs().tick();
-        replica.flush(Waits::default(), |_| ()).expect("the disk works");
+        replica.flush_turn(Waits::default(), |_, _| ()).expect("the disk works");
     }
     let (condition, expiry) = (Condition::Always, Expiry::After(1000));
     let op = TimedOp::Set { key: b"k", value: b"v", condition, get: false, expiry };
@@ -435,7 +435,7 @@ fn write_an_hour_ahead(cluster: &Cluster) {
     let command = Command::Write { request: None, op }.to_bytes().into();
     replica.inputs().request(1, Request::Write { command }, Routing::Redirect);
     while replica.node().machine().clock_ms() < ahead {
-        replica.flush(Waits::default(), |_| ()).expect("the disk works");
+        replica.flush_turn(Waits::default(), |_, _| ()).expect("the disk works");
     }
 }
 

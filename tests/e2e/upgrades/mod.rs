@@ -47,7 +47,7 @@ mod mixed;
 mod older_clients;
 mod packed;
 mod password;
-mod programs;
+mod program;
 
 use crate::support::processes::Cluster;
 use raftkv::kv::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};

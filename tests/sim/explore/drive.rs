@@ -4,9 +4,9 @@ use super::mail::{Content, Letter, Mail};
 use super::replicas::{ELECTION_TICKS, Heard, Input, Notices, name, write_of};
 use crate::disk::SimDisk;
 use raftkv::kv::{Answer, MemberRequest, Request};
-use raftkv::node::{Applicant, DiskSpace, Peer, PeerMessage, Routing, Ticket};
+use raftkv::node::{Applicant, DiskSpace, NodeMessage, Peer, Routing, Ticket};
 use raftkv::raft::{Distrust, Message, NodeId, Role, Term, Waits, node_id, number};
-use raftkv::replica::{Replica, Speech};
+use raftkv::replica::{Replica, SendPoint};
 
 /// More ticks than these pass before a node gives up.
 const PATIENCE_TICKS: u32 = 3 * ELECTION_TICKS;
@@ -17,8 +17,8 @@ const READS: u64 = 2000;
 /// What leaves a node.
 #[derive(Default)]
 pub struct Said {
-    pub early: Vec<(NodeId, PeerMessage)>,
-    pub later: Vec<(NodeId, PeerMessage)>,
+    pub early: Vec<(NodeId, NodeMessage)>,
+    pub later: Vec<(NodeId, NodeMessage)>,
     pub answers: Vec<(Ticket, Answer)>,
 }
 pub fn take_in(
@@ -61,8 +61,8 @@ pub fn take_in(
         Input::Read(after) => ask(replica, READS + after, Request::Get { key: b"k"[..].into() }),
         Input::Add(id) => {
             let applicant = Applicant { id, name: name(id), address: String::new() };
-            let applies = PeerMessage::Applies(applicant);
-            replica.inputs().peer_message(id, applies).expect("anybody may apply");
+            let applies = NodeMessage::Applies(applicant);
+            replica.inputs().receive(id, applies).expect("anybody may apply");
             ask(replica, CHANGE, member(MemberRequest::Add { name: name(id) }));
         }
         Input::Promote(id) => {
@@ -108,9 +108,9 @@ fn connect(replica: &mut Replica<SimDisk>, peer: Peer) {
         replica.inputs().peer_unreachable(id);
     }
     let (from, disk) = (peer.id, DiskSpace::Ok);
-    let status = PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
+    let status = NodeMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
     replica.inputs().peer_connected(peer);
-    replica.inputs().peer_message(from, status).expect("a status is never wrong");
+    replica.inputs().receive(from, status).expect("a status is never wrong");
 }
 
 fn deliver(replica: &mut Replica<SimDisk>, letter: &Letter) {
@@ -120,8 +120,8 @@ fn deliver(replica: &mut Replica<SimDisk>, letter: &Letter) {
     }
 }
 
-fn hear(replica: &mut Replica<SimDisk>, from: NodeId, message: PeerMessage) {
-    match replica.inputs().peer_message(from, message) {
+fn hear(replica: &mut Replica<SimDisk>, from: NodeId, message: NodeMessage) {
+    match replica.inputs().receive(from, message) {
         // As after any change of members: not everybody knows it yet.
         Ok(()) | Err(Distrust::Stranger) => {}
         Err(distrust) => panic!("it distrusts node {}: {distrust}", number(from)),
@@ -131,12 +131,12 @@ fn hear(replica: &mut Replica<SimDisk>, from: NodeId, message: PeerMessage) {
 /// One flush. Returns whether it has ended the wait for a sync.
 fn flush(replica: &mut Replica<SimDisk>, said: &mut Said) -> bool {
     let mut is_synced = false;
-    let speak = |speech| {
-        is_synced |= matches!(speech, Speech::Durable(_));
-        let (Speech::Early(messages) | Speech::Durable(messages)) = speech;
+    let speak = |point, messages: Vec<_>| {
+        is_synced |= point == SendPoint::AfterSync;
         said.later.extend(messages);
     };
-    let outgoing = replica.flush(Waits::default(), speak).expect("a disk that works");
+    replica.inputs().release_queue_untried();
+    let outgoing = replica.flush_turn(Waits::default(), speak).expect("a disk that works");
     said.later.extend(outgoing.messages);
     said.answers.extend(outgoing.answers);
     is_synced
@@ -169,11 +169,12 @@ fn turn(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
     let mut said = Said::default();
     let mut is_first = true;
     loop {
-        let speak = |speech| match speech {
-            Speech::Early(messages) if is_first => said.early.extend(messages),
-            Speech::Early(messages) | Speech::Durable(messages) => said.later.extend(messages),
+        let speak = |point, messages: Vec<_>| match point {
+            SendPoint::BeforeSync if is_first => said.early.extend(messages),
+            SendPoint::BeforeSync | SendPoint::AfterSync => said.later.extend(messages),
         };
-        let outgoing = replica.flush(Waits::default(), speak).expect("a disk that works");
+        replica.inputs().release_queue_untried();
+        let outgoing = replica.flush_turn(Waits::default(), speak).expect("a disk that works");
         said.later.extend(outgoing.messages);
         said.answers.extend(outgoing.answers);
         if is_first && disk.device().is_busy() {
@@ -211,7 +212,7 @@ fn campaign(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
             raft.membership().voters().filter(|id| *id != raft.id()).collect();
         for voter in others {
             let yes = Message::PreVoteReply { term: term + 1, granted: true };
-            let heard = replica.inputs().peer_message(voter, PeerMessage::Raft(yes));
+            let heard = replica.inputs().receive(voter, NodeMessage::Raft(yes));
             heard.expect("an answer of a member");
         }
         let Said { early, later, answers } = turn(replica, disk);
@@ -219,11 +220,11 @@ fn campaign(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
         all.early = early;
     }
     all.later.retain_mut(|(_, message)| match message {
-        PeerMessage::Raft(Message::RequestVote { by_leader, .. }) => {
+        NodeMessage::Raft(Message::RequestVote { by_leader, .. }) => {
             *by_leader = true;
             true
         }
-        message => !matches!(message, PeerMessage::Raft(Message::RequestPreVote { .. })),
+        message => !matches!(message, NodeMessage::Raft(Message::RequestPreVote { .. })),
     });
     all
 }
@@ -234,8 +235,8 @@ fn give_up(replica: &mut Replica<SimDisk>, disk: &SimDisk) -> Said {
     for _ in 0..PATIENCE_TICKS {
         replica.inputs().tick();
         let said = turn(replica, disk);
-        let asks = |(_, message): &(NodeId, PeerMessage)| {
-            matches!(message, PeerMessage::Raft(Message::RequestPreVote { .. }))
+        let asks = |(_, message): &(NodeId, NodeMessage)| {
+            matches!(message, NodeMessage::Raft(Message::RequestPreVote { .. }))
         };
         let has_asked = said.later.iter().any(asks);
         all.add(said);

@@ -2,7 +2,7 @@
 //! never. So messages are lost, repeated, delayed and reordered without events of their own.
 
 use super::rules::View;
-use raftkv::node::{Peer, PeerMessage};
+use raftkv::node::{NodeMessage, Peer};
 use raftkv::raft::{Index, Message, NodeId, Term};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -22,13 +22,13 @@ pub struct Letter {
 pub enum Content {
     /// A new connection, and who is at its other end.
     Hello(Peer),
-    Message(PeerMessage),
+    Message(NodeMessage),
 }
 
 impl Letter {
     fn is_of_a_vote(&self, are_notices_votes: bool) -> bool {
         match &self.content {
-            Content::Message(PeerMessage::Raft(message)) => {
+            Content::Message(NodeMessage::Raft(message)) => {
                 matches!(message, Message::RequestVote { .. } | Message::VoteReply { .. })
             }
             Content::Message(_) => are_notices_votes,
@@ -40,7 +40,7 @@ impl Letter {
     /// the node knows all that it says. After a restart, a leader's next heartbeat says the same
     /// again.
     pub fn is_over(&self, view: &View) -> bool {
-        let Content::Message(PeerMessage::Raft(message)) = &self.content else { return false };
+        let Content::Message(NodeMessage::Raft(message)) = &self.content else { return false };
         let term_at = |index: Index| match index.checked_sub(1) {
             None => Some(0),
             Some(place) => view.log.get(place as usize).map(|(term, _)| *term),
@@ -144,7 +144,7 @@ impl Mail {
     /// All answers to this node that were given in terms before this one.
     pub fn answers_before(&self, term: Term, to: NodeId) -> Vec<MessageId> {
         let is_old_answer = |letter: &Letter| match &letter.content {
-            Content::Message(PeerMessage::Raft(
+            Content::Message(NodeMessage::Raft(
                 message @ (Message::VoteReply { .. } | Message::AppendReply { .. }),
             )) => letter.to == to && message.term() < term,
             _ => false,

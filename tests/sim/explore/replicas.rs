@@ -11,7 +11,7 @@ use super::rules::{View, check_promises};
 use crate::disk::SimDisk;
 use crate::support::mem_disk::{Files, MemDisk};
 use raftkv::kv::{Command, Limits, NEWEST_LEVEL, WriteOp};
-use raftkv::node::{NodeConfig, Peer, PeerMessage, Standing};
+use raftkv::node::{NodeConfig, NodeMessage, Peer, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
     Entry, FOUNDING_TERM, HardState, Index, Member, Membership, Message, NodeId, PROMISE_MAX,
@@ -447,7 +447,7 @@ impl Replicas {
         early.iter().for_each(|(to, message)| check_promises(self.view(state), *to, message));
         later.iter().for_each(|(to, message)| check_promises(self.view(after), *to, message));
         let letter = |(to, message)| Letter { from, to, content: Content::Message(message) };
-        let is_raft = |(_, message): &(NodeId, PeerMessage)| message.is_of_raft();
+        let is_raft = |(_, message): &(NodeId, NodeMessage)| crate::network::is_of_raft(message);
         let (early, others): (Vec<_>, Vec<_>) = early.into_iter().partition(is_raft);
         let (later, more): (Vec<_>, Vec<_>) = later.into_iter().partition(is_raft);
         let in_order = others.into_iter().chain(more);
@@ -478,7 +478,7 @@ fn everything_to_say(leader: &View) -> Vec<Letter> {
         for first in 1..=entries.len() {
             for last in first..=entries.len() {
                 for leader_commit in 0..=leader.commit {
-                    let message = PeerMessage::Raft(Message::AppendEntries {
+                    let message = NodeMessage::Raft(Message::AppendEntries {
                         term: leader.term,
                         prev_log_index: entries[first - 1].index,
                         prev_log_term: entries[first - 1].term,

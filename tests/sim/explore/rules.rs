@@ -2,7 +2,7 @@
 //! simulator's judge (`tests/sim/invariants.rs`), which watches one long run instead.
 
 use super::replicas::{Heard, write_of};
-use raftkv::node::{Node, PeerMessage, Standing};
+use raftkv::node::{Node, NodeMessage, Standing};
 use raftkv::raft::{
     AppendOutcome, Entry, HardState, Index, Membership, Message, NodeId, Payload, Role, Term,
     quorum,
@@ -108,8 +108,8 @@ impl<'a> Voter<'a> {
 }
 
 /// Persist, then speak: after a crash, the disk has to keep what the message promises.
-pub fn check_promises(view: &View, to: NodeId, message: &PeerMessage) {
-    let PeerMessage::Raft(message) = message else { return };
+pub fn check_promises(view: &View, to: NodeId, message: &NodeMessage) {
+    let NodeMessage::Raft(message) = message else { return };
     let HardState { term, voted_for } = view.disk;
     let is_kept = match message {
         Message::RequestPreVote { .. } | Message::PreVoteReply { .. } => true,

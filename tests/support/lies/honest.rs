@@ -4,7 +4,7 @@
 
 use super::{Victim, address, name, others, own_id};
 use raftkv::kv::{Answer, Command, Request, WriteOp};
-use raftkv::node::{PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Standing};
 use raftkv::raft::{
     AppendOutcome, Entry, Index, Member, Membership, Message, NodeId, Payload, Position, Role,
     Waits,
@@ -60,14 +60,14 @@ impl Victim<'_> {
             round: 1,
             entries,
         };
-        let heard = self.replica.inputs().peer_message(leader, PeerMessage::Raft(message));
+        let heard = self.replica.inputs().receive(leader, NodeMessage::Raft(message));
         heard.unwrap_or_else(|why| panic!("it refuses an honest leader: {why}"));
         self.sent.clear();
         for _ in 0..TURNS_MAX {
             self.flush(Waits::default());
         }
         let outcome = AppendOutcome::Accepted { match_index: last };
-        let accepted = PeerMessage::Raft(Message::AppendReply { term, round: 1, outcome });
+        let accepted = NodeMessage::Raft(Message::AppendReply { term, round: 1, outcome });
         assert!(self.sent.contains(&(leader, accepted)), "it answers {:?}", self.sent);
         assert_eq!(self.replica.node().machine().applied(), last);
     }

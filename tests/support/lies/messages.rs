@@ -3,7 +3,9 @@
 
 use super::{Victim, address, name, others, own_id};
 use raftkv::kv::{Answer, Command, Failure, FailureCode, Machine, NEWEST_LEVEL, WriteOp};
-use raftkv::node::{Applicant, DiskSpace, PeerMessage, Standing};
+use raftkv::node::Forward;
+use raftkv::node::{Applicant, DiskSpace, NodeMessage, Standing};
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::raft::{AppendOutcome, Entry, Index, Member, Membership, Message, Payload, Term};
 
 impl Victim<'_> {
@@ -55,33 +57,29 @@ impl Victim<'_> {
 
     fn round(&mut self) -> u64 {
         let sent = self.sent.iter().rev().find_map(|(_, message)| match message {
-            PeerMessage::Raft(Message::AppendEntries { round, .. }) => Some(*round),
+            NodeMessage::Raft(Message::AppendEntries { round, .. }) => Some(*round),
             _ => None,
         });
         self.near(&[sent.unwrap_or(0)])
     }
 
-    pub(super) fn lie(&mut self) -> PeerMessage {
+    pub(super) fn lie(&mut self) -> NodeMessage {
         match self.below(24) {
-            kind @ 0..16 => PeerMessage::Raft(self.raft_lie(kind)),
-            16 => PeerMessage::Forward {
-                id: self.index(),
-                request: self.request(),
-                users: self.index(),
-            },
+            kind @ 0..16 => NodeMessage::Raft(self.raft_lie(kind)),
+            16 => NodeMessage::Forward(of_fields(self.index(), self.index(), self.request())),
             17 => {
                 let answer = self.answer();
-                PeerMessage::ForwardReply { id: self.forwarded(), answer }
+                NodeMessage::ForwardReply { id: self.forwarded(), answer }
             }
             18 => {
                 let (index, digest) = (self.index() & !511, u64::from(self.input.byte() % 3));
-                PeerMessage::DigestReport { index, digest }
+                NodeMessage::DigestReport { index, digest }
             }
-            19 => PeerMessage::Diverged { index: self.index() & !511, digest: 1 },
-            20 => PeerMessage::Found(self.membership().into()),
+            19 => NodeMessage::Diverged { index: self.index() & !511, digest: 1 },
+            20 => NodeMessage::Found(self.membership().into()),
             21 => {
                 let id = self.other();
-                PeerMessage::Applies(Applicant { id, name: name(id), address: address(id) })
+                NodeMessage::Applies(Applicant { id, name: name(id), address: address(id) })
             }
             22 => {
                 let cluster_id = self.replica.node().raft().membership().cluster_id;
@@ -91,18 +89,18 @@ impl Victim<'_> {
                     1 => Standing::Lost,
                     _ => Standing::Member { cluster_id },
                 };
-                PeerMessage::Standing { question: u64::from(self.input.byte() % 2), standing }
+                NodeMessage::Standing { question: u64::from(self.input.byte() % 2), standing }
             }
             _ => match self.below(4) {
-                0 => PeerMessage::NodeStatus {
+                0 => NodeMessage::NodeStatus {
                     disk: DiskSpace::Full,
                     http_port: 1,
                     stays_learner: false,
                 },
-                1 => PeerMessage::AskStanding { question: self.index() },
+                1 => NodeMessage::AskStanding { question: self.index() },
                 _ => {
                     let (leader_term, index) = (self.term(), self.index());
-                    PeerMessage::Acknowledged { leader_term, index, term: self.term_at(index) }
+                    NodeMessage::Acknowledged { leader_term, index, term: self.term_at(index) }
                 }
             },
         }
@@ -238,7 +236,7 @@ impl Victim<'_> {
     /// The id of a request that the node has passed on, if there is one.
     fn forwarded(&mut self) -> u64 {
         let sent = self.sent.iter().find_map(|(_, message)| match message {
-            PeerMessage::Forward { id, .. } => Some(*id),
+            NodeMessage::Forward(Forward { id, .. }) => Some(*id),
             _ => None,
         });
         sent.unwrap_or(1)
@@ -259,14 +257,14 @@ impl Victim<'_> {
 }
 
 /// What a node would answer that agrees to everything, or to nothing.
-fn expected_answer(message: &PeerMessage, is_denied: bool) -> Option<PeerMessage> {
+fn expected_answer(message: &NodeMessage, is_denied: bool) -> Option<NodeMessage> {
     let granted = !is_denied;
-    Some(PeerMessage::Raft(match message {
-        PeerMessage::AskStanding { question } => {
+    Some(NodeMessage::Raft(match message {
+        NodeMessage::AskStanding { question } => {
             let standing = if is_denied { Standing::Contacted } else { Standing::Empty };
-            return Some(PeerMessage::Standing { question: *question, standing });
+            return Some(NodeMessage::Standing { question: *question, standing });
         }
-        PeerMessage::Raft(message) => match message {
+        NodeMessage::Raft(message) => match message {
             Message::RequestPreVote { term, .. } => Message::PreVoteReply { term: *term, granted },
             Message::RequestVote { term, .. } => Message::VoteReply { term: *term, granted },
             Message::AppendEntries { term, round, prev_log_index, entries, .. } => {

@@ -19,11 +19,11 @@ use kept::Kept;
 use raftkv::kv::{
     BackupRequest, Command, Limits, MemberRequest, Range, ReadOp, Request, RequestId, WriteOp,
 };
-use raftkv::node::{self, Peer, PeerMessage, Routing, Standing};
+use raftkv::node::{self, NodeMessage, Peer, Routing, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::protocol::binary::peer;
 use raftkv::raft::{NodeId, RaftConfig, Waits, node_id, number};
-use raftkv::replica::{Replica, Speech};
+use raftkv::replica::Replica;
 use raftkv::wal::WalConfig;
 
 /// Small enough for several snapshots in one run, and for a log that is partly on disk only.
@@ -86,7 +86,7 @@ struct Victim<'a> {
     /// Voters that the configuration names. None: the node waits to be founded or admitted.
     voters: u64,
     /// What the node has sent, for others to answer.
-    sent: Vec<(NodeId, PeerMessage)>,
+    sent: Vec<(NodeId, NodeMessage)>,
     kept: Kept,
     seen: Seen,
 }
@@ -190,10 +190,8 @@ impl<'a> Victim<'a> {
     /// A turn of the real server.
     fn flush(&mut self, wanted: Waits) {
         let sent = &mut self.sent;
-        let outgoing = self.replica.flush(wanted, |speech| {
-            let (Speech::Early(spoken) | Speech::Durable(spoken)) = speech;
-            sent.extend(spoken);
-        });
+        self.replica.inputs().release_queue_untried();
+        let outgoing = self.replica.flush_turn(wanted, |_, spoken| sent.extend(spoken));
         sent.extend(outgoing.expect("no message ends a node").messages);
         self.seen.dropped += usize::from(self.kept.look(&self.replica));
     }
@@ -236,17 +234,17 @@ impl<'a> Victim<'a> {
         self.replica.inputs().peer_connected(peer);
     }
 
-    fn hear(&mut self, from: NodeId, message: &PeerMessage) {
+    fn hear(&mut self, from: NodeId, message: &NodeMessage) {
         let mut bytes = Vec::new();
-        peer::encode(message, &mut bytes);
+        peer::put_message(message, &mut bytes);
         self.hear_bytes(from, &bytes);
     }
 
     /// Only what can come over a connection arrives. What is refused closes it, and the liar dials
     /// again.
     fn hear_bytes(&mut self, from: NodeId, bytes: &[u8]) {
-        let Ok(message) = peer::decode(bytes) else { return };
-        if self.replica.inputs().peer_message(from, message).is_err() {
+        let Ok(message) = peer::read_message(bytes) else { return };
+        if self.replica.inputs().receive(from, message).is_err() {
             self.seen.refused += 1;
             self.replica.inputs().peer_unreachable(from);
             self.meet(from);

@@ -1,7 +1,7 @@
 //! A connection that says hello like a node, and then whatever a test wants.
 
 use super::{Cluster, Info};
-use raftkv::node::{PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Standing};
 use raftkv::protocol::binary::frame::{self, FrameStep};
 use raftkv::protocol::binary::hello::{Hello, HelloReply, Speaker, VERSION_MAX, VERSION_MIN};
 use raftkv::protocol::binary::peer;
@@ -52,10 +52,10 @@ impl Forger {
     }
 
     /// The node may close the connection before it has read everything.
-    pub fn send(&mut self, messages: &[PeerMessage]) {
+    pub fn send(&mut self, messages: &[NodeMessage]) {
         let mut bytes = Vec::new();
         for message in messages {
-            frame::put_frame(&mut bytes, |out| peer::encode(message, out));
+            frame::put_frame(&mut bytes, |out| peer::put_message(message, out));
         }
         self.send_bytes(&bytes);
     }

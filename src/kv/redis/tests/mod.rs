@@ -214,7 +214,7 @@ fn load<'a>(mut pieces: impl Iterator<Item = &'a [u8]>) -> Option<Machine> {
 fn contents(machine: &Machine) -> String {
     let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);
     let shown = filled.map(|(db, store)| {
-        let strings = store.range(b"", None).map(|(key, _)| (key, store.item(key)));
+        let strings = store.range(b"", None).map(|(key, _)| (key.clone(), store.item(&key)));
         format!("{db}: {:?} {:?}\n", strings.collect::<Vec<_>>(), store.collections())
     });
     shown.collect()

@@ -16,7 +16,7 @@ pub(crate) use bodies::{
 pub(crate) use counters::{Counter, CounterKind, Counters};
 pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
-use super::{forward, notice, peer};
+use super::peer;
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 use crate::node::{CacheReport, NodeMessage};
 use crate::raft::payload::{put_membership, read_membership};
@@ -108,8 +108,6 @@ macro_rules! newer_kinds {
 }
 
 newer_kinds! {
-    ForwardNamed = 0x5f, since 10;
-    Notice = 0x60, since 10;
     LeaderPriority = 0x61, since 10;
     ConnectionMemory = 0x62, since 10;
     UnreachedVoters = 0x63, since 11;
@@ -248,10 +246,6 @@ impl Message {
 
     fn read(kind: NewerKind, reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match kind {
-            NewerKind::ForwardNamed => {
-                Message::Node(NodeMessage::Forward(forward::read_named(reader)?))
-            }
-            NewerKind::Notice => Message::Node(notice::read(reader)?),
             NewerKind::LeaderPriority => Message::LeaderPriority(reader.u8("leader priority")?),
             NewerKind::AskClock => Message::Clock(ClockMessage::Ask {
                 asked_at_ms: reader.u64("time of the question")?,

@@ -112,8 +112,8 @@ const NO_MODULES: &str =
 /// No pause or wait is longer, so that its end can always be computed.
 const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-#[derive(Debug)]
-pub(crate) enum Admin {
+#[derive(Debug, PartialEq)]
+pub enum Admin {
     Monitor,
     Pause {
         time: Duration,
@@ -146,8 +146,8 @@ pub(crate) enum Admin {
     Import(u64),
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum RdbOption {
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum RdbOption {
     /// The client takes a file whose length is unknown, and that ends with a mark.
     EndMark,
     /// Whether the client wants no writes after the file.
@@ -157,13 +157,13 @@ pub(crate) enum RdbOption {
 
 /// Which commands wait during `CLIENT PAUSE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PauseScope {
+pub enum PauseScope {
     Writes,
     All,
 }
 
-#[derive(Debug)]
-pub(crate) enum LatencyQuery {
+#[derive(Debug, PartialEq)]
+pub enum LatencyQuery {
     Latest,
     History(Vec<u8>),
     /// Empty: all events.
@@ -229,7 +229,7 @@ pub(crate) fn put_synced(out: &mut Vec<u8>, commits_are_synced: bool, replicas: 
 
 /// The disks that a client of `WAITAOF` waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NeededDisks {
+pub struct NeededDisks {
     pub own: bool,
     pub replicas: bool,
 }

@@ -83,8 +83,6 @@ pub enum ClientCommand {
     Kill(Box<Clients>),
     /// The old form: closes the client at this address, even if it is the asking one.
     KillAt(String),
-    /// Ends a client's wait.
-    Unblock,
     GetName,
     SetName(String),
     SetLibraryName(String),
@@ -144,8 +142,8 @@ pub enum Caching {
 }
 
 /// The arguments of `CLIENT TRACKING ON`.
-#[derive(Debug)]
-pub(crate) struct TrackingOptions {
+#[derive(Debug, PartialEq)]
+pub struct TrackingOptions {
     pub caching: Caching,
     /// With `BCAST` there is at least one, which may be empty.
     pub prefixes: Vec<Vec<u8>>,

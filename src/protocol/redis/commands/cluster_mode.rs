@@ -45,8 +45,8 @@ pub(crate) const HASH_SLOTS: u16 = 16384;
 /// Clients that choose their mode by themselves look for this text.
 pub(crate) const CLUSTER_MODE_IS_OFF: &str = "ERR This instance has cluster support disabled";
 
-#[derive(Debug)]
-pub(crate) enum ClusterQuery {
+#[derive(Debug, PartialEq)]
+pub enum ClusterQuery {
     Asking,
     Info,
     KeySlot(u16),

@@ -68,8 +68,8 @@ const FUNCTION: &[Row] = &[
 ];
 
 /// `FUNCTION`. The client's node needs its interpreter to make an entry of code.
-#[derive(Debug)]
-pub(crate) enum FunctionCommand {
+#[derive(Debug, PartialEq)]
+pub enum FunctionCommand {
     Load {
         replaces: bool,
         code: Vec<u8>,
@@ -85,8 +85,8 @@ pub(crate) enum FunctionCommand {
     },
 }
 
-#[derive(Debug)]
-pub(crate) enum FunctionQuery {
+#[derive(Debug, PartialEq)]
+pub enum FunctionQuery {
     /// The pattern is in lower case.
     List {
         pattern: Option<Vec<u8>>,

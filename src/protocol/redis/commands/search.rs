@@ -39,8 +39,8 @@ const ROWS: &[Row] = &[
 ];
 
 /// A command whose first answer names the prefixes of its index, so that its user can be checked.
-#[derive(Debug)]
-pub(crate) enum IndexCommand {
+#[derive(Debug, PartialEq)]
+pub enum IndexCommand {
     Read(IndexRead),
     Drop { name: Vec<u8>, deletes_keys: bool },
 }

@@ -41,8 +41,8 @@ pub(super) const SLOWLOG: &[Row] = &[
 ];
 
 /// What `CONFIG SET` can change.
-#[derive(Debug, Clone)]
-pub(crate) enum Setting {
+#[derive(Debug, Clone, PartialEq)]
+pub enum Setting {
     Notifications(Notifications),
     /// In microseconds; -1: no command is logged.
     SlowerThan(i64),
@@ -92,7 +92,7 @@ impl Setting {
     pub const PASSWORD: &str = "requirepass";
 
     /// The setting and its value in the log, if it concerns all nodes.
-    pub fn of_cluster(&self) -> Option<(ClusterSetting, u64)> {
+    pub(crate) fn of_cluster(&self) -> Option<(ClusterSetting, u64)> {
         match *self {
             Setting::MaxMemory(bytes) => Some((ClusterSetting::MaxMemory, bytes as u64)),
             Setting::Policy(policy) => Some((ClusterSetting::Policy, policy as u64)),
@@ -127,8 +127,8 @@ impl Setting {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum SlowLogQuery {
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum SlowLogQuery {
     /// At most so many entries, the newest first.
     Get(usize),
     Len,

@@ -222,8 +222,6 @@ impl RedisHandler {
             }
             ClientCommand::Kill(clients) => return self.kill_matching(context, &clients, 0),
             ClientCommand::KillAt(address) => return self.kill_at(context, &address, 0),
-            // Only the public parser makes this. The server gets `Local::Unblock`.
-            ClientCommand::Unblock => return context.say_number(self, 0),
             ClientCommand::GetName => {
                 let name = info.name.clone();
                 return context.say(self, |out, version| match name.as_str() {

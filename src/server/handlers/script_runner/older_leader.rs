@@ -52,7 +52,7 @@ impl ScriptRunner {
         let Some(CatchUp { asked_at, .. }) = self.catch_up.take() else {
             let (ticket, read) = (self.next_ticket(), Request::barrier());
             self.catch_up = Some(CatchUp { ticket, asked_at: host::now(), index: None });
-            context.node.take_request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
+            context.node.request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
             return;
         };
         let (mut written, mut has_time) = (BTreeSet::new(), true);
@@ -93,7 +93,7 @@ impl ScriptRunner {
         let ticket = self.next_ticket();
         let id = attempt_id(node, ticket);
         let command = attempt.command(&call, id, |_| true, node);
-        node.take_request(ticket, Request::Write { command }, job.request.routing());
+        node.request(ticket, Request::Write { command }, job.request.routing());
         let (awaits, form) = (Awaited::Entry(call.request.map(|_| id)), ReplyForm::of(&call));
         let bytes = attempt.bytes();
         self.add_in_flight(ticket, InFlight { job, bytes, end: attempt.end, form, awaits });

@@ -50,8 +50,7 @@ impl SentinelClient {
             }
             // Libraries send these on every connection. Without keys, they have no effect.
             ClientCommand::NoEvict(_) | ClientCommand::NoTouch(_) | ClientCommand::Tracking(_) => {}
-            ClientCommand::Unblock
-            | ClientCommand::Cache(_)
+            ClientCommand::Cache(_)
             | ClientCommand::TrackingInfo
             | ClientCommand::GetRedirection => return Err(not_at_sentinel(call)),
         }

@@ -19,7 +19,7 @@ pub fn present(store: &Store) -> State {
             lease: stat.stay.lease().unwrap_or(0),
         }
     };
-    store.range(b"", None).map(|(key, value)| (key.to_vec(), pair(key, value))).collect()
+    store.range(b"", None).map(|(key, value)| (key.to_vec(), pair(&key, &value))).collect()
 }
 
 fn is_in(keys: &Keys, key: &[u8]) -> bool {

@@ -6,7 +6,7 @@ mod standing;
 
 use crate::support::common::core::config;
 use raftkv::kv::{Limits, Machine};
-use raftkv::node::{DiskSpace, Node, NodeConfig, Peer, PeerMessage, Standing};
+use raftkv::node::{DiskSpace, Node, NodeConfig, NodeMessage, Peer, Standing};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
     Entry, FOUNDING_TERM, HardState, Member, Membership, Message, NodeId, Payload, RaftConfig,
@@ -52,10 +52,11 @@ fn make(number: u64, life: u64, auto_members: bool, restored: Restored) -> Node 
 }
 
 /// What a node sends in one turn.
-fn sent(node: &mut Node) -> Vec<(NodeId, PeerMessage)> {
-    let (ready, early) = node.take_ready(Waits::default());
-    let mut messages = node.persisted(ready);
-    messages.extend(node.carry_out().expect("entries can be applied").messages);
+fn sent(node: &mut Node) -> Vec<(NodeId, NodeMessage)> {
+    node.release_queue_untried();
+    let (ready, early) = node.begin_flush(Waits::default());
+    let mut messages = node.note_persisted(ready);
+    messages.extend(node.end_flush().expect("entries can be applied").messages);
     [early, messages].concat()
 }
 
@@ -83,9 +84,9 @@ impl Room {
         let (from_a, from_b) = (hello(&self.nodes[&a]), hello(&self.nodes[&b]));
         for (to, peer) in [(a, from_b), (b, from_a)] {
             let (from, disk) = (peer.id, DiskSpace::Ok);
-            let status = PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
+            let status = NodeMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
             self.node(to).peer_connected(peer);
-            self.node(to).peer_message(from, status).expect("a status is never wrong");
+            self.node(to).receive(from, status).expect("a status is never wrong");
         }
         self.connected.extend([(a, b), (b, a)]);
     }
@@ -122,7 +123,7 @@ impl Room {
                 && node.raft().id() == to
                 && is_connected
             {
-                node.peer_message(id, message).expect("one leader a term");
+                node.receive(id, message).expect("one leader a term");
             }
         }
         true
@@ -422,9 +423,7 @@ fn an_outdated_hello_founds_no_cluster() {
         round: 0,
         entries,
     };
-    room.node(2)
-        .peer_message(leader, PeerMessage::Raft(append))
-        .expect("it takes in an empty node");
+    room.node(2).receive(leader, NodeMessage::Raft(append)).expect("it takes in an empty node");
     let connected = std::mem::take(&mut room.connected);
     room.tick();
     assert_eq!(room.nodes[&2].standing(), Standing::Member { cluster_id: 9 });

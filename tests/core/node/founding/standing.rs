@@ -40,7 +40,7 @@ fn member_of(number: u64, founding: Membership) -> Node {
 }
 
 /// What the node sends after a tick.
-fn after_tick(node: &mut Node) -> Vec<(NodeId, PeerMessage)> {
+fn after_tick(node: &mut Node) -> Vec<(NodeId, NodeMessage)> {
     node.tick();
     sent(node)
 }
@@ -48,7 +48,7 @@ fn after_tick(node: &mut Node) -> Vec<(NodeId, PeerMessage)> {
 /// Whom it tells its standing without being asked, and what.
 fn told(node: &mut Node) -> Vec<(NodeId, Standing)> {
     let told = |(to, message)| match message {
-        PeerMessage::Standing { question: 0, standing } => Some((to, standing)),
+        NodeMessage::Standing { question: 0, standing } => Some((to, standing)),
         _ => None,
     };
     after_tick(node).into_iter().filter_map(told).collect()
@@ -79,7 +79,7 @@ fn a_node_says_its_standing_once_and_again_when_it_has_changed() {
     assert_eq!(told(&mut node), all(Standing::Empty), "version 0.1.0 would not understand it");
     (0..5).for_each(|_| assert_eq!(told(&mut node), []));
     let standing = Standing::Member { cluster_id: 9 };
-    node.peer_message(id_of(1), PeerMessage::Standing { question: 0, standing })
+    node.receive(id_of(1), NodeMessage::Standing { question: 0, standing })
         .expect("an empty node belongs to no other cluster");
     assert_eq!(told(&mut node), all(Standing::Contacted));
     (0..5).for_each(|_| assert_eq!(told(&mut node), []));
@@ -96,8 +96,8 @@ fn a_member_of_another_cluster_is_distrusted_as_soon_as_it_says_so() {
     ] {
         let mut node = member_of(0, founding(7, &[0, 1, 2]));
         node.peer_connected(peer(1, Standing::Empty));
-        let message = PeerMessage::Standing { question: 0, standing };
-        assert_eq!(node.peer_message(id_of(1), message), expected, "{standing:?}");
+        let message = NodeMessage::Standing { question: 0, standing };
+        assert_eq!(node.receive(id_of(1), message), expected, "{standing:?}");
     }
 }
 
@@ -141,7 +141,7 @@ fn a_founder_says_why_it_waits_for_each_of_the_others() {
 fn asked(node: &mut Node) -> (Vec<u64>, u64) {
     let (mut asked, mut number_of_question) = (Vec::new(), 0);
     for (to, message) in after_tick(node) {
-        if let PeerMessage::AskStanding { question } = message {
+        if let NodeMessage::AskStanding { question } = message {
             asked.push(number(to));
             number_of_question = question;
         }
@@ -150,7 +150,7 @@ fn asked(node: &mut Node) -> (Vec<u64>, u64) {
 }
 
 fn answer(node: &mut Node, from: u64, question: u64, standing: Standing) {
-    node.peer_message(id_of(from), PeerMessage::Standing { question, standing })
+    node.receive(id_of(from), NodeMessage::Standing { question, standing })
         .expect("this node belongs to no other cluster");
 }
 
@@ -183,8 +183,8 @@ fn a_founder_asks_all_others_until_each_has_answered_that_it_is_empty() {
     assert_eq!(both, [1, 2]);
     assert_ne!(next, question);
     answer(&mut node, 2, next, Standing::Empty);
-    let empty = PeerMessage::Standing { question: next, standing: Standing::Empty };
-    node.peer_message(new.id, empty).expect("this node belongs to no other cluster");
+    let empty = NodeMessage::Standing { question: next, standing: Standing::Empty };
+    node.receive(new.id, empty).expect("this node belongs to no other cluster");
     node.tick();
     let membership = node.raft().membership();
     let voters = founding(0, &[0, 1, 2]).members;
@@ -213,8 +213,8 @@ fn a_node_answers_the_question_whether_it_is_empty() {
         (Standing::Member { cluster_id: 9 }, Standing::Contacted),
     ] {
         node.peer_connected(peer(5, standing));
-        node.peer_message(id_of(0), PeerMessage::AskStanding { question: 77 }).expect("a question");
-        let answer = PeerMessage::Standing { question: 77, standing: expected };
+        node.receive(id_of(0), NodeMessage::AskStanding { question: 77 }).expect("a question");
+        let answer = NodeMessage::Standing { question: 77, standing: expected };
         assert_eq!(sent(&mut node), [(id_of(0), answer)]);
     }
 }
@@ -259,7 +259,7 @@ fn a_node_accepts_a_founding_only_if_it_is_a_voter_and_has_nothing() {
         ("for a damaged node", damaged, valid(), 0),
         ("for a member of another", member_of(1, founding(8, &[0, 1, 2])), valid(), 8),
     ] {
-        node.peer_message(id_of(0), PeerMessage::Found(founding.into())).expect("a founding");
+        node.receive(id_of(0), NodeMessage::Found(founding.into())).expect("a founding");
         assert_eq!(node.raft().membership().cluster_id, expected, "{what}");
     }
 }
@@ -278,7 +278,7 @@ fn the_founding_goes_to_voters_that_have_nothing_until_there_is_a_leader() {
         node.peer_connected(peer(number, standing));
     }
     let mut told = || -> Vec<u64> {
-        let is_founding = |message: &PeerMessage| matches!(message, PeerMessage::Found(_));
+        let is_founding = |message: &NodeMessage| matches!(message, NodeMessage::Found(_));
         let messages = after_tick(&mut node).into_iter();
         messages.filter(|(_, message)| is_founding(message)).map(|(to, _)| number(to)).collect()
     };
@@ -288,12 +288,12 @@ fn the_founding_goes_to_voters_that_have_nothing_until_there_is_a_leader() {
         [vec![1, 2], vec![1, 2], vec![], vec![1, 2]],
         "at once, and with each heartbeat"
     );
-    let heartbeat = PeerMessage::Raft(append(2, (1, FOUNDING_TERM), 1, Vec::new()));
-    node.peer_message(id_of(4), heartbeat).expect("a leader");
+    let heartbeat = NodeMessage::Raft(append(2, (1, FOUNDING_TERM), 1, Vec::new()));
+    node.receive(id_of(4), heartbeat).expect("a leader");
     node.peer_connected(peer(1, Standing::Empty));
     let told = |node: &mut Node| {
         let messages = after_tick(node).into_iter();
-        messages.filter(|(_, message)| matches!(message, PeerMessage::Found(_))).count()
+        messages.filter(|(_, message)| matches!(message, NodeMessage::Found(_))).count()
     };
     let counts: Vec<usize> = (0..4).map(|_| told(&mut node)).collect();
     assert_eq!(counts, [1, 0, 0, 0], "a new connection, and once");

@@ -73,16 +73,17 @@ fn a_turn_ends_with_no_entry_that_the_disk_did_not_get() {
     node.set_time(20_000);
     hear(&mut node, node_of(2), accepted(1, 2));
     for (last, removed) in [(2, false), (3, false), (3, true)] {
-        let (ready, _) = node.take_ready(Waits::default());
-        node.persisted(ready);
-        node.carry_out().expect("entries can be applied");
+        node.release_queue_untried();
+        let (ready, _) = node.begin_flush(Waits::default());
+        node.note_persisted(ready);
+        node.end_flush().expect("entries can be applied");
         assert_eq!(node.raft().log().last().index, last);
         assert_eq!(node.machine().store().is_empty(), removed);
         hear(&mut node, node_of(2), accepted(1, last));
     }
 }
 
-pub fn values(outgoing: &Outgoing) -> Vec<(Ticket, Vec<u8>)> {
+pub fn values(outgoing: &TurnOutput) -> Vec<(Ticket, Vec<u8>)> {
     let value = |(ticket, answer): &(Ticket, Answer)| match answer {
         Answer::Value { value: Some(value), .. } => (*ticket, value.to_vec()),
         Answer::Found { found: Found::Values(values), .. } => match &values[..] {

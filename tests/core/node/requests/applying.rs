@@ -139,11 +139,12 @@ fn a_leader_that_cannot_read_its_log_for_a_follower_takes_a_snapshot() {
         turn(&mut node);
         assert_eq!((node.machine().applied(), node.wants_snapshot()), (11, false));
         hear(&mut node, node_of(3), rejected(2, 10, (2, 1)));
-        let (ready, _) = node.take_ready(Waits::default());
+        node.release_queue_untried();
+        let (ready, _) = node.begin_flush(Waits::default());
         let [read] = ready.log_reads[..] else { panic!("{ready:?}") };
         assert_eq!((read.to, read.first), (node_of(3), 3));
         let entries = if is_readable { noops(3..=10) } else { Vec::new() };
-        assert_eq!(node.log_read(read, entries).is_some(), is_readable);
+        assert_eq!(node.send_read_entries(read, entries).is_some(), is_readable);
         assert_eq!(node.wants_snapshot(), !is_readable);
     }
 }

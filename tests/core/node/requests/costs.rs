@@ -58,31 +58,22 @@ fn a_turn_applies_only_a_part_of_expensive_entries() {
 
 /// Promise: A turn does bounded work.
 #[test]
-fn writes_that_would_take_too_long_together_are_refused_as_not_done() {
+fn writes_that_would_take_too_long_together_wait_at_the_gate() {
     let mut node = leader_with_many_keys();
-    let mut taken = 0;
-    let refused = loop {
-        ask(&mut node, taken, search());
-        let outgoing = turn(&mut node);
-        if !outgoing.answers.is_empty() {
-            break failures(&outgoing);
-        }
-        taken += 1;
-        assert!(taken < 1000, "they would be answered after seconds");
-    };
-    assert_eq!(refused, [(taken, FailureCode::Overloaded)]);
-    assert!(taken > 10, "{taken}");
+    let mut sent = 0;
+    while !node.has_requests_at_closed_gate() {
+        ask(&mut node, sent, search());
+        assert_eq!(turn(&mut node).answers, []);
+        sent += 1;
+        assert!(sent < 1000, "they would be answered after seconds");
+    }
+    assert!(sent > 11, "{sent}");
     let last = node.raft().log().last().index;
     hear(&mut node, node_of(3), accepted(1, last));
     while node.has_work(Waits::default()) {
         turn(&mut node);
     }
-    ask(&mut node, taken, search());
-    assert!(turn(&mut node).answers.is_empty(), "there is room again");
-    // These clients hear the same as those whose entries another leader may have replaced.
-    hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
-    assert_eq!(failures(&turn(&mut node)), [(taken, FailureCode::OutcomeUnknown)]);
-    assert_eq!(node.requests_pending(), 0);
+    assert_eq!(node.raft().log().last().index, last + 1, "the write that has waited");
 }
 
 /// Promise: A command too expensive to apply is refused before it is proposed.
@@ -143,19 +134,22 @@ fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
         assert_eq!(refusal(&mut node, longest.clone()), None);
     }
     let rest = 1_000_000_000 - 20 * ENTRY;
-    let one_too_many = refusal(&mut node, delete(rest + 1)).expect("a refusal");
-    assert_eq!(one_too_many.code, FailureCode::Overloaded);
-    assert_eq!(refusal(&mut node, delete(rest)), None);
+    assert_eq!(refusal(&mut node, delete(rest - 1)), None);
+    for is_taken in [true, false] {
+        let before = node.raft().log().last().index;
+        assert_eq!(refusal(&mut node, delete(501)), None);
+        assert_eq!(node.raft().log().last().index > before, is_taken);
+    }
 }
 
-/// A leader with a billion steps pending, behind which two writes wait as they do in a server.
+/// A leader with a billion steps pending, behind which two writes wait.
 fn leader_with_closed_gate() -> Node {
     let mut node = leader();
     let longest = delete(40_000_000);
     (0..25).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
     let last = node.raft().log().last();
-    node.simulate_request(101, put(b"a"), Routing::Redirect);
-    node.simulate_request(102, put(b"b"), Routing::Redirect);
+    node.request(101, put(b"a"), Routing::Redirect);
+    node.request(102, put(b"b"), Routing::Redirect);
     assert_eq!(turn(&mut node).answers, []);
     assert!(node.has_requests_at_closed_gate() && !node.has_work(Waits::default()));
     assert_eq!(node.raft().log().last(), last);
@@ -254,13 +248,20 @@ fn etcd_txn(kind: u64, key: &[u8]) -> Request {
 
 #[test]
 fn transactions_of_etcd_and_leases_count_as_pending_work() {
-    let mut node = leader_at_newest_level();
-    let longest = delete(40_000_000);
-    (0..25).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
     let grant = Command::Lease(LeaseChange::Grant { id: 0, ttl_ms: 1000 });
     for request in [etcd_txn(PUT, b"new"), Request::Write { command: grant.to_bytes().into() }] {
-        let refused = refusal(&mut node, request).expect("a billion steps are pending");
-        assert_eq!(refused.code, FailureCode::Overloaded);
+        let mut node = leader_at_newest_level();
+        let longest = delete(40_000_000);
+        (0..24).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
+        assert_eq!(refusal(&mut node, delete(40_000_000 - 1)), None);
+        for waits in [false, true] {
+            assert_eq!(refusal(&mut node, request.clone()), None);
+            assert_eq!(
+                node.has_requests_at_closed_gate(),
+                waits,
+                "a step is left before the first"
+            );
+        }
     }
 }
 

@@ -181,11 +181,11 @@ fn answers_from_a_state_that_is_wrong_are_taken_back() {
         (member(), None),
         (refused(), Some(FailureCode::NotLeader)),
     ] {
-        let reply = PeerMessage::ForwardReply { id: 9, answer: answer.clone() };
+        let reply = NodeMessage::ForwardReply { id: 9, answer: answer.clone() };
         let (messages, answers) = (vec![(node_of(2), reply)], vec![(7, answer.clone())]);
-        let mut outgoing = Outgoing { messages, answers };
+        let mut outgoing = TurnOutput { messages, answers };
         outgoing.doubt();
-        let [(_, PeerMessage::ForwardReply { id: 9, answer: passed_on })] = &outgoing.messages[..]
+        let [(_, NodeMessage::ForwardReply { id: 9, answer: passed_on })] = &outgoing.messages[..]
         else {
             panic!("{outgoing:?}");
         };

@@ -18,7 +18,7 @@ fn finish(node: &mut Node) -> Vec<(u64, u64)> {
     let mut reports = Vec::new();
     while node.has_work(Waits::default()) {
         reports.extend(turn(node).messages.into_iter().filter_map(|(_, message)| match message {
-            PeerMessage::DigestReport { index, digest } => Some((index, digest)),
+            NodeMessage::DigestReport { index, digest } => Some((index, digest)),
             _ => None,
         }));
     }
@@ -35,8 +35,8 @@ fn a_follower_knows_its_state_at_64_points() {
         let reports = finish(&mut node);
         assert_eq!(reports.len() as u64, POINTS + 1);
         let (index, digest) = reports[point as usize];
-        let told = PeerMessage::Diverged { index, digest: digest ^ 1 };
-        node.peer_message(node_of(2), told).expect("its leader");
+        let told = NodeMessage::Diverged { index, digest: digest ^ 1 };
+        node.receive(node_of(2), told).expect("its leader");
         let expected = expected.map(|before| Divergence::State { index: before + POINT });
         assert_eq!(node.divergence(), expected, "point {point}");
     }
@@ -58,8 +58,8 @@ fn leader_at(points: u64) -> (Node, u64) {
 }
 
 fn report(node: &mut Node, from: u64, index: u64, digest: u64) {
-    let message = PeerMessage::DigestReport { index, digest };
-    node.peer_message(node_of(from), message).expect("a report");
+    let message = NodeMessage::DigestReport { index, digest };
+    node.receive(node_of(from), message).expect("a report");
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn a_node_drops_its_log_if_it_lacks_what_it_has_acknowledged_in_this_term() {
         let mut node = follower_with_state();
         hear(&mut node, node_of(2), append(1, (2, 1), 2, noops(3, 3)));
         turn(&mut node);
-        let message = PeerMessage::Acknowledged { leader_term, index, term };
-        node.peer_message(node_of(from), message).expect("no contradiction");
+        let message = NodeMessage::Acknowledged { leader_term, index, term };
+        node.receive(node_of(from), message).expect("no contradiction");
         let case = (from, leader_term, index, term);
         assert_eq!(node.divergence(), expected, "{case:?}");
     }
@@ -119,24 +119,24 @@ fn a_divergence_is_told_in_words() {
 /// The codes of what a node answers when it drops its state, by ticket.
 fn given_up(mut node: Node) -> Vec<(Ticket, FailureCode)> {
     node.set_time(77);
-    let Outgoing { messages, mut answers } = node.start_over();
+    let TurnOutput { messages, mut answers } = node.discard_state();
     assert_eq!(messages, []);
     answers.sort_by_key(|(ticket, _)| *ticket);
     assert_eq!((node.requests_pending(), node.machine().applied()), (0, 0));
     assert!(node.raft().is_damaged() && node.is_connected(node_of(2)));
     assert_eq!(node.wall_ms(), 77);
-    failures(&Outgoing { answers, messages: Vec::new() })
+    failures(&TurnOutput { answers, messages: Vec::new() })
 }
 
 /// Or its clients would wait until they lose patience.
 #[test]
 fn a_node_that_drops_its_state_also_answers_other_nodes() {
     let mut node = leader();
-    let forward = PeerMessage::Forward { id: 9, request: put(b"v"), users: 0 };
-    node.peer_message(node_of(2), forward).expect("a request");
+    let forward = NodeMessage::Forward(of_fields(9, 0, put(b"v")));
+    node.receive(node_of(2), forward).expect("a request");
     turn(&mut node);
-    let Outgoing { messages, answers } = node.start_over();
-    let [(to, PeerMessage::ForwardReply { id: 9, answer: Answer::Failed(failure) })] =
+    let TurnOutput { messages, answers } = node.discard_state();
+    let [(to, NodeMessage::ForwardReply { id: 9, answer: Answer::Failed(failure) })] =
         &messages[..]
     else {
         panic!("{messages:?}");
@@ -177,7 +177,7 @@ fn a_node_that_drops_its_state_answers_every_request_that_waits() {
 fn a_node_that_drops_its_state_does_not_go_back_to_an_earlier_term() {
     let mut node = follower();
     hear(&mut node, node_of(2), append(5, (0, 0), 0, Vec::new()));
-    node.start_over();
+    node.discard_state();
     assert_eq!(node.raft().hard_state(), HardState { term: 6, voted_for: None });
 }
 

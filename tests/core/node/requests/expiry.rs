@@ -209,15 +209,14 @@ fn follower_with_due_key() -> Node {
 
 /// Answers the node's next question with this index. Returns the keys that the question has named.
 fn answer_question(node: &mut Node, index: u64) -> Vec<Vec<u8>> {
-    let question = turn(node).messages.into_iter().find_map(|(_, message)| match message {
-        PeerMessage::Forward { id, request: Request::Read(ReadOp::Versions(keys)), .. } => {
-            Some((id, keys))
-        }
-        _ => None,
-    });
+    let question =
+        turn(node).messages.into_iter().find_map(|(_, message)| match forward_in(&message) {
+            Some((id, Request::Read(ReadOp::Versions(keys)))) => Some((id, keys)),
+            _ => None,
+        });
     let (id, keys) = question.expect("it asks the leader");
     let answer = Answer::Found { found: Found::Versions(vec![0; keys.len()]), index, leader: 2 };
-    node.peer_message(node_of(2), PeerMessage::ForwardReply { id, answer }).expect("a reply");
+    node.receive(node_of(2), NodeMessage::ForwardReply { id, answer }).expect("a reply");
     keys.iter().map(|key| key.to_vec()).collect()
 }
 

@@ -58,12 +58,12 @@ fn only_the_asked_leader_answers_and_once() {
     ask(&mut node, 7, put(b"a"));
     let (_, id) = forwarded(&turn(&mut node))[0];
     let answer = Answer::Written { outcome: Outcome::Put, index: 2, leader: 2 };
-    let reply = PeerMessage::ForwardReply { id, answer: answer.clone() };
-    node.peer_message(node_of(3), reply.clone()).unwrap();
+    let reply = NodeMessage::ForwardReply { id, answer: answer.clone() };
+    node.receive(node_of(3), reply.clone()).unwrap();
     assert_eq!(turn(&mut node).answers, []);
-    node.peer_message(node_of(2), reply.clone()).unwrap();
+    node.receive(node_of(2), reply.clone()).unwrap();
     assert_eq!(turn(&mut node).answers, [(7, answer)]);
-    node.peer_message(node_of(2), reply).unwrap();
+    node.receive(node_of(2), reply).unwrap();
     assert_eq!(turn(&mut node).answers, []);
 }
 
@@ -77,23 +77,23 @@ fn an_answer_to_an_earlier_process_of_the_node_is_ignored() {
     });
     let answer = |index| Answer::Written { outcome: Outcome::Put, index, leader: 2 };
     for (id, index) in [(earlier_id, 2), (id, 3)] {
-        let reply = PeerMessage::ForwardReply { id, answer: answer(index) };
-        node.peer_message(node_of(2), reply).unwrap();
+        let reply = NodeMessage::ForwardReply { id, answer: answer(index) };
+        node.receive(node_of(2), reply).unwrap();
     }
     assert_eq!(turn(&mut node).answers, [(7, answer(3))]);
 }
 
 /// The requests that leave for each node, and their ids.
-fn passed_on(outgoing: &Outgoing) -> (Vec<(NodeId, Request)>, Vec<u64>) {
-    let passed_on = outgoing.messages.iter().filter_map(|(to, message)| match message {
-        PeerMessage::Forward { id, request, .. } => Some(((*to, request.clone()), *id)),
-        _ => None,
-    });
+fn passed_on(outgoing: &TurnOutput) -> (Vec<(NodeId, Request)>, Vec<u64>) {
+    let passed_on = outgoing
+        .messages
+        .iter()
+        .filter_map(|(to, message)| forward_in(message).map(|(id, request)| ((*to, request), id)));
     passed_on.unzip()
 }
 
 fn answer(node: &mut Node, from: u64, id: u64, answer: Answer) {
-    node.peer_message(node_of(from), PeerMessage::ForwardReply { id, answer }).unwrap();
+    node.receive(node_of(from), NodeMessage::ForwardReply { id, answer }).unwrap();
 }
 
 fn not_leader() -> Answer {
@@ -149,7 +149,7 @@ fn a_request_is_not_done_if_a_later_one_of_its_client_was_done_before_it() {
     answer(&mut node, 2, ids[1], written.clone());
     let mut answers = turn(&mut node).answers;
     assert_eq!(answers.remove(0), (2, written));
-    let outgoing = Outgoing { answers, messages: Vec::new() };
+    let outgoing = TurnOutput { answers, messages: Vec::new() };
     assert_eq!(failures(&outgoing), [(1, FailureCode::NoLeader)]);
     assert_eq!(node.requests_pending(), 1);
     answer(&mut node, 2, ids[2], not_leader());
@@ -182,12 +182,11 @@ fn a_request_that_waits_for_a_failed_one_continues() {
 #[test]
 fn a_forwarded_request_is_not_forwarded_again() {
     let mut node = follower();
-    node.peer_message(node_of(3), PeerMessage::Forward { id: 9, request: put(b"a"), users: 0 })
-        .unwrap();
+    node.receive(node_of(3), NodeMessage::Forward(of_fields(9, 0, put(b"a")))).unwrap();
     let outgoing = turn(&mut node);
     assert_eq!(forwarded(&outgoing), []);
-    let is_refused = |message: &(NodeId, PeerMessage)| {
-        matches!(message, (to, PeerMessage::ForwardReply { id: 9, answer: Answer::Failed(failure) })
+    let is_refused = |message: &(NodeId, NodeMessage)| {
+        matches!(message, (to, NodeMessage::ForwardReply { id: 9, answer: Answer::Failed(failure) })
             if *to == node_of(3) && failure.code == FailureCode::NotLeader)
     };
     assert!(outgoing.messages.iter().any(is_refused), "{outgoing:?}");
@@ -235,8 +234,8 @@ fn elected_with_a_write_held_back() -> Node {
     let [(_, id)] = forwarded(&turn(&mut node))[..] else { panic!("it is not passed on") };
     let (code, message) = (FailureCode::NotLeader, "it has handed over".to_string());
     let answer = Answer::Failed(Failure { code, message, leader: None });
-    let reply = PeerMessage::ForwardReply { id, answer };
-    node.peer_message(node_of(2), reply).expect("one leader a term");
+    let reply = NodeMessage::ForwardReply { id, answer };
+    node.receive(node_of(2), reply).expect("one leader a term");
     while node.raft().role().name() != "pre-candidate" {
         node.tick();
     }
@@ -267,10 +266,8 @@ fn a_request_that_never_left_for_the_leader_is_not_done() {
 fn requests_of_a_peer_count_with_their_answers_until_they_are_answered() {
     let mut node = leader();
     let value = vec![b'v'; 10_000];
-    node.peer_message(node_of(2), PeerMessage::Forward { id: 1, request: put(&value), users: 0 })
-        .unwrap();
-    node.peer_message(node_of(3), PeerMessage::Forward { id: 1, request: get(), users: 0 })
-        .unwrap();
+    node.receive(node_of(2), NodeMessage::Forward(of_fields(1, 0, put(&value)))).unwrap();
+    node.receive(node_of(3), NodeMessage::Forward(of_fields(1, 0, get()))).unwrap();
     assert!((10_000..11_000).contains(&node.forwarded_bytes(node_of(2))));
     assert!((1..1000).contains(&node.forwarded_bytes(node_of(3))), "there is no value");
     let sum = node.forwarded_bytes(node_of(2)) + node.forwarded_bytes(node_of(3));
@@ -279,8 +276,7 @@ fn requests_of_a_peer_count_with_their_answers_until_they_are_answered() {
     hear(&mut node, node_of(2), accepted_in_round(1, 2, 1));
     turn(&mut node);
     assert_eq!(node.forwarded_bytes_of_all(), 0);
-    node.peer_message(node_of(3), PeerMessage::Forward { id: 2, request: get(), users: 0 })
-        .unwrap();
+    node.receive(node_of(3), NodeMessage::Forward(of_fields(2, 0, get()))).unwrap();
     assert!((10_000..11_000).contains(&node.forwarded_bytes(node_of(3))), "of the answer");
 }
 

@@ -18,11 +18,11 @@ fn leader_with_the_option() -> Node {
 }
 
 fn is_promised(node: &mut Node) {
-    let promise = PeerMessage::Promise { term: 1, asked_at: NOW, length: PROMISE };
-    node.peer_message(node_of(2), promise).expect("it was asked for");
+    let promise = NodeMessage::Promise { term: 1, asked_at: NOW, length: PROMISE };
+    node.receive(node_of(2), promise).expect("it was asked for");
 }
 
-fn tickets_with_values(outgoing: &Outgoing) -> Vec<Ticket> {
+fn tickets_with_values(outgoing: &TurnOutput) -> Vec<Ticket> {
     let values =
         outgoing.answers.iter().filter(|(_, answer)| matches!(answer, Answer::Value { .. }));
     values.map(|(ticket, _)| *ticket).collect()
@@ -31,8 +31,8 @@ fn tickets_with_values(outgoing: &Outgoing) -> Vec<Ticket> {
 #[test]
 fn older_releases_are_not_asked_for_promises() {
     let mut messages = tick(&mut leader_with_the_option(), &[]).messages;
-    messages.retain(|(_, message)| matches!(message, PeerMessage::RequestPromise { .. }));
-    assert_eq!(messages, [(node_of(2), PeerMessage::RequestPromise { term: 1, asked_at: NOW })]);
+    messages.retain(|(_, message)| matches!(message, NodeMessage::RequestPromise { .. }));
+    assert_eq!(messages, [(node_of(2), NodeMessage::RequestPromise { term: 1, asked_at: NOW })]);
 }
 
 #[test]
@@ -80,13 +80,13 @@ fn a_node_that_drops_its_state_still_gives_promises() {
     let mut node = follower();
     node.enable_lease_reads(PROMISE);
     node.set_clock(NOW);
-    node.start_over();
+    node.discard_state();
     let entries = vec![Entry { term: 2, index: 1, payload: Payload::Noop }];
     hear(&mut node, node_of(2), append(2, (0, 0), 0, entries));
     turn(&mut node);
-    let request = PeerMessage::RequestPromise { term: 2, asked_at: Duration::ZERO };
-    node.peer_message(node_of(2), request).expect("it leads");
-    let promise = PeerMessage::Promise { term: 2, asked_at: Duration::ZERO, length: PROMISE };
+    let request = NodeMessage::RequestPromise { term: 2, asked_at: Duration::ZERO };
+    node.receive(node_of(2), request).expect("it leads");
+    let promise = NodeMessage::Promise { term: 2, asked_at: Duration::ZERO, length: PROMISE };
     assert!(turn(&mut node).messages.contains(&(node_of(2), promise)));
 }
 

@@ -10,7 +10,7 @@ fn asked(node: &mut Node, leader: u64, term: u64) -> Vec<u64> {
     let remove = Request::Member(MemberRequest::Remove { name: "node-1".to_string() });
     let mut ids = Vec::new();
     for (to, message) in outgoing.messages {
-        if let PeerMessage::Forward { id, request, .. } = message {
+        if let Some((id, request)) = forward_in(&message) {
             assert_eq!((to, request), (node_of(leader), remove.clone()));
             ids.push(id);
         }
@@ -42,15 +42,15 @@ fn a_follower_asks_to_be_removed_until_its_leader_says_that_it_was() {
 
     let message = "another change is under way".to_string();
     let failure = Failure { code: FailureCode::NotPossible, message, leader: None };
-    let reply = |id, answer| PeerMessage::ForwardReply { id, answer };
-    node.peer_message(node_of(2), reply(id + 1, Answer::Member { index: 2, leader: 2 })).unwrap();
+    let reply = |id, answer| NodeMessage::ForwardReply { id, answer };
+    node.receive(node_of(2), reply(id + 1, Answer::Member { index: 2, leader: 2 })).unwrap();
     assert!(!node.has_left(), "that is another answer");
-    node.peer_message(node_of(2), reply(id, Answer::Failed(failure))).unwrap();
+    node.receive(node_of(2), reply(id, Answer::Failed(failure))).unwrap();
     assert_eq!(node.why_not_removed(), "another change is under way");
     let (ticks, id) = asks_after(&mut node, 2, 1);
     assert_eq!(ticks, HEARTBEAT_TICKS, "at once");
 
-    node.peer_message(node_of(2), reply(id, Answer::Member { index: 2, leader: 2 })).unwrap();
+    node.receive(node_of(2), reply(id, Answer::Member { index: 2, leader: 2 })).unwrap();
     assert!(node.has_left());
     (0..3 * ELECTION_TICKS_MAX).for_each(|_| assert_eq!(asked(&mut node, 2, 1), [0_u64; 0]));
 }

@@ -78,7 +78,7 @@ fn an_older_node_waits_for_a_newer_entry_that_is_under_way_and_for_no_other() {
             node.tick();
             let round =
                 turn(&mut node).messages.into_iter().find_map(|(_, message)| match message {
-                    PeerMessage::Raft(Message::AppendEntries { round, .. }) => Some(round),
+                    NodeMessage::Raft(Message::AppendEntries { round, .. }) => Some(round),
                     _ => None,
                 });
             if let Some(round) = round {

@@ -249,12 +249,12 @@ fn is_told_to_take_over(node: &mut Node, ticks: u32) -> bool {
         node.tick();
         turn(node).messages.into_iter().filter(|(to, _)| *to == node_of(2)).any(|(_, message)| {
             match message {
-                PeerMessage::Raft(Message::AppendEntries { round, .. }) => {
+                NodeMessage::Raft(Message::AppendEntries { round, .. }) => {
                     let last = node.raft().log().last().index;
                     hear(node, node_of(2), accepted_in_round(1, last, round));
                     false
                 }
-                message => matches!(message, PeerMessage::Raft(Message::TimeoutNow { .. })),
+                message => matches!(message, NodeMessage::Raft(Message::TimeoutNow { .. })),
             }
         })
     })
@@ -267,9 +267,9 @@ fn a_leader_without_room_on_its_disk_hands_over_to_a_voter_with_room() {
     let mut node = leader();
     node.peer_connected(peer(2));
     let says = |node: &mut Node, disk| {
-        node.peer_message(
+        node.receive(
             node_of(2),
-            PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: false },
+            NodeMessage::NodeStatus { disk, http_port: 0, stays_learner: false },
         )
         .expect("it is heard");
     };
@@ -291,8 +291,8 @@ fn a_new_leader_waits_before_it_hands_over_for_lack_of_room() {
     node.peer_connected(peer(2));
     node.refuse_growth(true);
     let status =
-        PeerMessage::NodeStatus { disk: DiskSpace::Ok, http_port: 0, stays_learner: false };
-    node.peer_message(node_of(2), status).expect("it is heard");
+        NodeMessage::NodeStatus { disk: DiskSpace::Ok, http_port: 0, stays_learner: false };
+    node.receive(node_of(2), status).expect("it is heard");
     assert!(!is_told_to_take_over(&mut node, 4 * common::core::ELECTION_TICKS_MAX));
     assert!(is_told_to_take_over(&mut node, 10 * common::core::ELECTION_TICKS_MAX));
 }
@@ -301,8 +301,8 @@ fn a_new_leader_waits_before_it_hands_over_for_lack_of_room() {
 fn a_successor_is_a_voter_with_room_that_answers_and_has_most_of_the_log() {
     let learner = node_of(9);
     let says = |node: &mut Node, from: NodeId, disk| {
-        let status = PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: true };
-        node.peer_message(from, status).expect("a status is never wrong");
+        let status = NodeMessage::NodeStatus { disk, http_port: 0, stays_learner: true };
+        node.receive(from, status).expect("a status is never wrong");
     };
     let mut node = leader();
     for number in [2, 3, 9] {

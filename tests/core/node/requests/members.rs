@@ -20,13 +20,13 @@ fn has_member(node: &Node, id: NodeId) -> bool {
 }
 
 fn says(node: &mut Node, from: NodeId, stays_learner: bool) {
-    let status = PeerMessage::NodeStatus { disk: DiskSpace::Ok, http_port: 0, stays_learner };
-    node.peer_message(from, status).expect("a status is never wrong");
+    let status = NodeMessage::NodeStatus { disk: DiskSpace::Ok, http_port: 0, stays_learner };
+    node.receive(from, status).expect("a status is never wrong");
 }
 
 fn applies(node: &mut Node, id: NodeId, name: &str) {
     let (name, address) = (name.to_string(), String::new());
-    node.peer_message(node_of(2), PeerMessage::Applies(Applicant { id, name, address }))
+    node.receive(node_of(2), NodeMessage::Applies(Applicant { id, name, address }))
         .expect("anybody may apply");
 }
 
@@ -148,7 +148,7 @@ fn a_follower_passes_applications_on_to_its_leader_with_each_heartbeat() {
     let mut passed_on = Vec::new();
     for _ in 0..3 * HEARTBEAT {
         for (to, message) in tick(&mut node, &[]).messages {
-            if let PeerMessage::Applies(applicant) = message {
+            if let NodeMessage::Applies(applicant) = message {
                 passed_on.push((to, applicant.name));
             }
         }
@@ -202,8 +202,8 @@ fn a_node_knows_the_http_ports_that_others_have() {
     let mut node = follower();
     let mut port_after = |http_port| {
         let status =
-            PeerMessage::NodeStatus { disk: DiskSpace::Ok, http_port, stays_learner: false };
-        node.peer_message(node_of(2), status).expect("a status is never wrong");
+            NodeMessage::NodeStatus { disk: DiskSpace::Ok, http_port, stays_learner: false };
+        node.receive(node_of(2), status).expect("a status is never wrong");
         node.http_port_of(node_of(2))
     };
     assert_eq!([port_after(8080), port_after(1), port_after(0)], [Some(8080), Some(1), None]);

@@ -29,8 +29,10 @@ use raftkv::kv::{
     WriteOp,
 };
 use raftkv::node::{
-    DiskSpace, NoGrowth, Node, NodeConfig, Outgoing, Peer, PeerMessage, Routing, Standing, Ticket,
+    DiskSpace, Forward, NoGrowth, Node, NodeConfig, NodeMessage, Peer, Routing, Standing, Ticket,
+    TurnOutput,
 };
+use raftkv::protocol::binary::forward::{of_fields, request_field};
 use raftkv::raft::{
     Distrust, Entry, HardState, Message, NodeId, Payload, RaftConfig, Restored, Waits, node_id,
     number,
@@ -83,25 +85,26 @@ fn node_with_seed(seed: u64) -> Node {
 }
 
 /// One turn of the loop. Messages that may leave early come first.
-fn turn(node: &mut Node) -> Outgoing {
-    let (ready, early) = node.take_ready(Waits::default());
-    let mut messages = node.persisted(ready);
-    let outgoing = node.carry_out().expect("entries can be applied");
+fn turn(node: &mut Node) -> TurnOutput {
+    node.release_queue_untried();
+    let (ready, early) = node.begin_flush(Waits::default());
+    let mut messages = node.note_persisted(ready);
+    let outgoing = node.end_flush().expect("entries can be applied");
     messages.extend(outgoing.messages);
     let answers = outgoing.answers;
-    Outgoing { messages: [early, messages].concat(), answers }
+    TurnOutput { messages: [early, messages].concat(), answers }
 }
 
 fn hear(node: &mut Node, from: NodeId, message: Message) {
-    node.peer_message(from, PeerMessage::Raft(message)).expect("one leader a term");
+    node.receive(from, NodeMessage::Raft(message)).expect("one leader a term");
 }
 
 /// One tick and its turn. These nodes accept what this one sends.
-fn tick(node: &mut Node, accepting: &[NodeId]) -> Outgoing {
+fn tick(node: &mut Node, accepting: &[NodeId]) -> TurnOutput {
     node.tick();
     let outgoing = turn(node);
     for (to, message) in &outgoing.messages {
-        if let PeerMessage::Raft(message) = message
+        if let NodeMessage::Raft(message) = message
             && let Message::AppendEntries { term, prev_log_index, entries, round, .. } = message
             && accepting.contains(to)
         {
@@ -238,7 +241,7 @@ fn ask_as(node: &mut Node, client: u64, ticket: Ticket, request: Request) {
 }
 
 /// The codes of failures, by ticket.
-fn failures(outgoing: &Outgoing) -> Vec<(Ticket, FailureCode)> {
+fn failures(outgoing: &TurnOutput) -> Vec<(Ticket, FailureCode)> {
     let code = |(ticket, answer): &(Ticket, Answer)| match answer {
         Answer::Failed(failure) => (*ticket, failure.code),
         other => panic!("{ticket} is answered {other:?}"),
@@ -246,18 +249,24 @@ fn failures(outgoing: &Outgoing) -> Vec<(Ticket, FailureCode)> {
     outgoing.answers.iter().map(code).collect()
 }
 
-fn forwarded(outgoing: &Outgoing) -> Vec<(NodeId, u64)> {
-    let id = |(to, message): &(NodeId, PeerMessage)| match message {
-        PeerMessage::Forward { id, .. } => Some((*to, *id)),
+/// The id and the request of a forward.
+fn forward_in(message: &NodeMessage) -> Option<(u64, Request)> {
+    let NodeMessage::Forward(forward) = message else { return None };
+    Some((forward.id, request_field(&forward.body).into_owned()))
+}
+
+fn forwarded(outgoing: &TurnOutput) -> Vec<(NodeId, u64)> {
+    let id = |(to, message): &(NodeId, NodeMessage)| match message {
+        NodeMessage::Forward(Forward { id, .. }) => Some((*to, *id)),
         _ => None,
     };
     outgoing.messages.iter().filter_map(id).collect()
 }
 
 /// The newest round that the other nodes have to confirm.
-fn round_of(outgoing: &Outgoing) -> u64 {
-    let round = |(_, message): &(NodeId, PeerMessage)| match message {
-        PeerMessage::Raft(Message::AppendEntries { round, .. }) => Some(*round),
+fn round_of(outgoing: &TurnOutput) -> u64 {
+    let round = |(_, message): &(NodeId, NodeMessage)| match message {
+        NodeMessage::Raft(Message::AppendEntries { round, .. }) => Some(*round),
         _ => None,
     };
     outgoing.messages.iter().filter_map(round).max().expect("the others are asked")

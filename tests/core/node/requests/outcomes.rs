@@ -19,7 +19,7 @@ fn tracing() -> Node {
 }
 
 /// The leader with this number and term appends and commits these entries.
-fn commits(node: &mut Node, (leader, term): (u64, u64), payloads: Vec<Payload>) -> Outgoing {
+fn commits(node: &mut Node, (leader, term): (u64, u64), payloads: Vec<Payload>) -> TurnOutput {
     let last = node.raft().log().last();
     let entries =
         (last.index + 1..).zip(payloads).map(|(index, payload)| Entry { term, index, payload });
@@ -30,17 +30,17 @@ fn commits(node: &mut Node, (leader, term): (u64, u64), payloads: Vec<Payload>) 
 }
 
 /// The forwarded requests as their leader would append them.
-fn envelopes(outgoing: &Outgoing) -> Vec<Payload> {
-    let envelope = |(_, message): &(NodeId, PeerMessage)| {
-        let PeerMessage::Forward { id, request, .. } = message else { return None };
-        let command = if let Request::Write { command } = request { &command[..] } else { &[] };
+fn envelopes(outgoing: &TurnOutput) -> Vec<Payload> {
+    let envelope = |(_, message): &(NodeId, NodeMessage)| {
+        let (id, request) = forward_in(message)?;
+        let command = if let Request::Write { command } = &request { &command[..] } else { &[] };
         let parts = [&[29][..], &node_of(1).to_be_bytes(), &id.to_be_bytes(), &[0; 4], command];
         Some(Payload::Command(parts.concat().into()))
     };
     outgoing.messages.iter().filter_map(envelope).collect()
 }
 
-fn written(outgoing: &Outgoing) -> Vec<Ticket> {
+fn written(outgoing: &TurnOutput) -> Vec<Ticket> {
     let ticket = |(ticket, answer): &(Ticket, Answer)| {
         assert!(matches!(answer, Answer::Written { outcome: Outcome::Put, .. }), "{answer:?}");
         *ticket
@@ -48,11 +48,8 @@ fn written(outgoing: &Outgoing) -> Vec<Ticket> {
     outgoing.answers.iter().map(ticket).collect()
 }
 
-fn requests(outgoing: Outgoing) -> Vec<(u64, Request)> {
-    let request = |(to, message)| match message {
-        PeerMessage::Forward { request, .. } => Some((number(to), request)),
-        _ => None,
-    };
+fn requests(outgoing: TurnOutput) -> Vec<(u64, Request)> {
+    let request = |(to, message)| Some((number(to), forward_in(&message)?.1));
     outgoing.messages.into_iter().filter_map(request).collect()
 }
 
@@ -119,7 +116,7 @@ fn a_leader_appends_a_write_only_in_its_term_and_before_its_fence() {
     let mut node = leading();
     let mut appends = |id, request, term: u64| {
         let (before, users) = (node.raft().log().last().index, (term + 1) << 52);
-        node.peer_message(node_of(2), PeerMessage::Forward { id, request, users }).unwrap();
+        node.receive(node_of(2), NodeMessage::Forward(of_fields(id, users, request))).unwrap();
         node.raft().log().last().index > before
     };
     let fence = Request::Read(ReadOp::Versions(Vec::new()));

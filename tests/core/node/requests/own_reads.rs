@@ -9,13 +9,13 @@ fn ask_for_key(node: &mut Node, ticket: Ticket) {
 }
 
 /// The ids of questions to this node in what leaves.
-fn questions(outgoing: &Outgoing, to: u64) -> Vec<u64> {
+fn questions(outgoing: &TurnOutput, to: u64) -> Vec<u64> {
     let mut ids = Vec::new();
     for (node, message) in &outgoing.messages {
-        if let PeerMessage::Forward { id, request, .. } = message {
-            assert_eq!(*request, Request::Read(ReadOp::Versions(Vec::new())));
+        if let Some((id, request)) = forward_in(message) {
+            assert_eq!(request, Request::Read(ReadOp::Versions(Vec::new())));
             assert_eq!(*node, node_of(to));
-            ids.push(*id);
+            ids.push(id);
         }
     }
     ids
@@ -23,8 +23,8 @@ fn questions(outgoing: &Outgoing, to: u64) -> Vec<u64> {
 
 fn tell_index(node: &mut Node, from: u64, id: u64, index: u64) {
     let answer = Answer::Found { found: Found::Versions(Vec::new()), index, leader: from };
-    let reply = PeerMessage::ForwardReply { id, answer };
-    node.peer_message(node_of(from), reply).expect("a reply");
+    let reply = NodeMessage::ForwardReply { id, answer };
+    node.receive(node_of(from), reply).expect("a reply");
 }
 
 #[test]
@@ -104,15 +104,15 @@ fn the_same_question_of_a_client_needs_the_same_proof() {
 fn a_leader_of_three_tells_a_follower_at_once_how_far_its_reads_must_see() {
     let mut node = leader();
     let request = Request::Read(ReadOp::Versions(Vec::new()));
-    let question = PeerMessage::Forward { id: 5, request, users: 0 };
-    node.peer_message(node_of(2), question).expect("a question");
+    let question = NodeMessage::Forward(of_fields(5, 0, request));
+    node.receive(node_of(2), question).expect("a question");
     let answer = Answer::Found { found: Found::Versions(Vec::new()), index: 1, leader: 1 };
-    let reply = PeerMessage::ForwardReply { id: 5, answer };
+    let reply = NodeMessage::ForwardReply { id: 5, answer };
     let messages = turn(&mut node).messages;
     let (answered, news) = messages.split_first().expect("an answer");
     assert_eq!(*answered, (node_of(2), reply));
     // It may not know yet that so much is committed.
-    let [(to, PeerMessage::Raft(Message::AppendEntries { leader_commit: 1, .. }))] = news else {
+    let [(to, NodeMessage::Raft(Message::AppendEntries { leader_commit: 1, .. }))] = news else {
         panic!("{news:?}");
     };
     assert_eq!(*to, node_of(2));
@@ -127,8 +127,8 @@ fn the_next_leader_is_asked_for_reads_that_the_last_one_has_not_answered() {
         if has_said_so {
             let message = String::new();
             let failure = Failure { code: FailureCode::NotLeader, message, leader: None };
-            let reply = PeerMessage::ForwardReply { id: asked[0], answer: Answer::Failed(failure) };
-            node.peer_message(node_of(2), reply).expect("a reply");
+            let reply = NodeMessage::ForwardReply { id: asked[0], answer: Answer::Failed(failure) };
+            node.receive(node_of(2), reply).expect("a reply");
         } else {
             node.peer_unreachable(node_of(2));
         }
@@ -160,11 +160,9 @@ fn follower_behind(ticket: Ticket, wanted_index: u64) -> (Node, u64) {
 }
 
 /// The ids of reads of the key that node 2 is to carry out.
-fn forwarded_reads(outgoing: &Outgoing) -> Vec<u64> {
-    let id = |(to, message): &(NodeId, PeerMessage)| match message {
-        PeerMessage::Forward { id, request, .. } if *request == get() && *to == node_of(2) => {
-            Some(*id)
-        }
+fn forwarded_reads(outgoing: &TurnOutput) -> Vec<u64> {
+    let id = |(to, message): &(NodeId, NodeMessage)| match forward_in(message) {
+        Some((id, request)) if request == get() && *to == node_of(2) => Some(id),
         _ => None,
     };
     outgoing.messages.iter().filter_map(id).collect()
@@ -196,8 +194,8 @@ fn a_read_waits_for_those_of_its_client_that_the_leader_still_has() {
     assert_eq!(tickets(&mut node), [3], "another client need not wait");
 
     let has_left = Failure { code: FailureCode::NotLeader, message: String::new(), leader: None };
-    let reply = PeerMessage::ForwardReply { id: forwarded, answer: Answer::Failed(has_left) };
-    node.peer_message(node_of(2), reply).expect("a reply");
+    let reply = NodeMessage::ForwardReply { id: forwarded, answer: Answer::Failed(has_left) };
+    node.receive(node_of(2), reply).expect("a reply");
     hear(&mut node, node_of(3), append(2, (3, 1), 3, Vec::new()));
     let asked = questions(&turn(&mut node), 3);
     tell_index(&mut node, 3, asked[0], 3);
@@ -237,7 +235,7 @@ fn reads_fail_with_the_question_that_they_wait_for_and_later_ones_do_not() {
         ask_for_key(&mut node, 3);
         match answer {
             Some(answer) => node
-                .peer_message(node_of(2), PeerMessage::ForwardReply { id: asked[0], answer })
+                .receive(node_of(2), NodeMessage::ForwardReply { id: asked[0], answer })
                 .expect("a reply"),
             None => node.forward_not_sent(asked[0]),
         }

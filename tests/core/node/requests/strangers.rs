@@ -8,10 +8,10 @@ use raftkv::raft::Membership;
 fn nothing_is_done_for_a_node_that_is_no_member() {
     let mut node = leader();
     let request = put(b"a");
-    node.peer_message(node_of(9), PeerMessage::Forward { id: 5, request, users: 0 }).unwrap();
+    node.receive(node_of(9), NodeMessage::Forward(of_fields(5, 0, request))).unwrap();
     let outgoing = turn(&mut node);
-    let is_refused = |message: &(NodeId, PeerMessage)| {
-        matches!(message, (to, PeerMessage::ForwardReply { id: 5, answer: Answer::Failed(failure) })
+    let is_refused = |message: &(NodeId, NodeMessage)| {
+        matches!(message, (to, NodeMessage::ForwardReply { id: 5, answer: Answer::Failed(failure) })
             if *to == node_of(9) && failure.code == FailureCode::ShuttingDown)
     };
     assert!(outgoing.messages.iter().any(is_refused), "{outgoing:?}");
@@ -27,7 +27,7 @@ fn a_node_that_is_no_member_takes_no_part_in_consensus() {
     let ask_for_votes = |term| {
         let by_leader = true;
         let message = Message::RequestVote { term, last_log_index: 9, last_log_term: 9, by_leader };
-        PeerMessage::Raft(message)
+        NodeMessage::Raft(message)
     };
     let mut node = follower();
     let own_cluster = node.raft().membership().cluster_id;
@@ -37,15 +37,15 @@ fn a_node_that_is_no_member_takes_no_part_in_consensus() {
         (Standing::Member { cluster_id: 99 }, Distrust::OtherCluster),
     ] {
         node.peer_connected(Peer { standing, ..peer(9) });
-        let heard = node.peer_message(node_of(9), ask_for_votes(5));
+        let heard = node.receive(node_of(9), ask_for_votes(5));
         assert_eq!(heard, Err(distrust), "{standing:?}");
         assert_eq!((node.raft().term(), node.raft().leader()), (1, Some(node_of(2))));
     }
     let standing = Standing::Member { cluster_id: own_cluster };
     node.peer_connected(Peer { standing, ..peer(9) });
-    node.peer_message(node_of(9), ask_for_votes(5)).expect("it may know more than this node");
+    node.receive(node_of(9), ask_for_votes(5)).expect("it may know more than this node");
     assert_eq!(node.raft().term(), 5);
-    node.peer_message(node_of(3), ask_for_votes(6)).expect("a member, connected or not");
+    node.receive(node_of(3), ask_for_votes(6)).expect("a member, connected or not");
     assert_eq!(node.raft().term(), 6);
 }
 
@@ -83,14 +83,14 @@ fn an_entry_that_a_node_could_not_apply_does_not_get_into_its_log() {
         let mut node = follower();
         let entries = [Payload::Noop, payload.clone()];
         let entries = (1..).zip(entries).map(|(index, payload)| Entry { term: 1, index, payload });
-        let message = PeerMessage::Raft(append(1, (0, 0), 0, entries.collect()));
-        assert_eq!(node.peer_message(node_of(2), message), expected, "{payload:?}");
+        let message = NodeMessage::Raft(append(1, (0, 0), 0, entries.collect()));
+        assert_eq!(node.receive(node_of(2), message), expected, "{payload:?}");
         let last = if expected.is_ok() { 2 } else { 0 };
         assert_eq!(node.raft().log().last().index, last, "{payload:?}");
     }
     let mut node = follower();
     let entry = Entry { term: 1, index: 1, payload: Payload::Command([255; 9][..].into()) };
-    let message = PeerMessage::Raft(append(1, (0, 0), 0, vec![entry]));
-    let heard = node.peer_message(node_of(2), message);
+    let message = NodeMessage::Raft(append(1, (0, 0), 0, vec![entry]));
+    let heard = node.receive(node_of(2), message);
     assert!(matches!(heard, Err(Distrust::Unreadable { index: 1, .. })), "{heard:?}");
 }

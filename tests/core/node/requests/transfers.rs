@@ -14,8 +14,8 @@ fn transferring(to: Option<u64>) -> Node {
     tick(&mut node, &[node_of(2)]);
     ask(&mut node, 7, transfer(to));
     let messages = turn(&mut node).messages;
-    let is_told = |(to, message): &(NodeId, PeerMessage)| {
-        *to == node_of(2) && matches!(message, PeerMessage::Raft(Message::TimeoutNow { .. }))
+    let is_told = |(to, message): &(NodeId, NodeMessage)| {
+        *to == node_of(2) && matches!(message, NodeMessage::Raft(Message::TimeoutNow { .. }))
     };
     assert!(messages.iter().any(is_told), "{messages:?}");
     node

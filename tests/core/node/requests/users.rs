@@ -97,7 +97,7 @@ fn a_client_hears_of_a_change_of_users_once_its_own_node_has_applied_it() {
         ask(&mut node, 1, request.clone());
         let (_, id) = forwarded(&turn(&mut node))[0];
         let answer = Answer::Written { outcome: Outcome::Put, index: 1, leader: 2 };
-        node.peer_message(node_of(2), PeerMessage::ForwardReply { id, answer }).expect("a reply");
+        node.receive(node_of(2), NodeMessage::ForwardReply { id, answer }).expect("a reply");
         assert_eq!(turn(&mut node).answers.is_empty(), waits, "{request:?}");
         let Request::Write { command } = request else { unreachable!("both write") };
         let entry = Entry { term: 1, index: 1, payload: Payload::Command(command) };
@@ -132,10 +132,10 @@ fn a_leader_refuses_what_only_older_users_have_allowed() {
     hear(&mut node, node_of(2), accepted(1, 2));
     turn(&mut node);
     let mut refused = |request, users| {
-        let forward = PeerMessage::Forward { id: 9, request, users };
-        node.peer_message(node_of(2), forward).unwrap();
+        let forward = NodeMessage::Forward(of_fields(9, users, request));
+        node.receive(node_of(2), forward).unwrap();
         turn(&mut node).messages.into_iter().any(|(_, message)| {
-            matches!(message, PeerMessage::ForwardReply { answer: Answer::Failed(failure), .. }
+            matches!(message, NodeMessage::ForwardReply { answer: Answer::Failed(failure), .. }
                 if failure.code == FailureCode::Overloaded)
         })
     };

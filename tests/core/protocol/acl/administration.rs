@@ -1,17 +1,18 @@
 //! The command `ACL`, and how a client becomes a user.
 
 use super::{users, words};
+use crate::protocol::action_of;
 use raftkv::kv::{Command, Limits, Request, UsersChange, hex};
 use raftkv::protocol::acl::{
     AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, names_in, put_rules, put_user,
     put_users, token_of, user_of, user_of_token,
 };
 use raftkv::protocol::redis::resp::Version;
-use raftkv::protocol::redis::{self, Shape, TextCommand};
+use raftkv::protocol::redis::{self, Action, Local, PasswordChange, Shape};
 use std::collections::BTreeSet;
 
-fn parse(line: &str) -> TextCommand {
-    redis::parse(&words(line), &Limits::default())
+fn parse(line: &str) -> Action {
+    action_of(&words(line), &Limits::default())
 }
 
 /// A rule with the hash of a password.
@@ -39,9 +40,11 @@ fn each_question_is_understood() {
         ("ACL USERS", AclQuery::Users),
         ("ACL WHOAMI", AclQuery::WhoAmI),
     ] {
-        assert_eq!(parse(line), TextCommand::Acl(expected), "{line}");
+        assert_eq!(parse(line), Action::Local(Local::Acl(expected)), "{line}");
     }
-    let TextCommand::Acl(AclQuery::Cat(all)) = parse("ACL CAT") else { panic!("the categories") };
+    let Action::Local(Local::Acl(AclQuery::Cat(all))) = parse("ACL CAT") else {
+        panic!("the categories")
+    };
     assert_eq!((all.len(), &*all[0], &*all[20]), (23, "keyspace", "scripting"));
 }
 
@@ -71,7 +74,7 @@ fn what_makes_no_sense_is_refused_with_the_words_of_redis() {
         ("ACL SAVE", no_file),
         ("AUTH a b c", "ERR syntax error"),
     ] {
-        assert_eq!(parse(line), TextCommand::Error(expected.to_owned()), "{line}");
+        assert_eq!(parse(line), Action::Local(Local::Error(expected.to_owned())), "{line}");
     }
 }
 
@@ -113,11 +116,21 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
             Ok(rules) => {
                 let change = UsersChange::Set { name: "me", rules: rules.as_bytes() };
                 let command = Command::Users(change).to_bytes().into();
-                TextCommand::Ask { request: Request::Write { command }, shape: Shape::Plain }
+                let request = Request::Write { command };
+                if rule == format!(">{short}") {
+                    let short_for = Some("me".to_owned());
+                    Action::Local(Local::SetPassword(PasswordChange {
+                        request,
+                        short_for,
+                        keeps_login: false,
+                    }))
+                } else {
+                    Action::Store { request, format: Shape::Plain.into() }
+                }
             }
-            Err(why) => {
-                TextCommand::Error(format!("ERR Error in ACL SETUSER modifier '{rule}': {why}"))
-            }
+            Err(why) => Action::Local(Local::Error(format!(
+                "ERR Error in ACL SETUSER modifier '{rule}': {why}"
+            ))),
         };
         assert_eq!(parse(&format!("ACL SETUSER me {rule}")), expected, "{rule}");
     }
@@ -153,7 +166,11 @@ fn a_client_becomes_the_user_whose_password_it_knows() {
     }
     for (line, name) in [("AUTH one", None), ("AUTH b one", Some("b".to_owned()))] {
         let password = hash_password(b"one");
-        assert_eq!(parse(line), TextCommand::Auth(Credentials { name, password }), "{line}");
+        assert_eq!(
+            parse(line),
+            Action::Local(Local::Auth(Credentials { name, password })),
+            "{line}"
+        );
     }
 }
 
@@ -231,16 +248,19 @@ fn each_subcommand_that_exists_can_stand_in_a_rule() {
     let words: BTreeSet<&str> =
         texts.split(|c: char| !c.is_ascii_alphabetic() && c != '-').collect();
     let mut found = 0;
-    for name in redis::SPECS.iter().filter(|spec| spec.has_subcommands()).map(|spec| spec.name) {
+    for name in redis::rows().filter(|row| !row.subcommands.is_empty()).map(|row| row.name) {
         for word in words.iter().filter(|word| !word.is_empty()) {
             let exists = match parse(&format!("{name} {word}")) {
                 // This one only explains why it cannot exist here.
                 _ if name == "object" && *word == "idletime" => false,
-                TextCommand::Error(error) => error.contains("wrong number of arguments"),
+                Action::Local(Local::Error(error)) => error.contains("wrong number of arguments"),
                 _ => true,
             };
             let rule = parse(&format!("ACL SETUSER me +{name}|{word}"));
-            assert!(!exists || !matches!(rule, TextCommand::Error(_)), "{name} {word}: {rule:?}");
+            assert!(
+                !exists || !matches!(rule, Action::Local(Local::Error(_))),
+                "{name} {word}: {rule:?}"
+            );
             found += u32::from(exists);
         }
     }

@@ -1,10 +1,8 @@
 //! Which text commands a user may run.
 
 use super::{is_enough, user, words};
-use raftkv::protocol::acl::{
-    Audited, Denial, audited_command, check_command, check_sets, is_free, names_in,
-};
-use raftkv::protocol::redis::{look_up, names};
+use raftkv::protocol::acl::{Audited, Denial, audited_call, check_call, check_sets, names_in};
+use raftkv::protocol::redis::{Call, Flag, names, rows};
 use std::collections::BTreeSet;
 
 const CATEGORIES: [&str; 22] = [
@@ -35,8 +33,8 @@ const CATEGORIES: [&str; 22] = [
 /// `None`: the user may run it.
 fn denied(rules: &str, line: &str) -> Option<Denial> {
     let args = words(line);
-    let spec = look_up(&args).expect("a command");
-    check_command(&user(rules), spec, &args).err()
+    let call = Call::new(&args).expect("a command");
+    check_call(&user(rules), &call, 0).err()
 }
 
 fn command(name: &str) -> Option<Denial> {
@@ -227,9 +225,8 @@ fn what_a_command_touches_without_naming_a_key_is_checked_as_well() {
 #[test]
 fn a_request_needs_only_one_set_of_rules_that_allows_it() {
     let args = words("GET a");
-    let spec = look_up(&args).expect("a command");
-    let check =
-        |rules: &str| check_sets(&user(rules), |rules| check_command(rules, spec, &args)).err();
+    let call = Call::new(&args).expect("a command");
+    let check = |rules: &str| check_sets(&user(rules), |rules| check_call(rules, &call, 0)).err();
     assert_eq!(check(""), command("get"));
     assert_eq!(check("+get ~a"), None);
     assert_eq!(check("+role:root"), None);
@@ -292,16 +289,19 @@ fn an_audit_hears_of_writes_and_of_administration() {
         ("SESSION OPEN", None),
     ] {
         let args = words(line);
-        let spec = look_up(&args).expect("a command");
-        assert_eq!(audited_command(spec, &args), expected, "{line}");
+        let call = Call::new(&args).expect("a command");
+        assert_eq!(audited_call(&call), expected, "{line}");
     }
 }
 
 #[test]
 fn who_has_not_logged_in_can_only_do_that_or_leave() {
-    for name in names() {
-        let args = [name.as_bytes(), b"1", b"1", b"1"];
-        let spec = (1..=4).find_map(|count| look_up(&args[..count]).ok()).expect("a command");
-        assert_eq!(is_free(spec), ["hello", "auth", "quit", "reset"].contains(&name), "{name}");
+    for row in rows() {
+        let name = row.name;
+        assert_eq!(
+            row.has(Flag::NoAuth),
+            ["hello", "auth", "quit", "reset"].contains(&name),
+            "{name}"
+        );
     }
 }

@@ -8,8 +8,8 @@ use raftkv::kv::{
     TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
 use raftkv::protocol::acl::{
-    Audited, Denial, audited_request, check_changes, check_lease_end, check_leased, check_request,
-    check_status, check_users, check_watch,
+    Audited, Denial, audited_request, check_changes, check_leased, check_request, check_status,
+    check_users, check_watch,
 };
 use raftkv::util::protobuf::{put_bytes, put_message, put_number};
 
@@ -271,13 +271,12 @@ fn the_other_questions_of_clients_have_a_command_as_well() {
         assert_eq!(check_watch(&user(rules), b"app:a", Some(b"app:b")), watch, "{rules}");
     }
     let keys = [&b"a"[..], b"b"].map(raftkv::kv::Key::from);
-    for (rules, end, seen) in [
-        ("~a ~b +@all -lease", denied("lease|revoke"), Ok(())),
+    for (rules, renewed, seen) in [
         ("~a ~b +lease", Ok(()), Ok(())),
         ("~a %R~b +lease", denied_key("b"), Ok(())),
         ("~a %W~b +lease", Ok(()), denied_key("b")),
     ] {
-        assert_eq!(check_lease_end(&user(rules), &keys), end, "{rules}");
+        assert_eq!(check_leased(&user(rules), &keys, KeyAccess::WRITE), renewed, "{rules}");
         assert_eq!(check_leased(&user(rules), &keys, KeyAccess::READ), seen, "{rules}");
     }
 }

@@ -7,10 +7,11 @@ use raftkv::kv::{
     FIRST_LEVEL, Failure, FailureCode, Found, Key, LeaderHint, MemberRequest, NEWEST_LEVEL,
     Outcome, Range, ReadOp, Refusal, Request, RequestId, Value, WriteOp,
 };
-use raftkv::node::{Applicant, DiskSpace, PeerMessage, Standing};
+use raftkv::node::{Applicant, DiskSpace, NodeMessage, Standing};
 use raftkv::protocol::Limits;
 use raftkv::protocol::binary::changes::Streamed;
 use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
 use raftkv::protocol::binary::peer::NUMBER_MAX;
 use raftkv::protocol::binary::proof::Nonce;
@@ -281,35 +282,35 @@ fn raft_message() -> impl Strategy<Value = Message> {
     ]
 }
 
-pub fn peer_message() -> impl Strategy<Value = PeerMessage> {
+pub fn peer_message() -> impl Strategy<Value = NodeMessage> {
     prop_oneof![
-        raft_message().prop_map(PeerMessage::Raft),
+        raft_message().prop_map(NodeMessage::Raft),
         (any::<u64>(), request(), 0..=INDEX_MAX)
-            .prop_map(|(id, request, users)| PeerMessage::Forward { id, request, users }),
-        (any::<u64>(), answer()).prop_map(|(id, answer)| PeerMessage::ForwardReply { id, answer }),
-        membership().prop_map(|membership| PeerMessage::Found(membership.into())),
+            .prop_map(|(id, request, users)| NodeMessage::Forward(of_fields(id, users, request))),
+        (any::<u64>(), answer()).prop_map(|(id, answer)| NodeMessage::ForwardReply { id, answer }),
+        membership().prop_map(|membership| NodeMessage::Found(membership.into())),
         (any::<u64>(), name(), name())
-            .prop_map(|(id, name, address)| PeerMessage::Applies(Applicant { id, name, address })),
-        any::<u64>().prop_map(|question| PeerMessage::AskStanding { question }),
+            .prop_map(|(id, name, address)| NodeMessage::Applies(Applicant { id, name, address })),
+        any::<u64>().prop_map(|question| NodeMessage::AskStanding { question }),
         (any::<u64>(), standing())
-            .prop_map(|(question, standing)| PeerMessage::Standing { question, standing }),
+            .prop_map(|(question, standing)| NodeMessage::Standing { question, standing }),
         (1..NUMBER_MAX, 0..NUMBER_MAX, 0..NUMBER_MAX).prop_map(|(leader_term, index, term)| {
-            PeerMessage::Acknowledged { leader_term, index, term }
+            NodeMessage::Acknowledged { leader_term, index, term }
         }),
         (vec(any::<u8>(), 0..=CHANNEL_BYTES_MAX), vec(any::<u8>(), 0..100)).prop_map(
-            |(channel, message)| PeerMessage::Published {
+            |(channel, message)| NodeMessage::Published {
                 channel: channel.into(),
                 message: message.into(),
             }
         ),
         (prop::sample::select(&DiskSpace::ALL[..]), any::<u16>()).prop_map(|(disk, http_port)| {
-            PeerMessage::NodeStatus { disk, http_port, stays_learner: false }
+            NodeMessage::NodeStatus { disk, http_port, stays_learner: false }
         }),
         (1..NUMBER_MAX, any::<u64>(), any::<Option<u64>>()).prop_map(|(term, asked_at, length)| {
             let asked_at = Duration::from_micros(asked_at);
             match length.map(Duration::from_micros) {
-                Some(length) => PeerMessage::Promise { term, asked_at, length },
-                None => PeerMessage::RequestPromise { term, asked_at },
+                Some(length) => NodeMessage::Promise { term, asked_at, length },
+                None => NodeMessage::RequestPromise { term, asked_at },
             }
         }),
     ]

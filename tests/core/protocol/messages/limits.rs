@@ -3,9 +3,10 @@
 use super::payload_of;
 use super::peers::append;
 use raftkv::kv::{Command, FailureCode, Request, RequestId, WriteOp};
-use raftkv::node::PeerMessage;
+use raftkv::node::NodeMessage;
 use raftkv::protocol::Limits;
 use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::forward::of_fields;
 use raftkv::protocol::binary::peer;
 use raftkv::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
 use raftkv::raft::{Entry, Payload};
@@ -28,8 +29,8 @@ fn the_longest_request_fits_the_frames_and_a_longer_one_is_too_large() {
     let body = RequestBody::Ask(longest.clone());
     let payload = payload_of(|out| RequestFrame { id: u64::MAX, body }.encode(out));
     assert!(payload.len() <= client_frame_bytes_max(&limits));
-    let forward = PeerMessage::Forward { id: u64::MAX, request: longest, users: 1 };
-    let payload = payload_of(|out| peer::encode(&forward, out));
+    let forward = NodeMessage::Forward(of_fields(u64::MAX, 1, longest));
+    let payload = payload_of(|out| peer::put_message(&forward, out));
     assert!(payload.len() <= peer_frame_bytes_max(&limits));
 
     for (request, what) in [
@@ -70,8 +71,8 @@ fn a_full_batch_and_one_longest_entry_fit_a_frame_between_nodes() {
         cost += entry.cost_bytes();
         entries.push(entry);
     }
-    let message = PeerMessage::Raft(append(1, (0, 0), entries));
-    let payload = payload_of(|out| peer::encode(&message, out));
+    let message = NodeMessage::Raft(append(1, (0, 0), entries));
+    let payload = payload_of(|out| peer::put_message(&message, out));
     assert!(payload.len() <= peer_frame_bytes_max(&limits));
 }
 

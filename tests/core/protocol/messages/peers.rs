@@ -1,7 +1,7 @@
 //! Messages between nodes, at the edge of what makes sense.
 
 use super::payload_of;
-use raftkv::node::{PeerMessage, Standing};
+use raftkv::node::{NodeMessage, Standing};
 use raftkv::protocol::binary::peer::{self, NUMBER_MAX};
 use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{Entry, Message, Payload};
@@ -39,9 +39,9 @@ fn last_piece(after: u64) -> Message {
     }
 }
 
-fn decoded(message: Message) -> Result<PeerMessage, String> {
-    let payload = payload_of(|out| peer::encode(&PeerMessage::Raft(message), out));
-    peer::decode(&payload).map_err(|malformed| malformed.0.to_owned())
+fn decoded(message: Message) -> Result<NodeMessage, String> {
+    let payload = payload_of(|out| peer::put_message(&NodeMessage::Raft(message), out));
+    peer::read_message(&payload).map_err(|malformed| malformed.0.to_owned())
 }
 
 #[test]
@@ -79,31 +79,31 @@ fn messages_at_the_edge_of_sense_are_taken() {
         append(3, (NUMBER_MAX, 3), vec![]),
         last_piece(0),
     ] {
-        assert_eq!(decoded(message.clone()), Ok(PeerMessage::Raft(message)));
+        assert_eq!(decoded(message.clone()), Ok(NodeMessage::Raft(message)));
     }
 }
 
 /// The message claims one more, or four billion entries, but the frame only has two.
 #[test]
 fn a_count_of_entries_beyond_the_bytes_is_refused_before_anything_is_reserved() {
-    let message = PeerMessage::Raft(append(3, (0, 0), vec![entry(1, 1), entry(2, 2)]));
-    let mut payload = payload_of(|out| peer::encode(&message, out));
+    let message = NodeMessage::Raft(append(3, (0, 0), vec![entry(1, 1), entry(2, 2)]));
+    let mut payload = payload_of(|out| peer::put_message(&message, out));
     let count = 1 + 5 * 8..1 + 5 * 8 + 4;
     assert_eq!(payload[count.clone()], [0, 0, 0, 2]);
     for claimed in [3, u32::MAX] {
         payload[count.clone()].copy_from_slice(&claimed.to_be_bytes());
-        let error = peer::decode(&payload).unwrap_err();
+        let error = peer::read_message(&payload).unwrap_err();
         assert_eq!(error.0, "number of entries: more than there are bytes");
     }
 }
 
 #[test]
 fn a_channel_has_a_longest_name_and_a_member_a_cluster() {
-    let channel = |bytes| PeerMessage::Published {
+    let channel = |bytes| NodeMessage::Published {
         channel: vec![b'c'; bytes].into(),
         message: b"news"[..].into(),
     };
-    let standing = |standing| PeerMessage::Standing { question: 1, standing };
+    let standing = |standing| NodeMessage::Standing { question: 1, standing };
     let member = |cluster_id| standing(Standing::Member { cluster_id });
     for (message, is_valid) in [
         (channel(CHANNEL_BYTES_MAX), true),
@@ -114,8 +114,8 @@ fn a_channel_has_a_longest_name_and_a_member_a_cluster() {
         (member(1), true),
         (member(0), false),
     ] {
-        let payload = payload_of(|out| peer::encode(&message, out));
-        assert_eq!(peer::decode(&payload).ok(), is_valid.then_some(message));
+        let payload = payload_of(|out| peer::put_message(&message, out));
+        assert_eq!(peer::read_message(&payload).ok(), is_valid.then_some(message));
     }
 }
 
@@ -128,9 +128,10 @@ fn the_commands_of_a_message_are_parts_of_one_block() {
         .zip(commands)
         .map(|(index, bytes)| Entry { term: 1, index, payload: of(bytes) })
         .collect();
-    let message = PeerMessage::Raft(append(1, (0, 0), sent.clone()));
-    let payload = payload_of(|out| peer::encode(&message, out));
-    let Ok(PeerMessage::Raft(Message::AppendEntries { entries, .. })) = peer::decode(&payload)
+    let message = NodeMessage::Raft(append(1, (0, 0), sent.clone()));
+    let payload = payload_of(|out| peer::put_message(&message, out));
+    let Ok(NodeMessage::Raft(Message::AppendEntries { entries, .. })) =
+        peer::read_message(&payload)
     else {
         panic!("what was encoded can be decoded")
     };

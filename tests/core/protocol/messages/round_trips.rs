@@ -20,8 +20,8 @@ proptest! {
         hello in hello(),
         hello_reply in hello_reply(),
     ) {
-        let payload = payload_of(|out| peer::encode(&message, out));
-        prop_assert_eq!(peer::decode(&payload), Ok(message));
+        let payload = payload_of(|out| peer::put_message(&message, out));
+        prop_assert_eq!(peer::read_message(&payload), Ok(message));
         let payload = payload_of(|out| request.encode(out));
         prop_assert_eq!(RequestFrame::decode(&payload), Ok(request));
         let payload = payload_of(|out| reply.encode(out));
@@ -38,11 +38,11 @@ proptest! {
         request in request_frame(),
         reply in reply_frame(),
     ) {
-        let payload = payload_of(|out| peer::encode(&message, out));
+        let payload = payload_of(|out| peer::put_message(&message, out));
         for end in 0..payload.len() {
-            prop_assert!(peer::decode(&payload[..end]).is_err(), "{end} of {}", payload.len());
+            prop_assert!(peer::read_message(&payload[..end]).is_err(), "{end} of {}", payload.len());
         }
-        prop_assert!(peer::decode(&[payload, vec![0]].concat()).is_err());
+        prop_assert!(peer::read_message(&[payload, vec![0]].concat()).is_err());
 
         let payload = payload_of(|out| request.encode(out));
         for end in 0..payload.len() {
@@ -62,7 +62,7 @@ proptest! {
     fn garbage_is_never_more_than_an_error(kind in any::<u8>(), tail in bytes(200)) {
         for first in MessageKind::ALL.map(|kind| kind as u8).into_iter().chain([kind]) {
             let payload = [&[first], tail.as_slice()].concat();
-            let _ = peer::decode(&payload);
+            let _ = peer::read_message(&payload);
             let _ = RequestFrame::decode(&payload);
             let _ = ReplyFrame::decode(&payload);
             let _ = Hello::decode(&payload);

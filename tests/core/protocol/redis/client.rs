@@ -85,14 +85,14 @@ impl Client {
 
     pub fn ask(&mut self, line: &str) -> String {
         let (reply, shape) = match parse(line) {
-            TextCommand::Ask { request, shape } => {
+            Action::Store { request, format: Format::Shape(shape) } => {
                 let answer = execute(&mut self.machine, request, self.now_ms);
                 (reply_to(&answer, Reply { shape, version: self.version }), shape)
             }
-            TextCommand::Edit(edit) => {
+            Action::Edit(edit) => {
                 (self.edit(&edit, &[]).expect("there is no other client"), Shape::Plain)
             }
-            TextCommand::Error(error) => (error_reply(&error), Shape::Plain),
+            Action::Local(Local::Error(error)) => (error_reply(&error), Shape::Plain),
             other => panic!("{line} needs more than a store: {other:?}"),
         };
         let reply = said(&reply);

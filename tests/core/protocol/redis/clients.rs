@@ -1,7 +1,7 @@
 //! `CLIENT`: what connections know and want.
 
 use super::*;
-use raftkv::protocol::redis::{Caching, ClientKind, Clients};
+use raftkv::protocol::redis::{Caching, ClientKind, Clients, TrackingOptions};
 
 #[test]
 fn each_subcommand_of_client_is_understood() {
@@ -18,9 +18,6 @@ fn each_subcommand_of_client_is_understood() {
         ("SETINFO lib-name redis-py", SetLibraryName("redis-py".to_owned())),
         ("SETINFO LIB-VER 8.0", SetLibraryVersion("8.0".to_owned())),
         ("KILL 10.0.0.1:5000", KillAt("10.0.0.1:5000".to_owned())),
-        ("UNBLOCK 7", Unblock),
-        ("UNBLOCK 7 TIMEOUT", Unblock),
-        ("UNBLOCK 7 error", Unblock),
         ("NO-EVICT ON", NoEvict(true)),
         ("NO-EVICT off", NoEvict(false)),
         ("NO-TOUCH on", NoTouch(true)),
@@ -31,14 +28,29 @@ fn each_subcommand_of_client_is_understood() {
         ("CACHING YES", Cache(true)),
         ("CACHING no", Cache(false)),
         ("TRACKING ON", Tracking(Some(Caching::All))),
-        ("TRACKING ON NOLOOP", Tracking(Some(Caching::All))),
         ("TRACKING ON OPTIN", Tracking(Some(Caching::OptIn))),
-        ("TRACKING ON optout NOLOOP", Tracking(Some(Caching::OptOut))),
+        ("TRACKING ON optout", Tracking(Some(Caching::OptOut))),
         ("TRACKING ON OPTIN OPTIN", Tracking(Some(Caching::OptIn))),
         ("TRACKING OFF", Tracking(None)),
         ("TRACKING OFF OPTIN", Tracking(None)),
     ] {
-        assert_eq!(parse(&format!("CLIENT {line}")), TextCommand::Client(expected), "{line}");
+        assert_eq!(
+            parse(&format!("CLIENT {line}")),
+            Action::Local(Local::Client(expected)),
+            "{line}"
+        );
+    }
+    let unblock = |is_error| Local::Unblock { client: 7, is_error };
+    let without_loop =
+        |caching: Caching| Local::Tracking(TrackingOptions { skips_own: true, ..caching.into() });
+    for (line, expected) in [
+        ("UNBLOCK 7", unblock(false)),
+        ("UNBLOCK 7 TIMEOUT", unblock(false)),
+        ("UNBLOCK 7 error", unblock(true)),
+        ("TRACKING ON NOLOOP", without_loop(Caching::All)),
+        ("TRACKING ON optout NOLOOP", without_loop(Caching::OptOut)),
+    ] {
+        assert_eq!(parse(&format!("CLIENT {line}")), Action::Local(expected), "{line}");
     }
 }
 
@@ -56,7 +68,11 @@ fn connections_are_chosen_by_what_they_are() {
         (" ID 1 2", Clients { ids: vec![1, 2], ..any() }),
     ] {
         let list = ClientCommand::List(Box::new(expected));
-        assert_eq!(parse(&format!("CLIENT LIST{options}")), TextCommand::Client(list), "{options}");
+        assert_eq!(
+            parse(&format!("CLIENT LIST{options}")),
+            Action::Local(Local::Client(list)),
+            "{options}"
+        );
     }
     let others = || Clients { not_me: true, ..any() };
     let text = |text: &str| Some(text.to_owned());
@@ -72,7 +88,7 @@ fn connections_are_chosen_by_what_they_are() {
         let kill = ClientCommand::Kill(Box::new(expected));
         assert_eq!(
             parse(&format!("CLIENT KILL {options}")),
-            TextCommand::Client(kill),
+            Action::Local(Local::Client(kill)),
             "{options}"
         );
     }
@@ -108,7 +124,8 @@ fn wrong_options_of_client_are_errors() {
 fn a_name_has_up_to_255_bytes() {
     let (longest, too_long) = ("x".repeat(255), "x".repeat(256));
     for command in ["CLIENT SETNAME", "CLIENT SETINFO LIB-NAME", "HELLO 3 SETNAME"] {
-        let is_error = |name| matches!(parse(&format!("{command} {name}")), TextCommand::Error(_));
+        let is_error =
+            |name| matches!(parse(&format!("{command} {name}")), Action::Local(Local::Error(_)));
         assert!(!is_error(&longest), "{command}");
         assert!(error(&format!("{command} {too_long}")).ends_with("256 bytes, the limit is 255"));
     }

@@ -8,12 +8,12 @@ fn each_subcommand_of_raft_is_understood() {
     let change = |request| ask(Request::Member(request), Shape::Plain);
     let name = || "raft-4".to_owned();
     for (line, expected) in [
-        ("STATUS", TextCommand::Raft(RaftQuery::Status)),
-        ("leader", TextCommand::Raft(RaftQuery::Leader)),
-        ("MEMBERS", TextCommand::Raft(RaftQuery::Members)),
-        ("CLUSTER", TextCommand::Raft(RaftQuery::Cluster)),
-        ("CLUSTER 00000000000000ff", TextCommand::Raft(RaftQuery::Expect(255))),
-        ("HELP", TextCommand::Raft(RaftQuery::Help)),
+        ("STATUS", Action::Local(Local::Raft(RaftQuery::Status))),
+        ("leader", Action::Local(Local::Raft(RaftQuery::Leader))),
+        ("MEMBERS", Action::Local(Local::Raft(RaftQuery::Members))),
+        ("CLUSTER", Action::Local(Local::Raft(RaftQuery::Cluster))),
+        ("CLUSTER 00000000000000ff", Action::Local(Local::Raft(RaftQuery::Expect(255)))),
+        ("HELP", Action::Local(Local::Raft(RaftQuery::Help))),
         ("TRANSFER", change(MemberRequest::Transfer { to: None })),
         ("TRANSFER raft-4", change(MemberRequest::Transfer { to: Some(name()) })),
         ("ADD raft-4", change(MemberRequest::Add { name: name() })),
@@ -47,15 +47,15 @@ fn a_name_that_no_member_can_have_never_reaches_the_leader() {
             format!("ERR a member's name has 1 to 255 bytes, not {length}; nothing was done")
         );
     }
-    let command = redis::parse(&[b"RAFT", b"ADD", b"a\xff"], &Limits::default());
+    let command = action_of(&[b"RAFT", b"ADD", b"a\xff"], &Limits::default());
     let expected = "ERR the name a\u{fffd} is not UTF-8; nothing was done".to_owned();
-    assert_eq!(command, TextCommand::Error(expected));
+    assert_eq!(command, Action::Local(Local::Error(expected)));
 }
 
 #[test]
 fn its_help_has_a_line_for_each_subcommand() {
     let help = raft_help();
-    let usage = redis::SPECS.iter().find(|spec| spec.name == "raft").expect("a command").usage;
+    let usage = redis::find(b"raft").expect("a command").usage;
     let names = usage.trim_start_matches("RAFT ").trim_end_matches(" [name]").split('|');
     let in_help = help.lines().map(|line| line.split(' ').nth(1).expect("a subcommand"));
     assert!(in_help.eq(names), "{help}");

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn increment(delta: i64) -> TextCommand {
+fn increment(delta: i64) -> Action {
     write(WriteOp::Increment { key: b"n", delta })
 }
 
@@ -23,24 +23,30 @@ fn each_command_is_understood_in_any_case() {
         ("INCRBY n -9223372036854775808", increment(i64::MIN)),
         ("DIGEST", ask(Request::Digest, Shape::Plain)),
         ("DBSIZE", ask(Request::Digest, Shape::KeyCount)),
-        ("PING", TextCommand::Ping(None)),
-        ("PING hi", TextCommand::Ping(Some(b"hi".to_vec()))),
-        ("ECHO hi", TextCommand::Echo(b"hi".to_vec())),
-        ("INFO", TextCommand::Info { sections: vec![] }),
-        ("INFO Raft", TextCommand::Info { sections: vec!["raft".to_owned()] }),
-        ("HELP", TextCommand::Help),
-        ("QUIT", TextCommand::Quit),
-        ("RESET", TextCommand::Reset),
-        ("TIME", TextCommand::Time),
-        ("READONLY", TextCommand::ReadOnly(true)),
-        ("READWRITE", TextCommand::ReadOnly(false)),
-        ("SELECT 0", TextCommand::Ok),
-        ("AUTH default x", TextCommand::Auth(credentials("default"))),
-        ("ruok", TextCommand::Word(Word::Ruok)),
-        ("CONFIG GET a b", TextCommand::Config(ConfigQuery::Get(vec![b"a".into(), b"b".into()]))),
-        ("COMMAND COUNT", TextCommand::Commands(CommandQuery::Count)),
-        ("COMMAND INFO get x", TextCommand::Commands(CommandQuery::Info(vec![Some("get"), None]))),
-        ("COMMAND DOCS get x", TextCommand::Commands(CommandQuery::Docs(vec!["get"]))),
+        ("PING", Action::Local(Local::Ping(None))),
+        ("PING hi", Action::Local(Local::Ping(Some(b"hi".to_vec())))),
+        ("ECHO hi", Action::Local(Local::Echo(b"hi".to_vec()))),
+        ("INFO", Action::Local(Local::Info { sections: vec![] })),
+        ("INFO Raft", Action::Local(Local::Info { sections: vec!["raft".to_owned()] })),
+        ("HELP", Action::Local(Local::Help { topics: vec![] })),
+        ("QUIT", Action::Local(Local::Quit)),
+        ("RESET", Action::Local(Local::Reset)),
+        ("TIME", Action::Local(Local::Time)),
+        ("READONLY", Action::Local(Local::ReadOnly(true))),
+        ("READWRITE", Action::Local(Local::ReadOnly(false))),
+        ("SELECT 0", Action::Local(Local::Select(0))),
+        ("AUTH default x", Action::Local(Local::Auth(credentials("default")))),
+        ("ruok", Action::Local(Local::Word(FourLetterWord::Ruok))),
+        (
+            "CONFIG GET a b",
+            Action::Local(Local::Config(ConfigQuery::Get(vec![b"a".into(), b"b".into()]))),
+        ),
+        ("COMMAND COUNT", Action::Local(Local::Commands(CommandQuery::Count))),
+        (
+            "COMMAND INFO get x",
+            Action::Local(Local::Commands(CommandQuery::Info(vec![Some("get"), None]))),
+        ),
+        ("COMMAND DOCS get x", Action::Local(Local::Commands(CommandQuery::Docs(vec!["get"])))),
     ] {
         assert_eq!(parse(line), expected, "{line}");
     }
@@ -108,7 +114,7 @@ fn patterns_and_options_make_a_range() {
         pattern: Some(shared(pattern)),
         ..all.clone()
     };
-    let scan = |cursor, range: Range| TextCommand::Scan { cursor, range };
+    let scan = |cursor, range: Range| Action::Scan { cursor, range, only: None };
     let plain = |range: Range| ask(Request::Read(ReadOp::Range(range)), Shape::Plain);
     let every = Range { keys_max: u32::MAX, partial: false, ..all.clone() };
     let valued = Range { with_values: true, ..every.clone() };
@@ -143,7 +149,7 @@ fn patterns_and_options_make_a_range() {
         ("RANGE a b LIMIT -1", "ERR value is out of range, must be positive"),
         ("RANGE a", "ERR wrong number of arguments for 'range' command"),
     ] {
-        assert_eq!(parse(line), TextCommand::Error(expected.to_owned()), "{line}");
+        assert_eq!(parse(line), Action::Local(Local::Error(expected.to_owned())), "{line}");
     }
 }
 
@@ -174,8 +180,8 @@ fn a_session_names_writes_transactions_and_scripts() {
     for (line, expected) in [
         ("SESSION open", ask(command_request(&Command::OpenSession), Shape::Plain)),
         ("SESSION 7 1 INCR n", ask(command_request(&named), Shape::Plain)),
-        ("SESSION 7 1 EXEC", TextCommand::Exec(Some(id))),
-        ("SESSION 7 1 EVAL s 0", TextCommand::Script(call)),
+        ("SESSION 7 1 EXEC", Action::Transaction(TransactionCommand::Exec(Some(id)))),
+        ("SESSION 7 1 EVAL s 0", Action::Script(call)),
     ] {
         assert_eq!(parse(line), expected, "{line}");
     }
@@ -194,7 +200,7 @@ fn everything_is_removed_at_once_or_in_the_background() {
         assert_eq!(parse(line), write(WriteOp::Flush), "{line}");
     }
     for line in ["FUNCTION FLUSH", "FUNCTION flush async", "FUNCTION FLUSH SYNC"] {
-        assert_eq!(parse(line), TextCommand::Ok, "{line}");
+        assert_eq!(parse(line), Action::Local(Local::Functions(FunctionCommand::Flush)), "{line}");
     }
 }
 
@@ -202,8 +208,8 @@ fn everything_is_removed_at_once_or_in_the_background() {
 #[test]
 fn a_pattern_finds_keys_with_the_highest_byte() {
     for (pattern, end) in [(&b"a\xff*"[..], Some(&b"b"[..])), (b"\xff\xff?", None)] {
-        let TextCommand::Ask { request: Request::Read(ReadOp::Range(range)), .. } =
-            redis::parse(&[b"KEYS", pattern], &Limits::default())
+        let Action::Store { request: Request::Read(ReadOp::Range(range)), .. } =
+            action_of(&[b"KEYS", pattern], &Limits::default())
         else {
             panic!("KEYS reads a range")
         };

@@ -5,7 +5,11 @@ use super::*;
 #[test]
 fn a_greeting_says_the_version_and_a_name() {
     let greeting = |version, name: Option<&str>| {
-        TextCommand::Hello(Greeting { version, name: name.map(str::to_owned), credentials: None })
+        Action::Local(Local::Hello(Greeting {
+            version,
+            name: name.map(str::to_owned),
+            credentials: None,
+        }))
     };
     for (line, expected) in [
         ("HELLO", greeting(None, None)),
@@ -13,13 +17,13 @@ fn a_greeting_says_the_version_and_a_name() {
         ("hello 3 setname me", greeting(Some(Version::Resp3), Some("me"))),
         (
             "HELLO 3 AUTH default x SETNAME me",
-            TextCommand::Hello(Greeting {
+            Action::Local(Local::Hello(Greeting {
                 version: Some(Version::Resp3),
                 name: Some("me".to_owned()),
                 credentials: Some(credentials("default")),
-            }),
+            })),
         ),
-        ("AUTH sentinel x", TextCommand::Auth(credentials("sentinel"))),
+        ("AUTH sentinel x", Action::Local(Local::Auth(credentials("sentinel")))),
     ] {
         assert_eq!(parse(line), expected, "{line}");
     }
@@ -27,7 +31,7 @@ fn a_greeting_says_the_version_and_a_name() {
 
 #[test]
 fn the_options_of_a_connection_are_checked() {
-    assert_eq!(parse("WAIT 1 0"), TextCommand::Wait);
+    assert_eq!(parse("WAIT 1 0"), Action::Local(Local::Wait { replicas: 1, timeout: None }));
     for (line, expected) in [
         ("HELLO 3 LOGIN default x", "ERR Syntax error in HELLO option 'LOGIN'"),
         ("HELLO 3 AUTH default", "ERR Syntax error in HELLO option 'AUTH'"),
@@ -62,14 +66,14 @@ fn a_connection_that_receives_messages_takes_few_commands() {
         ("get", false, false),
         ("changes", false, false),
     ] {
-        let spec = redis::SPECS.iter().find(|spec| spec.name == name).expect("a command");
-        assert_eq!(AllowedCommands::SUBSCRIBED.check(spec).is_ok(), if_subscribed, "{name}");
-        assert_eq!(AllowedCommands::STREAMING.check(spec).is_ok(), if_streaming, "{name}");
+        let row = redis::find(name.as_bytes()).expect("a command");
+        assert_eq!(AllowedCommands::SUBSCRIBED.check_row(row).is_ok(), if_subscribed, "{name}");
+        assert_eq!(AllowedCommands::STREAMING.check_row(row).is_ok(), if_streaming, "{name}");
     }
-    let get = redis::look_up(&[b"GET", b"a"]).expect("a command");
+    let get = redis::find(b"GET").expect("a command");
     let error = "ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
                  RESET are allowed in this context";
-    assert_eq!(AllowedCommands::SUBSCRIBED.check(get), Err(error.to_owned()));
+    assert_eq!(AllowedCommands::SUBSCRIBED.check_row(get), Err(error.to_owned()));
 }
 
 #[test]

@@ -149,7 +149,7 @@ fn a_wrong_answer_to_the_read_is_an_error() {
 
 fn edit(line: &str) -> Edit {
     match parse(line) {
-        TextCommand::Edit(edit) => edit,
+        Action::Edit(edit) => edit,
         other => panic!("{line}: {other:?}"),
     }
 }

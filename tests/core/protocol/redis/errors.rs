@@ -40,11 +40,11 @@ fn a_wrong_number_of_arguments_is_told_with_the_name_of_the_command() {
     }
     let words = [&b"INFO"[..]; ARGUMENTS_MAX + 1];
     let expected = "ERR 1025 arguments, the limit is 1024".to_owned();
-    assert_eq!(redis::parse(&words, &Limits::default()), TextCommand::Error(expected));
-    let most = redis::parse(&words[1..], &Limits::default());
-    assert!(matches!(most, TextCommand::Info { .. }));
-    let keys = redis::parse(&[&b"DEL"[..]; ARGUMENTS_MAX + 1], &Limits::default());
-    assert!(matches!(keys, TextCommand::Ask { .. }));
+    assert_eq!(action_of(&words, &Limits::default()), Action::Local(Local::Error(expected)));
+    let most = action_of(&words[1..], &Limits::default());
+    assert!(matches!(most, Action::Local(Local::Info { .. })));
+    let keys = action_of(&[&b"DEL"[..]; ARGUMENTS_MAX + 1], &Limits::default());
+    assert!(matches!(keys, Action::Store { .. }));
 }
 
 #[test]

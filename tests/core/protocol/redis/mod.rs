@@ -18,6 +18,7 @@ mod times;
 mod users;
 mod waiting;
 
+use super::action_of;
 use client::{Client, said};
 use raftkv::kv::{
     Answer, Blobs, Command, Condition, Failure, FailureCode, Found, KeyStat, LeaderHint, Limits,
@@ -27,19 +28,20 @@ use raftkv::kv::{
 use raftkv::protocol::acl::{self, AclQuery, Credentials, hash_password};
 use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, Version};
 use raftkv::protocol::redis::{
-    self, ClientCommand, CommandQuery, ConfigQuery, Greeting, Planned, Reply, Shape, TextCommand,
-    Word, answer_to_resp, transaction_to_resp,
+    self, Action, ClientCommand, CommandQuery, ConfigQuery, ExecPart, Format, FourLetterWord,
+    FunctionCommand, Greeting, Local, Reply, Shape, TransactionCommand, answer_to_resp,
+    exec_to_resp,
 };
 use std::rc::Rc;
 
-fn parse(line: &str) -> TextCommand {
+fn parse(line: &str) -> Action {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    redis::parse(&args, &Limits::default())
+    action_of(&args, &Limits::default())
 }
 
 fn error_below_level_7(line: &str) -> String {
     match parse(line) {
-        TextCommand::Error(error) => error,
+        Action::Local(Local::Error(error)) => error,
         other => panic!("{line}: {other:?}"),
     }
 }
@@ -53,11 +55,11 @@ fn error(line: &str) -> String {
     error
 }
 
-fn write(op: WriteOp<'_>) -> TextCommand {
+fn write(op: WriteOp<'_>) -> Action {
     write_as(op, Shape::Plain)
 }
 
-fn write_as(op: WriteOp<'_>, shape: Shape) -> TextCommand {
+fn write_as(op: WriteOp<'_>, shape: Shape) -> Action {
     ask(command_request(&Command::Write { request: None, op }), shape)
 }
 
@@ -70,8 +72,8 @@ fn credentials(name: &str) -> Credentials {
     Credentials { name: Some(name.to_owned()), password: hash_password(b"x") }
 }
 
-fn ask(request: Request, shape: Shape) -> TextCommand {
-    TextCommand::Ask { request, shape }
+fn ask(request: Request, shape: Shape) -> Action {
+    Action::Store { request, format: shape.into() }
 }
 
 fn reply_to(answer: &Answer, reply: Reply) -> Vec<u8> {

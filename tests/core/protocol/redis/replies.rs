@@ -82,7 +82,7 @@ fn answers_become_the_replies_of_redis() {
 /// Promise: No message crashes a node, or replaces what it knows as committed.
 #[test]
 fn an_answer_to_another_transaction_is_an_error() {
-    let planned = [Planned::Step(Shape::Plain), Planned::Ready(b"+PONG\r\n".to_vec())];
+    let planned = [ExecPart::Step(Shape::Plain.into()), ExecPart::Ready(b"+PONG\r\n".to_vec())];
     let step = || StepOutcome::Written(Outcome::Put);
     for (steps, expected) in [
         (vec![], "-INDETERMINATE the leader has answered another transaction\r\n"),
@@ -90,7 +90,7 @@ fn an_answer_to_another_transaction_is_an_error() {
         (vec![step(), step()], "-INDETERMINATE the leader has answered another transaction\r\n"),
     ] {
         let (answer, mut out) = (written(Outcome::Transaction(Some(steps))), Vec::new());
-        transaction_to_resp(&answer, &planned, Reply::default(), &mut out);
+        exec_to_resp(&answer, &planned, Reply::default(), &mut out);
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }
 }
@@ -157,7 +157,7 @@ fn what_a_read_has_found_is_told_in_both_versions_of_resp() {
 fn a_transaction_is_answered_with_its_steps_or_with_nothing() {
     let length = Found::Lengths(vec![Some(1)]);
     let steps = vec![StepOutcome::Written(Outcome::Put), StepOutcome::Found(length)];
-    let planned = [Planned::Step(Shape::Plain), Planned::Step(Shape::Length)];
+    let planned = [ExecPart::Step(Shape::Plain.into()), ExecPart::Step(Shape::Length.into())];
     for (steps, resp2, resp3) in [(Some(steps), "*2 +OK :1", "*2 +OK :1"), (None, "*-1", "_")] {
         let is_done = if steps.is_some() { ":1" } else { ":0" };
         let answer = written(Outcome::Transaction(steps));
@@ -166,13 +166,13 @@ fn a_transaction_is_answered_with_its_steps_or_with_nothing() {
             assert_eq!(reply(Shape::Plain), expected);
             assert_eq!(reply(Shape::Committed), is_done);
             let mut out = Vec::new();
-            transaction_to_resp(&answer, &planned, Reply { version, ..Reply::default() }, &mut out);
+            exec_to_resp(&answer, &planned, Reply { version, ..Reply::default() }, &mut out);
             assert_eq!(said(&out), expected);
         }
     }
     // The leader has refused it as a whole.
     let (answer, mut out) = (written(Outcome::Refused(Refusal::TransactionTooLarge)), Vec::new());
-    transaction_to_resp(&answer, &planned, Reply::default(), &mut out);
+    exec_to_resp(&answer, &planned, Reply::default(), &mut out);
     assert!(said(&out).ends_with("--value-bytes-max); nothing was done"));
 }
 
@@ -229,8 +229,9 @@ fn a_number_that_the_node_knows_is_the_reply_whatever_the_store_says() {
 fn each_step_of_a_transaction_is_answered_as_its_own_command_wants_it() {
     let step = StepOutcome::Written(Outcome::Changed { done: true, old: None });
     let answer = written(Outcome::Transaction(Some(vec![step; 2])));
-    let (planned, mut out) = ([Shape::OkOrNull, Shape::Old].map(Planned::Step), Vec::new());
-    transaction_to_resp(&answer, &planned, Reply::default(), &mut out);
+    let (planned, mut out) =
+        ([Shape::OkOrNull, Shape::Old].map(|it| ExecPart::Step(it.into())), Vec::new());
+    exec_to_resp(&answer, &planned, Reply::default(), &mut out);
     assert_eq!(out, b"*2\r\n+OK\r\n$-1\r\n");
     // Without a plan, the shape of the whole says nothing about the steps.
     let reply = Reply { shape: Shape::OkOrNull, ..Reply::default() };

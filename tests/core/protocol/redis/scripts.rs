@@ -17,7 +17,7 @@ fn a_call_has_its_keys_before_its_arguments() {
         ("EVAL_RO", call(script, false)),
         ("EVALSHA_RO", call(hash, false)),
     ] {
-        assert_eq!(parse(&format!("{command} s 1 k x y")), TextCommand::Script(expected));
+        assert_eq!(parse(&format!("{command} s 1 k x y")), Action::Script(expected));
     }
     for (line, expected) in [
         ("EVAL s -1 k", "ERR Number of keys can't be negative"),
@@ -40,7 +40,7 @@ fn a_node_is_asked_about_the_scripts_that_it_knows() {
         ("SCRIPT FLUSH SYNC", ScriptQuery::Flush),
         ("SCRIPT KILL", ScriptQuery::Kill),
     ] {
-        assert_eq!(parse(line), TextCommand::Scripts(expected), "{line}");
+        assert_eq!(parse(line), Action::Local(Local::Scripts(expected)), "{line}");
     }
     for line in ["FLUSH NOW", "FLUSH SYNC SYNC", "LOAD", "EXISTS", "KILL 7"] {
         let error = error(&format!("SCRIPT {line}"));

@@ -6,7 +6,8 @@ use raftkv::protocol::redis::{PubSubQuery, SENTINEL_CHANNELS, SentinelQuery, Sub
 
 #[test]
 fn a_stream_of_changes_has_a_prefix_and_a_beginning() {
-    let changes = |prefix: &str, from| TextCommand::Changes { prefix: prefix.into(), from };
+    let changes =
+        |prefix: &str, from| Action::Local(Local::Changes { prefix: prefix.into(), from });
     let longest = "x".repeat(KEY_BYTES_MAX);
     for (line, expected) in [
         ("CHANGES", changes("", None)),
@@ -40,10 +41,10 @@ fn subscriptions_begin_and_end_by_name_or_by_pattern() {
         let expected = Subscribe { by_pattern, wanted, names };
         // The reply repeats the name of the command.
         assert_eq!(expected.verb(), verb);
-        assert_eq!(parse(&format!("{verb} a b")), TextCommand::Subscribe(expected));
+        assert_eq!(parse(&format!("{verb} a b")), Action::Local(Local::Subscribe(expected)));
     }
     let all = Subscribe { by_pattern: false, wanted: false, names: vec![] };
-    assert_eq!(parse("UNSUBSCRIBE"), TextCommand::Subscribe(all));
+    assert_eq!(parse("UNSUBSCRIBE"), Action::Local(Local::Subscribe(all)));
 }
 
 #[test]
@@ -55,7 +56,10 @@ fn a_channel_or_a_pattern_has_up_to_65_kib() {
     ] {
         for command in commands {
             let with = |bytes| command.replace('#', &"x".repeat(bytes));
-            assert!(!matches!(parse(&with(bytes_max)), TextCommand::Error(_)), "{command}");
+            assert!(
+                !matches!(parse(&with(bytes_max)), Action::Local(Local::Error(_))),
+                "{command}"
+            );
             let expected =
                 format!("ERR {what} of {} bytes, the limit is {bytes_max}", bytes_max + 1);
             assert_eq!(error(&with(bytes_max + 1)), expected, "{command}");
@@ -66,7 +70,8 @@ fn a_channel_or_a_pattern_has_up_to_65_kib() {
 /// Otherwise a client could send other clients to its own server.
 #[test]
 fn only_nodes_publish_who_leads() {
-    let published = TextCommand::Publish { channel: b"news"[..].into(), message: b"x"[..].into() };
+    let published =
+        Action::Local(Local::Publish { channel: b"news"[..].into(), message: b"x"[..].into() });
     assert_eq!(parse("PUBLISH news x"), published);
     for channel in SENTINEL_CHANNELS {
         let error = error(&format!("PUBLISH {channel} x"));
@@ -78,7 +83,7 @@ fn only_nodes_publish_who_leads() {
 fn a_node_is_asked_about_its_subscribers_and_its_leader() {
     use SentinelQuery::*;
     let name = || b"mymaster".to_vec();
-    let pubsub = TextCommand::PubSub;
+    let pubsub = |query| Action::Local(Local::PubSub(query));
     for (line, expected) in [
         ("PUBSUB CHANNELS", pubsub(PubSubQuery::Channels(None))),
         ("PUBSUB channels a*", pubsub(PubSubQuery::Channels(Some(b"a*".to_vec())))),
@@ -86,15 +91,18 @@ fn a_node_is_asked_about_its_subscribers_and_its_leader() {
         ("PUBSUB NUMSUB a b", pubsub(PubSubQuery::Counts(vec![b"a".to_vec(), b"b".to_vec()]))),
         ("PUBSUB NUMPAT", pubsub(PubSubQuery::Patterns)),
         ("PUBSUB HELP", pubsub(PubSubQuery::Help)),
-        ("SENTINEL MASTERS", TextCommand::Sentinel(Masters)),
-        ("SENTINEL master mymaster", TextCommand::Sentinel(Master(name()))),
-        ("SENTINEL get-master-addr-by-name mymaster", TextCommand::Sentinel(MasterAddress(name()))),
-        ("SENTINEL REPLICAS mymaster", TextCommand::Sentinel(Replicas(name()))),
-        ("SENTINEL SLAVES mymaster", TextCommand::Sentinel(Replicas(name()))),
-        ("SENTINEL SENTINELS mymaster", TextCommand::Sentinel(Sentinels(name()))),
-        ("SENTINEL CKQUORUM mymaster", TextCommand::Sentinel(CheckQuorum(name()))),
-        ("SENTINEL MYID", TextCommand::Sentinel(MyId)),
-        ("ROLE", TextCommand::Role),
+        ("SENTINEL MASTERS", Action::Local(Local::Sentinel(Masters))),
+        ("SENTINEL master mymaster", Action::Local(Local::Sentinel(Master(name())))),
+        (
+            "SENTINEL get-master-addr-by-name mymaster",
+            Action::Local(Local::Sentinel(MasterAddress(name()))),
+        ),
+        ("SENTINEL REPLICAS mymaster", Action::Local(Local::Sentinel(Replicas(name())))),
+        ("SENTINEL SLAVES mymaster", Action::Local(Local::Sentinel(Replicas(name())))),
+        ("SENTINEL SENTINELS mymaster", Action::Local(Local::Sentinel(Sentinels(name())))),
+        ("SENTINEL CKQUORUM mymaster", Action::Local(Local::Sentinel(CheckQuorum(name())))),
+        ("SENTINEL MYID", Action::Local(Local::Sentinel(MyId))),
+        ("ROLE", Action::Local(Local::Role)),
     ] {
         assert_eq!(parse(line), expected, "{line}");
     }

@@ -7,7 +7,7 @@ fn help_has_a_line_for_every_command() {
     let help = redis::help();
     for line in help.lines().filter(|line| line.contains("  ")) {
         let name = line.split(' ').next().unwrap().as_bytes();
-        let unknown = matches!(parse(std::str::from_utf8(name).unwrap()), TextCommand::Error(text)
+        let unknown = matches!(parse(std::str::from_utf8(name).unwrap()), Action::Local(Local::Error(text))
             if text.contains("unknown command"));
         assert!(!unknown, "{line}");
     }
@@ -21,7 +21,9 @@ fn help_has_a_line_for_every_command() {
 
 /// The reply, in RESP2 and RESP3.
 fn replies(line: &str) -> [String; 2] {
-    let TextCommand::Commands(query) = parse(line) else { panic!("{line} asks for commands") };
+    let Action::Local(Local::Commands(query)) = parse(line) else {
+        panic!("{line} asks for commands")
+    };
     [Version::Resp2, Version::Resp3].map(|version| {
         let mut reply = Vec::new();
         query.put_reply(&mut reply, version);
@@ -118,10 +120,8 @@ fn the_keys_among_the_words_of_a_command_are_found() {
 /// `CLIENT LIST` shows it.
 #[test]
 fn the_second_word_of_some_commands_is_a_part_of_their_name() {
-    let has_subcommands = |name: &&str| {
-        let spec = redis::SPECS.iter().find(|spec| spec.name == *name).expect("a command");
-        spec.has_subcommands()
-    };
+    let has_subcommands =
+        |name: &&str| !redis::find(name.as_bytes()).expect("a command").subcommands.is_empty();
     assert!(["acl", "client", "command", "config", "pubsub", "script"].iter().all(has_subcommands));
     assert!(!["get", "set", "info", "session", "subscribe"].iter().any(has_subcommands));
 }

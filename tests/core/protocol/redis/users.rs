@@ -19,9 +19,9 @@ fn changes_of_users_are_checked_and_hashed_before_anybody_keeps_them() {
         users(UsersChange::Set { name: "me", rules: rules.as_bytes() })
     );
     assert_eq!(parse("ACL DELUSER a b"), users(UsersChange::Delete { names: "a b" }));
-    assert_eq!(parse("ACL GENPASS 5"), TextCommand::Acl(AclQuery::GenPass { digits: 2 }));
+    assert_eq!(parse("ACL GENPASS 5"), Action::Local(Local::Acl(AclQuery::GenPass { digits: 2 })));
     let error = |line: &str| match parse(line) {
-        TextCommand::Error(error) => error,
+        Action::Local(Local::Error(error)) => error,
         other => panic!("{line}: {other:?}"),
     };
     for (rule, what) in [
@@ -49,7 +49,7 @@ fn changes_of_users_are_checked_and_hashed_before_anybody_keeps_them() {
 fn rules_name_only_what_there_is() {
     for name in ["slow", "admin", "connection"].into_iter().flat_map(acl::names_in) {
         if let Some((name, subcommand)) = name.split_once('|')
-            && let TextCommand::Error(error) = parse(&format!("{name} {subcommand}"))
+            && let Action::Local(Local::Error(error)) = parse(&format!("{name} {subcommand}"))
         {
             assert!(!error.contains("unknown subcommand"), "{name} {subcommand}: {error}");
         }

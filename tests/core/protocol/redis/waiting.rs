@@ -17,8 +17,8 @@ fn a_command_that_takes_several_steps_counts_with_all_that_it_keeps() {
         ("COPY key other", edit + words("copy key other") + 3 + 5),
     ] {
         let bytes = match parse(line) {
-            TextCommand::Script(call) => call.bytes(),
-            TextCommand::Edit(edit) => edit.bytes(),
+            Action::Script(call) => call.bytes(),
+            Action::Edit(edit) => edit.bytes(),
             other => panic!("{other:?}"),
         };
         assert_eq!(bytes, expected, "{line}");
@@ -28,7 +28,9 @@ fn a_command_that_takes_several_steps_counts_with_all_that_it_keeps() {
 #[test]
 fn only_comparing_two_values_is_much_work() {
     for (line, is_much) in [("LCS a b", true), ("LCS a b LEN", true), ("MGET a b", false)] {
-        let TextCommand::Ask { shape, .. } = parse(line) else { panic!("{line} is a read") };
+        let Action::Store { format: Format::Shape(shape), .. } = parse(line) else {
+            panic!("{line} is a read")
+        };
         assert_eq!(shape.work() >= 1024 * 1024, is_much, "{line}");
         assert_eq!(shape.work() == 0, !is_much, "{line}");
     }

@@ -3,12 +3,12 @@
 
 use super::*;
 use raftkv::raft::Waits;
+use raftkv::raft::payload::{put_membership, read_membership};
 use raftkv::raft::{
     ChangeError, HardState, MEMBERS_MAX, Membership, MembershipChange, Position, REMOVED_MAX,
     RaftConfig, Restored,
 };
 use raftkv::util::codec::Reader;
-use raftkv::util::payload::{put_membership, read_membership};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 

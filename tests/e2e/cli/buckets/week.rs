@@ -3,8 +3,8 @@
 use super::mock::{Bucket, Request};
 use super::{KEYS, single_node};
 use raftkv::kv::{Command, Condition, Expiry, Machine, TimedOp, WriteOp};
-use raftkv::payload::put_payload;
 use raftkv::protocol::binary::backup::{BackupFile, BackupHeader, PLAIN};
+use raftkv::raft::payload::put_payload;
 use raftkv::raft::{Entry, Member, Membership, Payload, node_id};
 use raftkv::util::stamp::{unix_ms, utc};
 use std::collections::BTreeMap;

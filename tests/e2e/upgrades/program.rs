@@ -1,14 +1,18 @@
-//! A program for release 3d80abb. It never changes.
+//! A Rust program that uses what the manual shows of `raftkv::client`. It has to keep compiling and
+//! working.
 
+use crate::support::processes::Cluster;
 use raftkv::client::{
-    Client, ClientConfig, ErrorCause, LeaderChange, Lifetime, Lock, LockRequest, Place, StreamEvent,
+    Client, ClientConfig, ClientError, ErrorCause, Expiry, KeyChange, LeaderChange, Lifetime, Lock,
+    LockRequest, Outcome, Place, Refusal, ResolverConfig, Stay, StreamEvent,
 };
-use raftkv::kv::{Change, Expiry, Outcome, Refusal, Stay};
-use raftkv::net::ResolverConfig;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-pub fn run(server: &str) {
+#[test]
+fn a_program_that_follows_the_manual_works() {
+    let cluster = Cluster::start(1, &[]);
+    let server: &str = &cluster.address(cluster.await_leader());
     let minute = Duration::from_secs(60);
     let config = ClientConfig {
         servers: vec![server.to_owned()],
@@ -31,13 +35,14 @@ pub fn run(server: &str) {
     assert_eq!(stay, Some(Stay::with_lease(lease)));
     assert_eq!(client.versions(&[b"a".to_vec()]).unwrap(), [written.index]);
     let error = client.increment(b"a", 1).unwrap_err();
+    assert!(matches!(error, ClientError::NotDone { .. }));
     assert_eq!(*error.why(), ErrorCause::Refused(Refusal::NotAnInteger));
     assert!(client.keep_lease(lease).unwrap());
     assert_eq!(client.leases().unwrap(), [lease]);
     assert_eq!(*client.lease(lease, true).unwrap().unwrap().keys[0], *b"a");
     assert!(client.end_lease(lease).unwrap());
     client
-        .wait_for(b"a", written.index, |change| matches!(change, Change::Deleted { .. }))
+        .wait_for(b"a", written.index, |change| matches!(change, KeyChange::Deleted { .. }))
         .unwrap();
 
     let mut began = None;
@@ -59,6 +64,8 @@ pub fn run(server: &str) {
     assert_eq!(client.candidates(b"job").unwrap().0[0].token, lock.token());
     lock.release().unwrap();
     assert_eq!(client.place(server).unwrap().name, "raft-0");
-    client.remove_all().unwrap();
-    assert_eq!(client.get(b"a").unwrap().value, None);
+    client.put(b"colour", b"blue").unwrap();
+    assert_eq!(client.get(b"colour").unwrap().value.as_deref(), Some(&b"blue"[..]));
+    let removed = std::thread::spawn(move || client.owned().remove_all()).join().unwrap();
+    assert!(removed.unwrap().index > written.index);
 }
