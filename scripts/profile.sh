@@ -48,7 +48,7 @@ train_as_redis() (
     port=${RAFTKV_PROFILE_PORT:-16379}
     ln -s "$counting/srvraft" "$directory/redis-server"
     LLVM_PROFILE_FILE=$work/counts/%p.profraw "$directory/redis-server" \
-        --bind 127.0.0.1 --port "$port" --dir "$directory" --appendonly yes --save '' >&2 &
+        --bind 127.0.0.1 --port "$port" --dir "$directory" --appendonly yes --appendfsync everysec --save '' >&2 &
     trap 'kill "$!"; wait; rm -r "$directory"' EXIT
     for _ in {1..100}; do
         [[ $(redis-cli -p "$port" INFO server 2>/dev/null) != *"process_id:$!"* ]] || break

@@ -3,7 +3,8 @@
 
     scripts/standard.py target/release/srvraft [ANOTHER_BUILD...]
 
-It needs valkey-server and valkey-benchmark 9 on PATH. All servers run as `redis-server --appendonly yes --save ""`.
+It needs valkey-server and valkey-benchmark 9 on PATH. All servers run as
+`redis-server --appendonly yes --appendfsync everysec --save ""`.
 They take turns, and begin empty in each round. A ratio is the median of its rounds.
 """
 
@@ -58,6 +59,7 @@ def server(build: Path | None) -> Iterator[int]:
         if build:
             program.symlink_to(build.resolve())
         flags = ["--bind", "127.0.0.1", "--port", str(port), "--dir", directory, "--appendonly", "yes", "--save", ""]
+        flags += ["--appendfsync", "everysec"]
         quiet = subprocess.DEVNULL
         process = subprocess.Popen([program if build else "valkey-server", *flags], stdout=quiet, stderr=quiet)
         try:

@@ -176,6 +176,7 @@ impl<D: Disk> Server<D> {
             self.close_silent(now);
             self.look_for_recovery(now);
             self.follow_cgroup_limit();
+            self.advise_on_slow_syncs();
             self.admission.memory.purging.purge_expired();
         }
     }

@@ -84,6 +84,15 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// Once a second.
+    pub(super) fn advise_on_slow_syncs(&mut self) {
+        if !self.handlers.redis.node_settings.is_appendfsync_given
+            && let Some(advice) = self.records.take_sync_advice()
+        {
+            info!("{advice}");
+        }
+    }
+
     /// Once a tick. The entry that a client in `WAITAOF` waits for may have arrived only now, and a
     /// request for a barrier may be lost.
     pub(super) fn sync_for_waiters(&mut self) {

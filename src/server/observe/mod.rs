@@ -29,6 +29,7 @@ mod request_times;
 mod sentinel;
 mod settings;
 mod slow_disk;
+mod slow_syncs;
 pub mod slow_turns;
 mod standalone;
 pub mod timed_disk;
@@ -141,6 +142,11 @@ impl Records {
         drop(syncs);
         self.slow_disk.note_flush(wait, written.1, now);
         self.meters.wrote_batch(written.0, written.1);
+    }
+
+    /// What `appendfsync everysec` would gain and risk, once the syncs have proved slow.
+    pub fn take_sync_advice(&mut self) -> Option<String> {
+        self.meters.syncs.borrow_mut().slow_syncs.take_advice()
     }
 
     /// So many requests have their answers, each after this time.

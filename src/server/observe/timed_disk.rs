@@ -5,6 +5,7 @@ use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_DISK_SECONDS, Histogram, SECONDS};
 use crate::server::observe::page::Times;
 use crate::server::observe::request_times::RequestTimes;
+use crate::server::observe::slow_syncs::SlowSyncs;
 use crate::wal::{Disk, DiskRequest, InFlight};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -31,6 +32,7 @@ pub struct SyncTimes {
     /// The longest sync that has ended in the present turn, whether or not the loop has waited for it.
     pub(super) longest_of_turn: Duration,
     pub(super) requests: RequestTimes,
+    pub(super) slow_syncs: SlowSyncs,
 }
 
 /// A submitted request. Unless the loop waits for it, its time is no part of a turn.
@@ -124,6 +126,7 @@ impl SyncTimes {
             writes: Duration::ZERO,
             longest_of_turn: Duration::ZERO,
             requests: RequestTimes::default(),
+            slow_syncs: SlowSyncs::default(),
         }
     }
 
@@ -152,7 +155,10 @@ impl SyncTimes {
         self.lately.observe(took);
         self.longest_of_turn = self.longest_of_turn.max(took);
         match of {
-            SyncOf::Log => self.of_log.observe(Decimal::seconds(took)),
+            SyncOf::Log => {
+                self.of_log.observe(Decimal::seconds(took));
+                self.slow_syncs.observe(took);
+            }
             SyncOf::Snapshot => self.of_snapshots.observe(Decimal::seconds(took)),
             SyncOf::Directory => {}
         }

@@ -102,13 +102,14 @@ fn a_maxmemory_beyond_the_memory_limit_gets_a_warning_and_info_has_the_limit_in_
 }
 
 #[test]
-fn a_redis_syncs_once_a_second_unless_told_otherwise_and_a_kill_loses_nothing() {
+fn a_redis_syncs_every_write_unless_told_otherwise_and_a_kill_loses_nothing() {
     let mut cluster = Cluster::stopped(1, &[]);
     let settings = [
-        ("--appendonly yes", "everysec"),
+        ("--appendonly yes", "always"),
+        ("--appendonly yes --appendfsync everysec", "everysec"),
         ("--appendfsync always --appendonly no", "always"),
         ("--appendfsync no", "everysec"),
-        ("--appendonly no", "everysec"),
+        ("--appendonly no", "always"),
     ];
     for (round, (flags, in_force)) in settings.into_iter().enumerate() {
         start(&mut cluster, &Vec::from_iter(flags.split(' ')));

@@ -44,6 +44,8 @@ const REDIS_DEFAULTS: [(&str, &str); 6] = [
 pub(crate) struct NodeSettings {
     pub is_protected: bool,
     pub appendfsync: AppendFsync,
+    /// The settings or `CONFIG SET` have named it.
+    pub is_appendfsync_given: bool,
     pub lfu: LfuSettings,
     pub disabled_commands: DisabledCommands,
     /// The values that `CONFIG GET` only repeats.
@@ -109,7 +111,6 @@ impl Handlers {
         }
         let mut settings = Vec::new();
         if tuning.has_redis_defaults {
-            settings.push(Setting::AppendFsync(AppendFsync::EverySecond));
             settings.push(Setting::SavePoints(FileSaves::DEFAULT_POINTS.to_vec()));
         }
         for (name, value) in given {
@@ -301,7 +302,10 @@ impl RedisState {
             match setting.clone() {
                 Setting::LogLevel(level) => log::set_max_level(level),
                 Setting::ProtectedMode(is_on) => own.is_protected = is_on,
-                Setting::AppendFsync(setting) => own.appendfsync = setting,
+                Setting::AppendFsync(setting) => {
+                    own.appendfsync = setting;
+                    own.is_appendfsync_given = true;
+                }
                 Setting::LfuLogFactor(factor) => own.lfu.log_factor = factor,
                 Setting::LfuDecayTime(minutes) => own.lfu.decay_minutes = minutes,
                 Setting::WithoutEffect { name, shown } => own.note_without_effect(name, shown),
