@@ -51,7 +51,7 @@ Swap only the master, and then grow it to three nodes: see docs/guides/swap-the-
     fi
 }
 
-# A variable hides the password from ps, and gives way to requirepass in a file or a flag.
+# A variable gives way to requirepass in a file or a flag.
 export_password() {
     local password=${given[PASSWORD]-} file=${given[PASSWORD_FILE]-}
     if [[ -n $file ]]; then

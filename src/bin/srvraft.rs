@@ -15,6 +15,7 @@ use raftkv::server::{
     Server, ServerError, Syncs, TimedDisk, available_memory_bytes, history_limits, limit_store,
 };
 use raftkv::util::environment;
+use raftkv::util::process_title;
 use raftkv::util::stamp;
 use raftkv::version;
 use raftkv::wal::{FileDisk, Identity, WalConfig, WalError};
@@ -228,6 +229,9 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
 
 fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     start_logger(&config);
+    if let Err(error) = process_title::replace(&[&config.name, &config.listen.to_string()]) {
+        log::warn!("ps shows the command line, so give passwords in a file or a variable: {error}");
+    }
     limit_store(&mut config).map_err(ServerError::Memory)?;
     tuning.fit_disk(&mut config).map_err(ServerError::Files)?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());

@@ -38,6 +38,7 @@ use crate::kubernetes::Api;
 use crate::logging::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
 use crate::util::environment;
+use crate::util::process_title;
 use crate::util::watched_files::read_file;
 use crate::version;
 use bench::Bench;
@@ -99,6 +100,7 @@ pub fn main() -> ExitCode {
             return Exit::Usage.into();
         }
     };
+    hide_arguments();
     let config = match client_config(&options) {
         Ok(config) => config,
         Err(message) => {
@@ -107,6 +109,14 @@ pub fn main() -> ExitCode {
         }
     };
     run_action(options, action, config)
+}
+
+/// URLs and the rules of users may have passwords. A first word that is no option is the command's name.
+fn hide_arguments() {
+    let first = std::env::args_os().nth(1).and_then(|word| word.into_string().ok());
+    let command = first.as_deref().filter(|word| !word.starts_with('-'));
+    // Without `/proc`, the command still has to work.
+    let _ = process_title::replace(command.as_slice());
 }
 
 fn run_action(options: Options, action: Action, config: ClientConfig) -> ExitCode {

@@ -302,7 +302,7 @@ pub const FLAGS: &[Flag] = &[
         name: "requirepass",
         value: "PASSWORD",
         default: "",
-        help: "gives the user default this password, at all nodes; its variable hides it from ps",
+        help: "gives the user default this password, at all nodes",
         set: set!(password, |text| Ok::<_, String>(Password::of(text))),
     },
     Flag {

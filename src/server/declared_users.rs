@@ -11,9 +11,10 @@ use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
 use crate::net::ConnId;
 use crate::protocol::acl::is_administrator;
 use crate::raft::INDEX_MAX;
+use crate::util::private_files;
 use crate::wal::{DECLARED_USERS_FILE, Disk};
 use log::{info, warn};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -129,7 +130,7 @@ impl DeclaredUsers {
 fn save(record: &Path, names: &str) {
     let draft = record.with_extension("tmp");
     let write = || -> io::Result<()> {
-        let mut file = File::create(&draft)?;
+        let mut file = private_files::create(&draft)?;
         file.write_all(names.as_bytes())?;
         file.sync_all()?;
         fs::rename(&draft, record)

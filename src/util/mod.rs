@@ -7,6 +7,8 @@ pub mod codec;
 pub mod duration;
 pub mod environment;
 pub mod json;
+pub(crate) mod private_files;
+pub mod process_title;
 pub mod protobuf;
 pub(crate) mod resp;
 pub(crate) mod sorting;

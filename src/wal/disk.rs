@@ -16,6 +16,7 @@ use super::direct::OpenFile;
 use super::identity::FILE as IDENTITY_NAME;
 use super::{Aligned, WalError};
 use crate::host::aio::{self, SyncKind};
+use crate::util::private_files;
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -25,6 +26,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 const LOCK_NAME: &str = "LOCK";
+/// How the names of the files begin that have values, or will have.
+const DATA_PREFIXES: [&str; 5] = ["wal-", "snapshot", "undo-", "spare-", "reserve-"];
 
 /// Bytes of a removed file that are freed at once. The kernel frees the cached pages of a file one by
 /// one, which takes more than half a millisecond per MiB.
@@ -189,7 +192,7 @@ impl FileDisk {
         create_folder(dir)?;
         let handle = Rc::new(File::open(dir).map_err(fail("open", dir))?);
         let lock_path = dir.join(LOCK_NAME);
-        let lock = OpenOptions::new()
+        let lock = private_files::options()
             .write(true)
             .create(true)
             .truncate(false)
@@ -197,11 +200,25 @@ impl FileDisk {
             .map_err(fail("open", &lock_path))?;
         match lock.try_lock() {
             Ok(()) => {
+                restrict_data_files(dir);
                 let (folder, leaving) = (dir.to_path_buf(), Vec::new());
                 Ok(FileDisk { folder, handle, leaving, memory: Aligned::default(), _lock: lock })
             }
             Err(TryLockError::WouldBlock) => Err(WalError::InUse { folder: dir.to_path_buf() }),
             Err(TryLockError::Error(e)) => Err(fail("lock", &lock_path)(e)),
+        }
+    }
+}
+
+/// Releases before 0.9.0 left the modes to the umask, and a node reuses their files. The folder itself
+/// keeps its mode, because it may have other uses.
+fn restrict_data_files(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let is_ours =
+            DATA_PREFIXES.iter().any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()));
+        if is_ours && entry.file_type().is_ok_and(|kind| kind.is_file()) {
+            private_files::restrict(&entry.path());
         }
     }
 }
@@ -221,7 +238,7 @@ fn create_folder(dir: &Path) -> Result<(), WalError> {
         if !parent.is_dir() {
             create_folder(parent)?;
         }
-        match fs::create_dir(dir) {
+        match private_files::create_dir(dir) {
             // Nodes that start together share a parent, such as `data`.
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
             created => created.map_err(|e| WalError::io("create", dir.to_path_buf(), e))?,
@@ -265,7 +282,7 @@ impl Disk for FileDisk {
     }
 
     fn create(&mut self, name: &str, bytes: u64) -> io::Result<OpenFile> {
-        let file = OpenOptions::new().write(true).create_new(true).open(self.path(name))?;
+        let file = private_files::options().write(true).create_new(true).open(self.path(name))?;
         allocate(&file, 0, bytes)?;
         Ok(OpenFile::new(file, bytes))
     }

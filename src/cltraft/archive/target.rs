@@ -1,10 +1,10 @@
 //! Where an archive lies: named objects that appear whole or not at all.
 
 use super::s3::S3Target;
+use crate::util::private_files;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ pub(super) fn create(place: &Path) -> Result<Arc<dyn Target>, String> {
         return Err(format!("{} names a part of an archive: leave out the @", place.display()));
     }
     if !is_url(place) && !place.exists() {
-        fs::create_dir(place)
+        private_files::create_dir(place)
             .map_err(|error| format!("cannot create {}: {error}", place.display()))?;
     }
     open(place)
@@ -117,9 +117,7 @@ impl Directory {
     }
 
     fn write_and_rename(&self, temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let mut file = File::create(temporary)?;
-        // It may have the hashes of passwords. Some file systems have no permissions.
-        let _ = file.set_permissions(fs::Permissions::from_mode(0o640));
+        let mut file = private_files::create(temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(temporary, path)?;

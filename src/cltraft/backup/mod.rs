@@ -35,6 +35,7 @@ use crate::kv::{Machine, SavedKey, SnapshotSummary};
 use crate::protocol::binary::backup::BackupHeader;
 use crate::raft::Position;
 use crate::util::json::Object;
+use crate::util::private_files;
 use crate::util::stamp::unix_time;
 use file::{BackupWriter, Contents};
 use std::fmt::Display;
@@ -109,7 +110,7 @@ pub(super) fn write_whole<T>(
     name.push(".tmp");
     let temporary = PathBuf::from(name);
     let write_and_rename = || {
-        let file = File::create(&temporary)?;
+        let file = private_files::create(&temporary)?;
         // Only for `rotation`. Some file systems have no locks.
         let _ = file.try_lock();
         let written = write(&file, &temporary)?;

@@ -22,6 +22,7 @@ mod refusals;
 mod restore_beside_clients;
 mod rewind;
 mod run_sh;
+mod secrets;
 mod single_node;
 mod small_disks;
 mod takeover;

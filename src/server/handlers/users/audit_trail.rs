@@ -11,6 +11,7 @@ use crate::protocol::acl::Audited;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
 use crate::util::json::Object;
+use crate::util::private_files;
 use crate::util::stamp::unix_ms;
 use std::fs::File;
 use std::io;
@@ -34,7 +35,7 @@ impl AuditTrail {
         let file = match path == Path::new(STDERR) {
             true => None,
             false => {
-                let file = File::options().create(true).append(true).open(path)?;
+                let file = private_files::options().create(true).append(true).open(path)?;
                 // It is open as long as this process lives.
                 let file: &'static File = Box::leak(Box::new(file));
                 Some(Lines::new(Stream::new(file.as_fd()), "the audit"))

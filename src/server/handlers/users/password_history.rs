@@ -13,11 +13,11 @@
 //! Version 0.5.0 needs the last line, and lists earlier passwords there.
 
 use crate::kv::{PasswordHash, Rule, hex};
+use crate::util::private_files;
 use log::warn;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 const TITLE: &str = "raftkv passwords 1";
@@ -112,12 +112,7 @@ impl PasswordHistory {
             self.setting.iter().flat_map(|hash| [" #".to_owned(), hex(hash)]).collect();
         let text = format!("{TITLE}\nsetting{words}\nseen\n");
         let unfinished = self.path.with_extension("tmp");
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&unfinished)?;
+        let mut file = private_files::create(&unfinished)?;
         file.write_all(text.as_bytes())?;
         file.sync_data()?;
         fs::rename(unfinished, &self.path)?;
