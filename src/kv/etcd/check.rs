@@ -12,6 +12,8 @@ pub struct Touch<'a> {
     /// Empty: only `key`. A zero byte: all keys from `key` on.
     pub range_end: &'a [u8],
     pub kind: TouchKind,
+    /// It is a read at a given revision, which may show values that are gone.
+    pub is_past: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +21,16 @@ pub enum TouchKind {
     Read,
     Put,
     Delete,
+}
+
+impl<'a> Touch<'a> {
+    fn of(KeyRange { key, range_end }: KeyRange<'a>, kind: TouchKind) -> Self {
+        Touch { key, range_end, kind, is_past: false }
+    }
+
+    fn of_range(range: &RangeRequest<'a>) -> Self {
+        Touch { is_past: range.revision > 0, ..Touch::of(range.keys, TouchKind::Read) }
+    }
 }
 
 /// Refuses a `RangeRequest` that makes no sense.
@@ -44,23 +56,20 @@ pub fn check_txn(request: &[u8]) -> Result<(), EtcdError> {
 /// Shows every key and range that a `TxnRequest` may read or write, whatever its conditions say. A put
 /// that returns what was there before does both.
 pub fn touched(txn: &[u8], visit: &mut dyn FnMut(Touch<'_>)) {
-    let mut touch = |keys: KeyRange<'_>, kind| {
-        visit(Touch { key: keys.key, range_end: keys.range_end, kind });
-    };
     // What cannot be read is refused for that.
     let _ = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| match part {
-        TxnPart::Compare(compare) => touch(compare.keys, TouchKind::Read),
-        TxnPart::Op(EtcdOp::Range(range)) => touch(range.keys, TouchKind::Read),
+        TxnPart::Compare(compare) => visit(Touch::of(compare.keys, TouchKind::Read)),
+        TxnPart::Op(EtcdOp::Range(range)) => visit(Touch::of_range(&range)),
         TxnPart::Op(EtcdOp::Put(put)) => {
-            touch(KeyRange::of(put.key), TouchKind::Put);
+            visit(Touch::of(KeyRange::of(put.key), TouchKind::Put));
             if put.prev_kv {
-                touch(KeyRange::of(put.key), TouchKind::Read);
+                visit(Touch::of(KeyRange::of(put.key), TouchKind::Read));
             }
         }
         TxnPart::Op(EtcdOp::Delete(delete)) => {
-            touch(delete.keys, TouchKind::Delete);
+            visit(Touch::of(delete.keys, TouchKind::Delete));
             if delete.prev_kv {
-                touch(delete.keys, TouchKind::Read);
+                visit(Touch::of(delete.keys, TouchKind::Read));
             }
         }
         TxnPart::Op(EtcdOp::Txn(_) | EtcdOp::Empty) => {}
@@ -132,8 +141,7 @@ impl Profile {
 
 /// As [`touched`], for a `RangeRequest`; `None` if it cannot be read.
 pub fn touched_by_range(range: &[u8]) -> Option<Touch<'_>> {
-    let KeyRange { key, range_end } = RangeRequest::read(range).ok()?.keys;
-    Some(Touch { key, range_end, kind: TouchKind::Read })
+    Some(Touch::of_range(&RangeRequest::read(range).ok()?))
 }
 
 fn check_key(key: &[u8]) -> Result<(), EtcdError> {

@@ -17,10 +17,10 @@ const ALL_COMMANDS: &str = "@all";
 /// The rules of `default` before anybody has changed it.
 pub(super) const OPEN: &[u8] = b"on nopass ~* &* +@all";
 /// The commands of a user that has a role: those that read and write keys. Some show the names of all
-/// keys.
+/// keys. As in etcd, whoever may read a key may read its history.
 const OF_ROLES: &[u8] =
     b"+@read +@write +@connection +@transaction +@scripting -@admin -@dangerous \
-    -scan -randomkey";
+    -scan -randomkey +changes";
 /// The most roles of a user. Each request looks through their permissions.
 pub const USER_ROLES_MAX: usize = 16;
 

@@ -6,6 +6,8 @@
 //!
 //! - Values are seen only of keys that the user may read. `RANGE` and `CHANGES` show values of keys
 //!   that they do not name. So they need a pattern that covers all these keys: a prefix and a star.
+//! - Values that were deleted or replaced, or have expired, are seen only with `CHANGES` or a backup.
+//!   Both are `@admin`, so rules that were written for Redis allow neither by accident.
 //! - Names of keys are no secret: `KEYS`, `SCAN` and `RANDOMKEY` show all of them, as in Redis. An
 //!   operator can take these commands away.
 //! - `DIGEST` and `DBSIZE` tell whether something has changed, and no more.

@@ -65,10 +65,10 @@ pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
 pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial> {
     check_first_database(user)?;
     check_each_touch(txn, |touch| match touch.kind {
-        TouchKind::Read => {
+        TouchKind::Read if !touch.is_past => {
             check_touch(user, touch).or_else(|_| check(user, "range", [touch.key], KeyAccess::READ))
         }
-        TouchKind::Put | TouchKind::Delete => check_touch(user, touch),
+        TouchKind::Read | TouchKind::Put | TouchKind::Delete => check_touch(user, touch),
     })
 }
 
@@ -368,9 +368,13 @@ fn check_each_touch(
     checked
 }
 
-/// Etcd's reads count as `GET` and `RANGE`, and its writes as `SET` and `DEL`.
+/// Etcd's reads count as `GET` and `RANGE`, and its writes as `SET` and `DEL`. A read at a revision
+/// also needs `CHANGES`.
 fn check_touch(user: &User, touch: Touch<'_>) -> Result<(), Denial> {
-    let Touch { key, range_end, kind } = touch;
+    let Touch { key, range_end, kind, is_past } = touch;
+    if is_past {
+        check_name(user, "changes")?;
+    }
     let access = if kind == TouchKind::Read { KeyAccess::READ } else { KeyAccess::WRITE };
     if range_end.is_empty() {
         return check(user, name_of_touch(touch), [key], access);

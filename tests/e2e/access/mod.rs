@@ -1,5 +1,6 @@
 //! Permissions and tokens, across protocols and nodes.
 
+mod deleted_values;
 mod hashes;
 pub(crate) mod nodes;
 mod permissions;

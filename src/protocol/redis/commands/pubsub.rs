@@ -14,7 +14,7 @@ pub(super) const FAMILY: Family = Family {
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("changes", at_least(0), TopLevel, "@keyspace @read @slow", &[], changes)
+    command("changes", at_least(0), TopLevel, "@admin @slow @dangerous", &[], changes)
         .doc("CHANGES [PREFIX prefix] [FROM index]", "every change from now on, ordered as in the log")
         .differs("Not in Redis; [below](#changes).")
         .guarded_by(guards::changes),

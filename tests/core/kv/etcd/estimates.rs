@@ -111,7 +111,7 @@ fn a_transaction_with_a_long_key_or_value_is_refused() {
 #[test]
 fn a_request_tells_which_keys_it_reads_and_writes() {
     let range = RangeOf { keys: (b"a".into(), b"c".into()), ..RangeOf::default() };
-    let read = Touch { key: b"a", range_end: b"c", kind: TouchKind::Read };
+    let read = Touch { key: b"a", range_end: b"c", kind: TouchKind::Read, is_past: false };
     assert_eq!(touched_by_range(&range.bytes()), Some(read));
     assert_eq!(touched_by_range(b"\x0a\x05a"), None);
     let put = |prev_kv| Asked::Put(PutOf { key: b"p".into(), prev_kv, ..PutOf::default() });
