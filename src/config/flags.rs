@@ -471,7 +471,7 @@ pub const FLAGS: &[Flag] = &[
         name: "undo-time",
         value: "TIME",
         default: "1h",
-        help: "how long old log and snapshots stay on disk for cltraft rewind; 0: not at all",
+        help: "how long deleted data stay on disk for cltraft undo and rewind",
         set: set!(undo_time, parse_time_or_0),
     },
     Flag {

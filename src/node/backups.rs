@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// Whether the snapshots on disk should stay for a while.
-    pub(super) fn is_backed_up(&self) -> bool {
+    pub(crate) fn is_backed_up(&self) -> bool {
         let is_used = self.now_ticks < self.backups.used_until_ticks;
         is_used && !self.log_growth.is_long(PINNED_LOG_TIMES)
     }

@@ -32,7 +32,7 @@ impl Node {
     }
 
     /// The time since this process started, with all missed ticks.
-    pub(super) fn elapsed_ticks(&self) -> u64 {
+    pub(crate) fn elapsed_ticks(&self) -> u64 {
         self.now_ticks + self.missed_ticks.uncounted
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! The turn is here. `persisting.rs` makes its entries durable, while further turns go on.
 //! `taking.rs` writes this node's own snapshots and watches the free disk space.
+//! `purging.rs` takes deleted values off the disk of a quiet node.
 //! `receiving.rs` accepts a leader's snapshot. `reading.rs` reads from the disk for followers and
 //! clients. `new_cluster.rs` writes the state of a cluster that begins from a backup or a recovery.
 
@@ -17,6 +18,7 @@ mod logged_users;
 mod new_cluster;
 mod past;
 mod persisting;
+mod purging;
 mod reading;
 mod receiving;
 mod taking;
@@ -79,6 +81,7 @@ pub struct Replica<D: Disk> {
     room: Option<Room>,
     /// `None`: no files are kept for an undo, and those of an earlier process stay.
     undo_time: Option<std::time::Duration>,
+    purged: purging::PurgeCheck,
     /// The node refuses writes that make the state larger.
     is_low: bool,
     /// The log file says already that a snapshot found no room.
@@ -226,6 +229,7 @@ impl<D: Disk> Replica<D> {
             lacks_room: false,
             room: None,
             undo_time: None,
+            purged: purging::PurgeCheck::default(),
             is_low: false,
             told_no_space: false,
             snapshot_after_ticks: 0,
@@ -398,6 +402,9 @@ impl<D: Disk> Replica<D> {
         self.tidy(ticks)?;
         // Zeros make syncs faster, which is worth a second write only if clients wait for them.
         let wants_zeros = self.node.own_sync_policy() != SyncPolicy::EverySecond;
+        if ticks > 0 {
+            self.purge(wants_zeros)?;
+        }
         self.wal.prepare_spare(wants_zeros && self.has_room_for_spare())
     }
 

@@ -143,7 +143,7 @@ impl<D: Disk> Wal<D> {
         true
     }
 
-    pub(super) fn first_segment(&self) -> u64 {
+    pub(crate) fn first_segment(&self) -> u64 {
         self.closed.front().map_or(self.active.header.number, |closed| closed.number)
     }
 }

@@ -374,7 +374,12 @@ impl<D: Disk> Wal<D> {
         if self.active.has_room_for(frame_bytes) {
             return Ok(());
         }
-        let was_low = self.is_low();
+        self.begin_segment()
+    }
+
+    /// Closes the active segment, and starts one that has room for the batch.
+    fn begin_segment(&mut self) -> Result<(), NoSegment> {
+        let (frame_bytes, was_low) = (self.batch.bytes.len() as u64, self.is_low());
         self.active.close(&mut self.disk)?;
         // A crash must not bring back the former name of a spare that is overwritten.
         if self.disk.is_busy(DiskQueue::Directory) {

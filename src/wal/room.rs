@@ -80,13 +80,48 @@ impl<D: Disk> Wal<D> {
     ///
     /// An error of the disk, except that it is full. It is final.
     pub fn prepare_spare(&mut self, may_begin: bool) -> Result<(), WalError> {
+        self.prepare_spare_for(self.active.end, may_begin)
+    }
+
+    /// Ends the active segment before it is full, so that a snapshot can replace it. The next one has
+    /// nothing of an earlier segment, and neither has any spare. With `wants_zeros`, this returns false
+    /// until it has prepared a spare. No sync may be in flight.
+    pub(crate) fn end_segment(&mut self, wants_zeros: bool) -> Result<bool, WalError> {
+        self.check_running()?;
+        assert!(!self.is_syncing(), "the batch in flight belongs to the active segment");
+        while let Some(at) = self.spares.iter().position(|spare| spare.salt.is_some()) {
+            let used = self.spares.remove(at).expect("it was just found");
+            self.remove_if_there(&used.name)?;
+        }
+        if self.active.end == 0 || self.is_low() {
+            return Ok(true);
+        }
+        if wants_zeros && self.spares.is_empty() {
+            return self.prepare_spare_for(self.segment_bytes(), true).map(|()| false);
+        }
+        match self.begin_segment() {
+            // The file will be removed, because a spare would keep its values.
+            Ok(()) => self.closed.back_mut().expect("it was just closed").salt = None,
+            Err(NoSegment::Full(_)) => {}
+            Err(NoSegment::Failed(error)) => return self.or_stop(Err(error)),
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn active_segment(&self) -> u64 {
+        self.active.header.number
+    }
+
+    /// Goes on with the spare as if the active segment had `used_bytes`.
+    #[inline]
+    fn prepare_spare_for(&mut self, used_bytes: u64, may_begin: bool) -> Result<(), WalError> {
         self.check_running()?;
         let capacity = self.segment_bytes();
         let written = self.preparing.as_ref().map_or(0, |new| new.written);
         let next = (written + ZEROS_BYTES_MAX).min(capacity);
         // It is done when half of the active segment is left, and begins late enough that an idle node
         // needs no memory for zeros.
-        let is_due = next <= 2 * self.active.end;
+        let is_due = next <= 2 * used_bytes;
         let begins = may_begin && !self.is_beginning_segment();
         let writes = is_due
             && (begins || self.preparing.is_some())

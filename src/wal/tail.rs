@@ -62,6 +62,8 @@ pub struct Tail<F> {
     exists: [bool; 2],
     /// Those that this process has made, in the order of their names.
     files: Vec<F>,
+    /// How far each of them may have frames, of any batch.
+    used_bytes: [u64; 2],
     /// The first file has the idle mark, or is about to get it.
     is_idle: bool,
     /// The names are durable, and so is the end of the idle mark.
@@ -97,6 +99,7 @@ impl<F> Tail<F> {
         Ok(Tail {
             exists,
             files: Vec::new(),
+            used_bytes: [0; 2],
             is_idle: front == IDLE_MARK,
             is_ready: false,
             lacks_room: false,
@@ -154,6 +157,7 @@ impl<F> Tail<F> {
         frame[..CRC_BYTES].copy_from_slice(&crc.to_be_bytes());
         let written = disk.write_at(&mut self.files[end.file], end.offset, frame);
         let offset = end.offset + frame.len() as u64;
+        self.used_bytes[end.file] = self.used_bytes[end.file].max(offset);
         frame.clear();
         frame.shrink_to(KEPT_FRAME_BYTES);
         written.map_err(|e| WalError::io("write", disk.path(FILES[end.file]), e))?;
@@ -290,6 +294,25 @@ impl<D: Disk> Wal<D> {
         self.poll_tail().map(|_| ())
     }
 
+    /// Writes zeros over the frames of earlier batches, whose values may be deleted by now. No sync may
+    /// be in flight.
+    #[cold]
+    pub(crate) fn clear_old_frames(&mut self) -> Result<(), WalError> {
+        self.check_running()?;
+        assert!(self.tail.flight_end.is_none(), "the frames of a flight have to stay");
+        for at in 0..self.tail.files.len() {
+            let present = self.tail.end.filter(|end| end.file == at).map_or(0, |end| end.offset);
+            // The place of the idle mark has only headers.
+            let old = present.max(IDLE_MARK.len() as u64)..self.tail.used_bytes[at];
+            match active::clear(&mut self.disk, &mut self.tail.files[at], FILES[at], old) {
+                Ok(()) => self.tail.used_bytes[at] = present,
+                Err(error) if error.is_full() => {}
+                Err(error) => return self.or_stop(Err(error)),
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the last [`Wal::write_idle_mark`] is durable. Call this in every turn.
     #[inline]
     pub(crate) fn poll_tail(&mut self) -> Result<bool, WalError> {
@@ -335,6 +358,7 @@ impl<D: Disk> Wal<D> {
         assert!(!self.tail.has_unsynced(), "the tail has the only copy of unsynced entries");
         let existed = std::mem::take(&mut self.tail.exists);
         self.tail.files.clear();
+        self.tail.used_bytes = [0; 2];
         self.tail.is_idle = false;
         self.tail.lacks_room = false;
         for (name, _) in FILES.iter().zip(existed).rev().filter(|(_, exists)| *exists) {

@@ -13,6 +13,7 @@ mod members;
 mod memory;
 mod moves;
 mod operators;
+mod purging;
 mod recovery;
 mod secret;
 mod signals;
