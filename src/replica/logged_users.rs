@@ -6,7 +6,7 @@
 //! is known to be committed.
 
 use super::Replica;
-use crate::kv::{Command, DEFAULT_USER, Envelope, PasswordHash, Users};
+use crate::kv::{Command, DEFAULT_USER, EntryKind, Envelope, PasswordHash, Users};
 use crate::node::REREAD_BYTES;
 use crate::raft::{Entry, Index, Position};
 use crate::wal::{Disk, WalError};
@@ -19,6 +19,8 @@ pub(crate) struct LoggedUsers {
     pub committed_at: Index,
     /// Every password that `default` has had. `None`: a snapshot has replaced the start of the log.
     pub all_passwords: Option<BTreeSet<PasswordHash>>,
+    /// The snapshot has settings of the cluster, or an entry changes them.
+    pub has_settings: bool,
 }
 
 impl LoggedUsers {
@@ -33,6 +35,7 @@ impl LoggedUsers {
 
     fn apply(&mut self, entry: &Entry) -> Option<()> {
         let command = Envelope::command_in(&entry.payload);
+        self.has_settings |= EntryKind::of(command) == EntryKind::Settings;
         if Command::changes_users(command) {
             let Ok(Command::Users(change)) = Command::decode(command) else { return None };
             if entry.index > self.committed_at && self.committed.is_none() {
@@ -57,7 +60,9 @@ impl<D: Disk> Replica<D> {
         }
         let all_passwords = (machine.applied() == 0).then(BTreeSet::new);
         let (users, committed_at) = (machine.users().clone(), self.known_committed());
-        let mut logged = LoggedUsers { users, committed: None, committed_at, all_passwords };
+        let has_settings = machine.settings().overrides().next().is_some();
+        let mut logged =
+            LoggedUsers { users, committed: None, committed_at, all_passwords, has_settings };
         let (mut next, last) = (machine.applied() + 1, raft.log().last().index);
         while next <= last {
             if let Some(entry) = raft.log().get(next) {

@@ -1,10 +1,10 @@
 //! Takes deleted values off the disk of a node that gets few writes. A busy node loses them by itself,
 //! because its log grows, and snapshots replace it.
 //!
-//! Several times in each `--undo-time`, the node checks that all segments of the last check have left the
-//! log. If not, it ends the active segment and takes a snapshot. At the next check, a further snapshot
-//! replaces the files before that one. If nothing was written meanwhile, they go without it. They then
-//! stay for `--undo-time` like any others (`wal/undo.rs`).
+//! Several times in each `--undo-time`, the node checks that all segments of the last check have left
+//! the log. If not, it ends the active segment and takes a snapshot. At the next check, a further
+//! snapshot replaces the files before that one. If nothing was written meanwhile, they go without it.
+//! They then stay for `--undo-time` like any others (`wal/undo.rs`).
 
 use super::Replica;
 use crate::wal::{Disk, WalError};

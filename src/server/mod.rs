@@ -53,7 +53,7 @@ mod syncing;
 use crate::config::by_node::LeaseReads;
 use crate::config::{Config, Tuning};
 use crate::host;
-use crate::kv::Answer;
+use crate::kv::{Answer, DEFAULT_USER};
 use crate::net::notify::notify;
 use crate::net::tls::TlsPort;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
@@ -64,7 +64,7 @@ use crate::replica::{Replica, SendPoint};
 use crate::takeover::files_to_save;
 use crate::util::stamp::unix_ms;
 use crate::util::watched_files::WatchedFiles;
-use crate::wal::{Disk, Identity, PASSWORDS_FILE};
+use crate::wal::{Disk, Identity, PASSWORDS_FILE, TRIED_PASSWORD_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use declared_users::DeclaredUsers;
@@ -118,8 +118,7 @@ pub struct Server<D: Disk> {
     has_own_write: bool,
     /// `None` once the cluster has them.
     declared_users: Option<DeclaredUsers>,
-    /// The node does not serve until the log has the users and the changed password of its settings.
-    awaits_own_users: bool,
+    start_writes: service::StartWrites,
     noted_users: service::NotedUsers,
     protection: Protection,
     /// The settings of `tls-port`, and its files.
@@ -222,7 +221,7 @@ impl<D: Disk> Server<D> {
             service: Service::Starting,
             has_own_write: false,
             declared_users: None,
-            awaits_own_users: false,
+            start_writes: service::StartWrites::default(),
             noted_users: service::NotedUsers::default(),
             protection: Protection::default(),
             tls_port: None,
@@ -262,12 +261,18 @@ impl<D: Disk> Server<D> {
         let logged = self.replica.logged_users();
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
-            declared_users::warn_of_kept_login(tuning, &logged.users);
         }
         let all_passwords = logged.as_ref().and_then(|it| it.all_passwords.clone());
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
-        let history = self.config.data_dir.join(PASSWORDS_FILE);
-        access.require_password(tuning, history, all_passwords, node, now);
+        let files = [PASSWORDS_FILE, TRIED_PASSWORD_FILE].map(|it| self.config.data_dir.join(it));
+        access.require_password(tuning, files, all_passwords, node, now);
+        // The settings of a survivor still name its peers, and may be as outdated as theirs.
+        let of_single = logged.as_ref().filter(|_| is_alone && self.config.members.len() == 1);
+        access.restore_password(of_single.and_then(|it| it.users.get(DEFAULT_USER)), now);
+        self.start_writes.ends_overrides = of_single.is_some_and(|it| it.has_settings);
+        if let Some(logged) = logged.as_ref().filter(|_| !access.ends_login()) {
+            declared_users::warn_of_kept_login(tuning, &logged.users);
+        }
         self.presume_users(logged.as_ref());
         self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&tuning.join_passwords);
@@ -470,6 +475,7 @@ impl<D: Disk> Server<D> {
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);
         self.sync_for_waiters();
+        self.end_overrides_at_start();
         self.end_outdated_overrides();
         self.commit_if_fenced();
         self.write_declared_users(now);

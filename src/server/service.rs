@@ -15,8 +15,18 @@ use std::time::Instant;
 /// No entry has the index of this change, so every login is checked again when the applied users take
 /// over.
 pub(super) fn presume_passwords(users: &mut Users, hashes: &[PasswordHash]) {
-    let rules = hashes.iter().fold("resetpass".to_owned(), |rules, hash| rules + " #" + &hex(hash));
+    let first = if hashes.is_empty() { "nopass" } else { "resetpass" };
+    let rules = hashes.iter().fold(first.to_owned(), |rules, hash| rules + " #" + &hex(hash));
     users.carry_out(UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() }, INDEX_MAX);
+}
+
+/// What a starting node writes to the log because of its settings.
+#[derive(Debug, Default)]
+pub(super) struct StartWrites {
+    /// The node does not serve until they are applied.
+    are_awaited: bool,
+    /// A single node has yet to end the values of `CONFIG SET`.
+    pub ends_overrides: bool,
 }
 
 /// What the data directory says of the committed users.
@@ -56,8 +66,10 @@ impl<D: Disk> Server<D> {
         if let Some(declared) = &self.declared_users {
             declared.presume(&mut users);
         }
-        self.awaits_own_users = self.declared_users.is_some() || access.awaits_changed_password();
-        if self.awaits_own_users {
+        self.start_writes.are_awaited = self.declared_users.is_some()
+            || access.awaits_changed_password()
+            || self.start_writes.ends_overrides;
+        if self.start_writes.are_awaited {
             until = PresumedUntil::UsersWritten;
         }
         node.presume_users(users, until);
@@ -102,13 +114,15 @@ impl<D: Disk> Server<D> {
     /// Once a tick. A login outlasts its password, so a replaced password must not work even briefly.
     pub(super) fn serve_once_users_are_written(&mut self) {
         let (access, node) = (&self.handlers.access, self.replica.node());
-        if self.awaits_own_users
+        if self.start_writes.are_awaited
             && self.declared_users.is_none()
+            && !self.start_writes.ends_overrides
+            && !self.has_own_write
             && node.has_caught_up_once()
             && !access.awaits_changed_password()
             && !access.lacks_required_password(node)
         {
-            self.awaits_own_users = false;
+            self.start_writes.are_awaited = false;
             self.replica.inputs().stop_presuming_users();
         }
     }

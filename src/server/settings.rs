@@ -1,4 +1,5 @@
-//! Follows the settings in the log, and ends those whose flag the operator has changed since.
+//! Follows the settings in the log, and ends those whose flag the operator has changed since. The
+//! start of a single node ends all of them, as in Redis.
 
 use super::Server;
 use super::handlers::redis::held_pops::SETTLE_TICKET;
@@ -60,6 +61,21 @@ impl<D: Disk> Server<D> {
                      settings. If that is not meant, set the value back with CONFIG SET"
                 );
             }
+        }
+    }
+
+    /// Once a tick. The node does not serve until this write has its answer.
+    pub(super) fn end_overrides_at_start(&mut self) {
+        let node = self.replica.node();
+        if !self.start_writes.ends_overrides || self.has_own_write || !node.has_caught_up_once() {
+            return;
+        }
+        self.start_writes.ends_overrides = false;
+        let settings = node.machine().settings().without_archive();
+        let changes: Vec<_> = settings.overrides().map(SettingChange::Remove).collect();
+        if !changes.is_empty() {
+            info!("the restart ends the values of CONFIG SET, so the settings hold again");
+            self.submit_own_write(SettingChange::to_entry(&changes));
         }
     }
 

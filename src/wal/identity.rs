@@ -40,6 +40,8 @@ const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
 /// The server keeps the hashes of its last `--requirepass` in it.
 pub(crate) const PASSWORDS_FILE: &str = "passwords";
+/// A single node notes a `CONFIG SET requirepass` in it.
+pub(crate) const TRIED_PASSWORD_FILE: &str = "tried-password";
 /// The names of the users that the settings of the last start have declared.
 pub(crate) const DECLARED_USERS_FILE: &str = "declared-users";
 /// That file for a node that has had no `--requirepass` yet, and so takes any as a new one.
@@ -248,7 +250,9 @@ fn empty<D: Disk>(disk: &mut D) -> Result<(), WalError> {
             PASSWORDS_FILE,
             super::committed_users::FILE,
             DECLARED_USERS_FILE,
+            TRIED_PASSWORD_FILE,
             "passwords.tmp",
+            "tried-password.tmp",
             "declared-users.tmp",
         ];
         let series = ["snapshot-", "reserve-"];

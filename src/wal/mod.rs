@@ -151,7 +151,9 @@ pub use disk::{Disk, DiskRequest, FileDisk, InFlight};
 pub use error::WalError;
 #[cfg(feature = "server")]
 pub(crate) use error::is_full;
-pub(crate) use identity::{DECLARED_USERS_FILE, NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
+pub(crate) use identity::{
+    DECLARED_USERS_FILE, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, TRIED_PASSWORD_FILE,
+};
 pub use identity::{Identity, LEAVE_FILE};
 pub use marker::LOG_BEGINS_ANEW;
 #[cfg(feature = "server")]

@@ -135,8 +135,8 @@ pub struct PasswordChange {
     pub request: Request,
     /// The user, if its password is short enough for a warning.
     pub short_for: Option<String>,
-    /// A connection that is `default` without a password stays logged in.
-    pub keeps_login: bool,
+    /// The passwords of a `CONFIG SET requirepass`: one, or none. `None`: it is another command.
+    pub required: Option<Vec<crate::kv::PasswordHash>>,
 }
 
 /// The commands that ZooKeeper's tools send.

@@ -328,13 +328,13 @@ fn a_node_of_an_open_cluster_finds_a_leader_that_has_joined_while_it_was_down() 
 
 #[test]
 fn the_first_start_after_an_upgrade_tells_a_new_password_from_a_replaced_one() {
-    let mut cluster = Cluster::stopped(1, &TIMEOUTS);
+    let mut cluster = Cluster::stopped(2, &TIMEOUTS);
     let upgrade = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.kill(0);
         fs::remove_file(cluster.data_dir(0).join("passwords")).expect("older releases lack it");
         start(cluster, 0, flags);
     };
-    start(&mut cluster, 0, &["--requirepass", "first"]);
+    (0..2).for_each(|node| start(&mut cluster, node, &["--requirepass", "first"]));
     await_serving(&cluster, &[0], "first");
     upgrade(&mut cluster, &["--requirepass", "second"]);
     await_serving(&cluster, &[0], "second");

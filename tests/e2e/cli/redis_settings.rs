@@ -351,15 +351,66 @@ fn requirepass_replaces_the_declared_rules_of_default_at_a_single_node() {
 }
 
 #[test]
-fn a_start_warns_of_what_outlasts_the_settings() {
+fn at_a_single_node_the_settings_win_at_a_start() {
     let mut cluster = Cluster::stopped(1, &[]);
     start(&mut cluster, &["--requirepass", "a"]);
-    logged_in(&cluster, "a").expect(&[("CONFIG SET maxmemory-policy allkeys-lru", "+OK")]);
+    logged_in(&cluster, "a").expect(&[("ACL SETUSER made on >m +ping", "+OK")]);
+    // A backup makes the node take a snapshot, which then has the tried values.
+    for is_in_snapshot in [false, true] {
+        logged_in(&cluster, "a").expect(&[
+            ("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "+OK"),
+            ("CONFIG SET requirepass tried", "+OK"),
+        ]);
+        if is_in_snapshot {
+            let mut backup = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+            backup.args(["--servers", &format!("redis://:tried@{}", cluster.address(0)), "backup"]);
+            assert_eq!(run(backup.arg(path(&cluster, "a.backup"))).0, Some(0));
+        }
+        cluster.kill(0);
+        start(&mut cluster, &["--requirepass", "a"]);
+        let mut first = client(&cluster);
+        assert!(first.ask("AUTH tried").starts_with("-WRONGPASS"));
+        first.expect(&[
+            ("AUTH a", "+OK"),
+            ("CONFIG GET maxmemory-policy", "[maxmemory-policy noeviction]"),
+            ("SET a 1", "+OK"),
+            ("AUTH made m", "+OK"),
+        ]);
+    }
+}
+
+#[test]
+fn a_restart_ends_a_tried_password_and_keeps_one_of_acl_setuser() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    start(&mut cluster, &[]);
+    for (commands, kept) in [
+        (&["CONFIG SET requirepass a", "CONFIG SET requirepass b"][..], None),
+        (&["CONFIG SET requirepass a", "ACL SETUSER default resetpass >c"], Some("c")),
+        (&["AUTH c", "CONFIG SET requirepass a"], Some("c")),
+    ] {
+        let mut operator = client(&cluster);
+        commands.iter().for_each(|command| operator.expect(&[(command, "+OK")]));
+        cluster.kill(0);
+        start(&mut cluster, &[]);
+        let reply = client(&cluster).ask("SET a 1");
+        assert!(reply.starts_with(if kept.is_some() { "-NOAUTH" } else { "+OK" }), "{reply}");
+        if let Some(password) = kept {
+            logged_in(&cluster, password).expect(&[("SET a 1", "+OK")]);
+            assert!(client(&cluster).ask("AUTH a").starts_with("-WRONGPASS"));
+        }
+    }
+}
+
+#[test]
+fn a_lost_requirepass_does_not_open_the_store() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    start(&mut cluster, &["--requirepass", "a"]);
+    logged_in(&cluster, "a").expect(&[("SET a 1", "+OK")]);
     cluster.kill(0);
     start(&mut cluster, &["--requirepass", ""]);
     let remedy = "user default on nopass ~* &* +@all";
     cluster.await_log(0, remedy);
-    cluster.await_log(0, "an earlier CONFIG SET maxmemory-policy");
+    assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"));
     cluster.kill(0);
     start(&mut cluster, &[&format!("--{remedy}")]);
     client(&cluster).expect(&[("SET a 1", "+OK")]);

@@ -111,6 +111,10 @@ impl Plan {
         if self.memory == Memory::Eviction {
             flags.extend([["--store-bytes-max", &store_bytes], ["--evictable", "0:filler:*"]]);
         }
+        // The restart of a single node ends the operator's `CONFIG SET`.
+        if self.memory == Memory::FullStore && swarm.nodes == 1 {
+            flags.push(["--store-bytes-max", &store_bytes]);
+        }
         flags.iter().flatten().map(|it| it.to_string()).collect()
     }
 }

@@ -137,7 +137,7 @@ fn set_user(args: &mut Args<'_>) -> Parsed {
         return propose(&command);
     }
     let (request, short_for) = (write_request(&command), Some(name.to_owned()));
-    local(Local::SetPassword(PasswordChange { request, short_for, keeps_login: false }))
+    local(Local::SetPassword(PasswordChange { request, short_for, required: None }))
 }
 
 /// The rules that are not empty. A selector may come as several arguments, and becomes one rule.

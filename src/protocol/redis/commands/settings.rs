@@ -201,7 +201,11 @@ fn set_password(password: &[u8]) -> Parsed {
     let is_short = (1..PASSWORD_CHARS_MIN).contains(&password.len());
     let short_for = is_short.then(|| DEFAULT_USER.to_owned());
     let request = require_password(hash.as_ref());
-    local(Local::SetPassword(PasswordChange { request, short_for, keeps_login: hash.is_some() }))
+    local(Local::SetPassword(PasswordChange {
+        request,
+        short_for,
+        required: Some(Vec::from_iter(hash)),
+    }))
 }
 
 fn get(args: &mut Args<'_>) -> Parsed {

@@ -138,7 +138,11 @@ impl RedisHandler {
         if let Some(user) = &change.short_for {
             warn!("{}", short_password_warning(user));
         }
-        if change.keeps_login {
+        if let Some(tried) = &change.required {
+            context.shared.access.note_tried_password(context.node, tried);
+        }
+        // A connection that is `default` without a password stays logged in.
+        if change.required.is_some_and(|passwords| !passwords.is_empty()) {
             self.info.login.keep(context.node.users());
             keep_other_logins(context);
         }

@@ -10,6 +10,7 @@ pub mod penalties;
 mod queries;
 mod required;
 mod revoke;
+mod tried_password;
 
 use super::context::Context;
 use super::redis::RedisHandler;

@@ -18,7 +18,7 @@ use log::warn;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const TITLE: &str = "raftkv passwords 1";
 
@@ -99,34 +99,41 @@ impl PasswordHistory {
 
     fn save(&mut self) {
         self.has_file = true;
-        if let Err(error) = self.write() {
+        let text = format!("{TITLE}\nsetting{}\nseen\n", words_of(&self.setting));
+        if let Err(error) = replace_file(&self.path, &text) {
             let path = self.path.display();
             warn!(
                 "cannot write {path}: {error}; the next start may misjudge a changed --requirepass"
             );
         }
     }
-
-    fn write(&self) -> io::Result<()> {
-        let words: String =
-            self.setting.iter().flat_map(|hash| [" #".to_owned(), hex(hash)]).collect();
-        let text = format!("{TITLE}\nsetting{words}\nseen\n");
-        let unfinished = self.path.with_extension("tmp");
-        let mut file = private_files::create(&unfinished)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_data()?;
-        fs::rename(unfinished, &self.path)?;
-        File::open(self.path.with_file_name("."))?.sync_all()
-    }
 }
 
-fn parse(text: &str) -> Option<Vec<PasswordHash>> {
-    let [TITLE, setting, _] = text.lines().collect::<Vec<_>>()[..] else { return None };
+pub(super) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+    let unfinished = path.with_extension("tmp");
+    let mut file = private_files::create(&unfinished)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_data()?;
+    fs::rename(unfinished, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
+}
+
+pub(super) fn words_of(hashes: &[PasswordHash]) -> String {
+    hashes.iter().flat_map(|hash| [" #".to_owned(), hex(hash)]).collect()
+}
+
+/// Reads a line that has the label, and then [`words_of`].
+pub(super) fn parse_hashes(line: &str, label: &str) -> Option<Vec<PasswordHash>> {
     let hash = |word: &str| match Rule::parse(word.as_bytes())? {
         Rule::AddPassword(hash) => Some(hash),
         _ => None,
     };
-    setting.strip_prefix("setting")?.split_whitespace().map(hash).collect()
+    line.strip_prefix(label)?.split_whitespace().map(hash).collect()
+}
+
+fn parse(text: &str) -> Option<Vec<PasswordHash>> {
+    let [TITLE, setting, _] = text.lines().collect::<Vec<_>>()[..] else { return None };
+    parse_hashes(setting, "setting")
 }
 
 fn without(all: &[PasswordHash], others: &[PasswordHash]) -> Vec<PasswordHash> {

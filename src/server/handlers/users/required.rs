@@ -1,12 +1,14 @@
 //! `--requirepass`: after its start, and when the file of `--requirepass-file` changes, a node gives the
 //! user `default` these passwords, through the log. An unchanged setting replaces no password
-//! ([`super::password_history`]).
+//! ([`super::password_history`]), except at the start of a single node. That start also ends a
+//! `CONFIG SET requirepass` ([`super::tried_password`]).
 //!
 //! Until that entry is applied, `default` may still be open to everybody, or have the replaced password.
 //! So a starting node presumes these passwords meanwhile, and does not serve (`node/service.rs`).
 
 use super::Login;
 use super::password_history::PasswordHistory;
+use super::tried_password::{TriedPassword, passwords_of};
 use crate::config::{Password, Tuning};
 use crate::kv::{Answer, DEFAULT_USER, PasswordHash, User};
 use crate::net::ConnId;
@@ -32,6 +34,9 @@ pub struct RequiredPassword {
     passwords: Vec<Password>,
     file: Option<WatchedFiles>,
     history: PasswordHistory,
+    tried: TriedPassword,
+    /// The passwords that the start of a single node gives back to `default`. Empty: it shall need none.
+    restored: Option<Vec<PasswordHash>>,
     /// The version of the users that the history has seen.
     users_version: Index,
     stage: Stage,
@@ -80,6 +85,9 @@ impl RequiredPassword {
         if self.is_declared {
             return None;
         }
+        if self.restored.is_some() {
+            return self.restored.clone();
+        }
         let (default, setting) =
             (node.machine().users().get(DEFAULT_USER)?, hashes(&self.passwords));
         if default.needs_no_password() {
@@ -97,12 +105,12 @@ impl RequiredPassword {
 }
 
 impl Access {
-    /// `history`: the file in which this node remembers its last setting. `logged`: all that the
-    /// cluster has had, if the log still tells.
+    /// `history` and `tried`: the files of [`PasswordHistory`] and [`TriedPassword`].
+    /// `logged`: all passwords that the cluster has had, if the log still tells.
     pub fn require_password(
         &mut self,
         tuning: &Tuning,
-        history: PathBuf,
+        [history, tried]: [PathBuf; 2],
         logged: Option<BTreeSet<PasswordHash>>,
         node: &Node,
         now: Instant,
@@ -119,6 +127,8 @@ impl Access {
             passwords: Vec::new(),
             file,
             history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords), logged),
+            tried: TriedPassword::open(tried),
+            restored: None,
             users_version: 0,
             stage: Stage::Settled,
             is_declared: tuning.users.iter().any(|user| user.name == DEFAULT_USER),
@@ -131,6 +141,39 @@ impl Access {
         }
     }
 
+    /// Call this after [`Access::require_password`]. `default` is that user at the end of a single
+    /// node's log. `None`: the node is no single one, so its settings may be outdated.
+    pub fn restore_password(&mut self, default: Option<&User>, now: Instant) {
+        let Some(required) = &mut self.required else { return };
+        let setting = hashes(&required.passwords);
+        required.restored = default.filter(|_| !required.is_declared).and_then(|default| {
+            let wanted =
+                if setting.is_empty() { required.tried.before(default)? } else { &setting[..] };
+            (passwords_of(default) != Some(wanted)).then(|| wanted.to_vec())
+        });
+        if required.restored.is_some() {
+            required.stage = Stage::NotBefore(now);
+            required.awaited_attempts = START_ATTEMPTS_MAX;
+        } else {
+            required.tried.forget();
+        }
+    }
+
+    /// A client has sent `CONFIG SET requirepass`.
+    pub fn note_tried_password(&mut self, node: &Node, tried: &[PasswordHash]) {
+        if let (Some(required), Some(default)) =
+            (&mut self.required, node.users().get(DEFAULT_USER))
+            && node.raft().membership().members.len() == 1
+        {
+            required.tried.note(default, tried);
+        }
+    }
+
+    /// Whether the start is about to let everybody in again.
+    pub(crate) fn ends_login(&self) -> bool {
+        self.required.as_ref().is_some_and(|it| it.restored.as_ref().is_some_and(Vec::is_empty))
+    }
+
     /// Whether the node has started with a changed setting, which the cluster may still lack.
     pub(crate) fn awaits_changed_password(&self) -> bool {
         self.required.as_ref().is_some_and(|it| it.awaited_attempts > 0)
@@ -138,7 +181,10 @@ impl Access {
 
     /// The passwords that a starting node expects `default` to get. `None`: no change is expected.
     pub(crate) fn expected_passwords(&self, default: &User) -> Option<Vec<PasswordHash>> {
-        let required = self.required.as_ref().filter(|it| !it.passwords.is_empty())?;
+        let required = self.required.as_ref()?;
+        if required.restored.is_some() || required.passwords.is_empty() {
+            return required.restored.clone();
+        }
         let setting = hashes(&required.passwords);
         if default.needs_no_password() {
             return Some(setting);
@@ -168,7 +214,11 @@ impl Access {
         required.look_at_file(now);
         match required.stage {
             Stage::Written(index) if index <= node.machine().applied() => {
-                info!("the user {DEFAULT_USER} now has the password of --requirepass");
+                if required.passwords.is_empty() {
+                    info!("the restart has ended an earlier CONFIG SET requirepass");
+                } else {
+                    info!("the user {DEFAULT_USER} now has the password of --requirepass");
+                }
             }
             Stage::NotBefore(time)
                 if time <= now && node.has_caught_up_once() && node.has_state() =>
@@ -185,6 +235,9 @@ impl Access {
             _ => return Vec::new(),
         }
         required.history.note_setting(&hashes(&required.passwords));
+        if required.restored.take().is_some() {
+            required.tried.forget();
+        }
         required.stage = Stage::Settled;
         required.awaited_attempts = 0;
         self.penalties.release().into_iter().collect()
@@ -217,6 +270,7 @@ impl Access {
     pub fn lacks_required_password(&self, node: &Node) -> bool {
         let default = || node.machine().users().get(DEFAULT_USER);
         self.required.as_ref().is_some_and(|it| it.stage != Stage::Settled)
+            && !self.ends_login()
             && default().is_some_and(|it| it.needs_no_password())
     }
 }
