@@ -7,6 +7,7 @@
 FILE has requests, which run in order in an empty directory. Below each are indented facts about its answer, as
 `label: item item ...`. `record` writes the facts anew. `check` fails if one is missing; an answer may have more.
 A word `OLD=>NEW` in a fact is a deliberate change since the release, and needs a comment with the reason.
+`OLD=>gone` is an item that may be missing.
 
     start COMMAND      runs a shell command in the background
     stop               sends SIGTERM to the newest of those: its exit status
@@ -305,7 +306,7 @@ def check(session: Session, file: Path) -> list[str]:
             forms = zip(parse_facts(CHANGE.sub(r"\1", line)), parse_facts(CHANGE.sub(r"\2", line)), strict=True)
             for old, new in forms:
                 count += 1
-                if old not in known and new not in known:
+                if old not in known and new not in known and not (old != new and new[1] == "gone"):
                     found = "; ".join(each.strip() for each in format_facts(seen))[:COLUMNS]
                     failures.append(f"{file}:{number}: {request}\n  missing {': '.join(old)}\n  found   {found}")
     print(f"{file}: {count - len(failures)} of {count} facts hold")
