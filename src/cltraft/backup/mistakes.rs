@@ -5,11 +5,14 @@ use crate::cltraft::command_line::backups::Before;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::undo::changes::{DbKey, EntryChange, KeyChange, keys_in};
-use crate::cltraft::undo::report::{key_objects, shown_examples};
+use crate::cltraft::undo::report::{key_objects, shown_examples, shown_key};
 use crate::cltraft::{Exit, table};
 use crate::kv::intents::IntentKind;
 use crate::kv::redis::Db;
-use crate::kv::{AddPolicy, EntryKind, Envelope, FunctionsChange, IndexChange, Machine, Stored};
+use crate::kv::{
+    AddPolicy, Definitions, DropMark, EntryKind, Envelope, FunctionsChange, IndexChange, Machine,
+    Stored,
+};
 use crate::raft::{Entry, Index};
 use crate::util::json::Object;
 use std::collections::BTreeMap;
@@ -43,6 +46,8 @@ struct Destruction {
     examples: Vec<DbKey>,
     /// All keys of a series have this database and this prefix.
     group: Option<Group>,
+    /// The name of the search index that it drops.
+    search_index: Option<Vec<u8>>,
 }
 
 type Group = (Db, String);
@@ -63,6 +68,8 @@ struct Search {
     found: Vec<Destruction>,
     /// One for each prefix, so that the application's own removals of other keys stay out of it.
     open: BTreeMap<Group, Series>,
+    /// The commands `FT.DROPINDEX DD` that have not dropped their index yet.
+    dropping: BTreeMap<DropMark, Destruction>,
     /// The series that were too short by themselves.
     short: Vec<Series>,
     /// The time of the last large removal of such keys.
@@ -72,10 +79,6 @@ struct Search {
 
 fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)
-}
-
-fn index_change(command: &[u8]) -> Option<IndexChange> {
-    (EntryKind::of(command) == EntryKind::Index).then(|| IndexChange::decode(command).ok())?
 }
 
 /// Up to the first `:` or `/`. It is empty unless a pattern and a shell take it literally.
@@ -91,6 +94,11 @@ impl Destruction {
         self.examples.extend(keys.take(EXAMPLES - self.examples.len()));
     }
 
+    fn title(&self) -> String {
+        let name = self.search_index.as_deref().map(shown_key);
+        name.map_or_else(|| self.what.to_owned(), |name| format!("{} {name:.60}", self.what))
+    }
+
     /// The arguments of `cltraft undo` for it. Functions are no keys, so only a restore has them. A swap
     /// is undone by another one.
     fn undo(&self) -> Option<String> {
@@ -98,7 +106,7 @@ impl Destruction {
         let range = format!("--from {index} --to {last_index} --only-removals");
         Some(match &self.group {
             _ if [FUNCTION_FLUSH, "SWAPDB"].contains(&self.what) => return None,
-            _ if index == last_index => format!("cltraft undo {index}"),
+            _ if index == last_index || self.what == DROP_INDEX => format!("cltraft undo {index}"),
             Some((0, prefix)) if !prefix.is_empty() => {
                 format!("cltraft undo {range} --match '{prefix}*'")
             }
@@ -128,10 +136,7 @@ impl Search {
             removed.add_examples(keys_in(store, db).map(|key| (db, key.into())));
         }
         let (keys_before, bytes_before) = (store.total_keys(), store.total_bytes());
-        if let Some(whole) = self.drop_with_keys(entry, time_ms, machine) {
-            self.found.push(whole);
-            return change.apply(entry, machine).map(drop);
-        }
+        let definitions = machine.definitions().clone();
         change.apply(entry, machine)?;
         let (store, command) = (machine.store(), Envelope::command_in(&entry.payload));
         let gone =
@@ -146,7 +151,16 @@ impl Search {
         if !change.keys.is_empty() || !change.flushed.is_empty() {
             removed.bytes = bytes_before.saturating_sub(store.total_bytes());
         }
-        if let Some(what) = name_of(command, &change, &removed) {
+        let search_index =
+            IndexChange::dropped_by(command).filter(|it| definitions.get(it).is_some());
+        if let Some(mark) =
+            DropMark::of_step(command).or(search_index.as_deref().map(DropMark::of_index))
+        {
+            self.add_to_drop(mark, Destruction { search_index, ..removed }, &definitions);
+        } else if let Some(what) = name_of(command, &change, &removed) {
+            if definitions.digest() != machine.definitions().digest() {
+                self.found.extend(std::mem::take(&mut self.dropping).into_values());
+            }
             for group in gone().map(|(key, _)| (key.0, prefix_of(&key.1))) {
                 if let Some(series) = self.open.get_mut(&group) {
                     series.adjoins_large = true;
@@ -167,44 +181,23 @@ impl Search {
         Ok(())
     }
 
-    /// `FT.DROPINDEX DD` as one mistake. It takes the place of the removals that were its steps.
-    fn drop_with_keys(
-        &mut self,
-        entry: &Entry,
-        time_ms: u64,
-        machine: &Machine,
-    ) -> Option<Destruction> {
-        let Some(IndexChange::DropEmptied { name, first_deletion: index }) =
-            index_change(Envelope::command_in(&entry.payload))
-        else {
-            return None;
-        };
-        let prefixes = machine.definitions().get(&name)?.parse().ok()?.prefixes;
-        let is_indexed =
-            |(db, key): &DbKey| *db == 0 && prefixes.iter().any(|it| key.starts_with(it));
-        let is_step = |it: &Destruction| {
-            it.index >= index
-                && [REMOVAL, SERIES].contains(&it.what)
-                && it.examples.iter().all(is_indexed)
-        };
-        let literal = |prefix: &[u8]| {
-            String::from_utf8(prefix.to_vec())
-                .ok()
-                .filter(|it| it.bytes().all(|byte| is_plain(byte) || b":/".contains(&byte)))
-        };
-        let group =
-            if let [prefix] = &prefixes[..] { literal(prefix).map(|it| (0, it)) } else { None };
-        let (last_index, what) = (entry.index, DROP_INDEX);
-        let mut whole =
-            Destruction { index, last_index, time_ms, what, group, ..Destruction::default() };
-        let open = self.open.extract_if(.., |_, it| is_step(&it.removed)).map(|(_, it)| it.removed);
-        for step in self.found.extract_if(.., |it| is_step(it)).chain(open) {
-            whole.time_ms = whole.time_ms.min(step.time_ms);
-            whole.keys += step.keys;
-            whole.bytes += step.bytes;
-            whole.add_examples(step.examples.into_iter());
+    /// `FT.DROPINDEX` is one mistake with all its steps, also those of an attempt that was interrupted.
+    fn add_to_drop(&mut self, mark: DropMark, step: Destruction, definitions: &Definitions) {
+        let mut whole = self.dropping.remove(&mark).unwrap_or_else(|| {
+            let mut names = definitions.iter().map(|it| it.name());
+            let search_index = names.find(|it| DropMark::of_index(it) == mark).map(<[u8]>::to_vec);
+            let Destruction { index, time_ms, .. } = step;
+            Destruction { index, time_ms, what: DROP_INDEX, search_index, ..Destruction::default() }
+        });
+        whole.last_index = step.index;
+        whole.keys += step.keys;
+        whole.bytes += step.bytes;
+        whole.add_examples(step.examples.into_iter());
+        if step.search_index.is_some() {
+            self.found.push(whole);
+        } else {
+            self.dropping.insert(mark, whole);
         }
-        Some(whole)
     }
 
     fn add_to_series(
@@ -250,6 +243,7 @@ impl Search {
     /// Joins short series that follow each other quickly, as when a script removes keys of all kinds.
     fn finish(mut self) -> Vec<Destruction> {
         self.end_series(|_| true);
+        self.found.extend(self.dropping.into_values());
         self.short.sort_by_key(|it| it.removed.index);
         let mut joined: Vec<Series> = Vec::new();
         for Series { removed, last_ms, first_revision, adjoins_large } in self.short {
@@ -292,7 +286,6 @@ fn name_of(command: &[u8], change: &EntryChange, removed: &Destruction) -> Optio
             FunctionsChange::decode(command),
             Ok(FunctionsChange::Add(AddPolicy::Flush, _))
         );
-    let drops_index = matches!(index_change(command), Some(IndexChange::Drop(_)));
     let is_large = removed.keys >= LISTED_KEYS_MIN || removed.bytes >= LISTED_BYTES_MIN;
     let large =
         if EntryKind::of(command) == EntryKind::Load { "restore or import" } else { REMOVAL };
@@ -300,7 +293,6 @@ fn name_of(command: &[u8], change: &EntryChange, removed: &Destruction) -> Optio
         .map(|(_, shown)| shown)
         .or(is_of_etcd.then_some("etcd delete"))
         .or(flushes_functions.then_some(FUNCTION_FLUSH))
-        .or(drops_index.then_some(DROP_INDEX))
         .or(is_large.then_some(large))
 }
 
@@ -334,15 +326,7 @@ pub(in crate::cltraft) fn list(
             let (index, keys, bytes) = (it.index.to_string(), it.keys.to_string(), it.bytes as u64);
             let undo = it.undo().map_or_else(|| table::MISSING.to_owned(), |undo| undo + &option);
             let examples = shown_examples(&it.examples);
-            vec![
-                index,
-                shown(it.time_ms),
-                it.what.to_owned(),
-                keys,
-                format_bytes(bytes),
-                undo,
-                examples,
-            ]
+            vec![index, shown(it.time_ms), it.title(), keys, format_bytes(bytes), undo, examples]
         });
         let rows: Vec<_> = [head.to_vec()].into_iter().chain(rows).collect();
         let listed = if found.is_empty() {
@@ -363,7 +347,10 @@ pub(in crate::cltraft) fn list(
             let entry = Object::default().with("index", it.index).with("time", &shown(it.time_ms));
             let entry = entry.with("entry", it.what).with("keys", it.keys).with("bytes", it.bytes);
             let entry = entry.with("last_index", it.last_index).with("undo", it.undo().as_ref());
-            entry.with_all("examples", key_objects(&it.examples))
+            let name = it.search_index.as_deref().map(shown_key);
+            entry
+                .with("search_index", name.as_ref())
+                .with_all("examples", key_objects(&it.examples))
         });
         let object = Object::default().with("first_index", first).with("last_index", last);
         object.with("from", &from).with("until", &until).with_all("destructive", entries)

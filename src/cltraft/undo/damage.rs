@@ -16,7 +16,7 @@ use crate::kv::collections::{Collection, Type};
 use crate::kv::intents::{IntentKind, visit_intents};
 use crate::kv::redis::Db;
 use crate::kv::undo::Undo;
-use crate::kv::{Data, Envelope, Machine, Stay, Store, Stored, TimeShift};
+use crate::kv::{Data, DropMark, Envelope, IndexChange, Machine, Stay, Store, Stored, TimeShift};
 use crate::raft::{Entry, Index};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +68,8 @@ pub(super) struct Damage {
     /// The keys that the mistake has changed in a way that does not count as a loss.
     pub left_out: BTreeMap<DbKey, (Verdict, Stay)>,
     time_ms: u64,
+    /// The named entry has begun this `FT.DROPINDEX DD`, whose further steps belong to the mistake.
+    dropping: Option<DropMark>,
     /// What the keys that the mistake has written held before it. A string lacks its value.
     originals: BTreeMap<DbKey, Option<Data>>,
     /// The lists and sorted sets into which workers move their jobs.
@@ -91,24 +93,52 @@ impl Damage {
             earlier_undo: None,
             left_out: BTreeMap::new(),
             time_ms: 0,
+            dropping: None,
             originals: BTreeMap::new(),
             processing: BTreeSet::new(),
         }
     }
 
     pub fn apply(&mut self, entry: &Entry, machine: &mut Machine) -> Result<(), String> {
-        let before = machine.definitions().clone();
-        self.apply_entry(entry, machine)?;
-        let selection = self.mistake.has(entry.index, self.time_ms).then_some(&self.selection);
-        self.indexes.note(&before, machine.definitions(), selection);
+        let (before, command) =
+            (machine.definitions().clone(), Envelope::command_in(&entry.payload));
+        self.note_time(entry, command);
+        let is_within = self.is_within(entry.index, command);
+        self.apply_entry(entry, is_within, machine)?;
+        let after = machine.definitions();
+        if before.digest() != after.digest() {
+            let is_named_drop =
+                self.mistake.is_single && IndexChange::dropped_by(command).is_some();
+            self.indexes.note(
+                [&before, after],
+                is_within.then_some(&self.selection),
+                is_named_drop,
+            );
+            self.dropping
+                .take_if(|mark| after.iter().all(|it| DropMark::of_index(it.name()) != *mark));
+        }
         self.keys.trim();
         self.keys.check()
     }
 
-    fn apply_entry(&mut self, entry: &Entry, machine: &mut Machine) -> Result<(), String> {
+    fn is_within(&mut self, index: Index, command: &[u8]) -> bool {
+        if self.mistake.has(index, self.time_ms) {
+            self.dropping = self.mistake.is_single.then(|| DropMark::of_step(command)).flatten();
+            return true;
+        }
+        let dropped = || IndexChange::dropped_by(command).map(|name| DropMark::of_index(&name));
+        self.dropping.is_some()
+            && index <= self.mistake.last_max
+            && DropMark::of_step(command).or_else(dropped) == self.dropping
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: &Entry,
+        is_within: bool,
+        machine: &mut Machine,
+    ) -> Result<(), String> {
         let command = Envelope::command_in(&entry.payload);
-        self.note_time(entry, command);
-        let is_within = self.mistake.has(entry.index, self.time_ms);
         if is_within {
             self.times_ms = [self.entries.map_or(self.time_ms, |_| self.times_ms[0]), self.time_ms];
             self.entries = Some([self.entries.map_or(entry.index, |it| it[0]), entry.index]);

@@ -8,6 +8,7 @@
 
 pub(super) mod changes;
 mod damage;
+mod documents;
 mod elements;
 mod indexes;
 mod key_history;
@@ -32,6 +33,7 @@ use crate::kv::{HistoryLimits, LEVEL_10, Machine};
 use crate::raft::Index;
 use crate::util::json::Object;
 use damage::{Damage, Mistake};
+use indexes::IndexPlan;
 use report::{Report, Verdict};
 use source::ClusterHistory;
 use std::path::Path;
@@ -76,16 +78,18 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         return nothing_lost(&damage, range, to);
     };
     let mut replayed = Replayed { history: &mut history, machine, damage, may_have_written: false };
-    let report = replayed.plan().map_err(nothing_done)?;
-    let refuses = plan.on_conflict == OnConflict::Refuse && report.keys(Verdict::Conflict) > 0;
-    replayed.damage.indexes.tell();
-    if plan.is_dry_run || refuses || !(report.needs_patches() || has_indexes) {
+    let report = replayed.plan(plan.is_dry_run).map_err(nothing_done)?;
+    let indexes =
+        replayed.damage.indexes.plan(replayed.machine.definitions(), plan.overrides.overwrites);
+    let has_conflicts = report.keys(Verdict::Conflict) > 0 || indexes.has_conflicts();
+    let refuses = plan.on_conflict == OnConflict::Refuse && has_conflicts;
+    if plan.is_dry_run || refuses || !(report.needs_patches() || indexes.has_changes()) {
         let end = if plan.is_dry_run || refuses {
             "nothing was changed"
         } else {
             "nothing is left to undo"
         };
-        let exit = tell(&report, entries, end, plan, to)?;
+        let exit = tell((&report, &indexes), entries, end, plan, to)?;
         if report.needs_patches() && !refuses {
             replayed.check_fit().map_err(nothing_done)?;
         }
@@ -98,25 +102,26 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
                 .to_owned(),
         ));
     }
-    complain(&format!("the plan for {}:\n{}", in_words(entries), report.table().trim_end()));
+    let shown = indexes.lines() + &report.table();
+    complain(&format!("the plan for {}:\n{}", in_words(entries), shown.trim_end()));
     replayed.check_fit().map_err(nothing_done)?;
     if !plan.is_confirmed && !is_confirmed() {
         return Err(nothing_done("the undo was not confirmed: answer y, or add --yes".to_owned()));
     }
-    run(&mut replayed, &report, range, entries)
-        .and_then(|it| tell(&it, entries, "undone", plan, to))
+    run(&mut replayed, (&report, &indexes), range, entries)
+        .and_then(|it| tell((&it, &indexes), entries, "undone", plan, to))
 }
 
 /// The indexes come last, so that no search finds only a part of their keys.
 fn run(
     replayed: &mut Replayed<'_>,
-    plan: &Report,
+    (plan, indexes): (&Report, &IndexPlan),
     range: UndoRange,
     entries: [Index; 2],
 ) -> Result<Report, CliError> {
     let done = replayed.run(plan).and_then(|report| {
-        replayed.may_have_written |= !replayed.damage.indexes.is_empty();
-        replayed.damage.indexes.bring_back(&mut replayed.history.client).map(|()| report)
+        replayed.may_have_written |= indexes.has_changes();
+        indexes.carry_out(&mut replayed.history.client).map(|()| report)
     });
     done.map_err(|why| {
         if !replayed.may_have_written {
@@ -233,26 +238,35 @@ fn nothing_lost(damage: &Damage, range: UndoRange, to: &mut To<'_>) -> Result<Ex
     if range.is_single {
         return Err(nothing_done(format!("{why}; `cltraft undo` lists the likely mistakes")));
     }
-    to.say(|| format!("{why}\n"), || json_of(&Report::default(), damage.entries, false))?;
+    to.say(
+        || format!("{why}\n"),
+        || json_of((&Report::default(), &IndexPlan::default()), damage.entries, false),
+    )?;
     Ok(Exit::Done)
 }
 
-fn json_of(report: &Report, entries: Option<[Index; 2]>, is_dry_run: bool) -> Object {
+fn json_of(
+    (report, indexes): (&Report, &IndexPlan),
+    entries: Option<[Index; 2]>,
+    is_dry_run: bool,
+) -> Object {
     let object = Object::default().with("first_index", entries.map(|it| it[0]));
     let object = object.with("last_index", entries.map(|it| it[1])).with("dry_run", is_dry_run);
-    object.with_all("verdicts", report.json())
+    object.with_all("verdicts", report.json()).with_all("indexes", indexes.json())
 }
 
 fn tell(
-    report: &Report,
+    (report, indexes): (&Report, &IndexPlan),
     entries: [Index; 2],
     end: &str,
     plan: &UndoPlan,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
-    let text =
-        || format!("{}{}{}: {end}\n", report.named_keys(), report.table(), in_words(entries));
-    to.say(text, || json_of(report, Some(entries), plan.is_dry_run))?;
+    let text = || {
+        let named = report.named_keys() + &indexes.lines();
+        format!("{named}{}{}: {end}\n", report.table(), in_words(entries))
+    };
+    to.say(text, || json_of((report, indexes), Some(entries), plan.is_dry_run))?;
     if report.keys(Verdict::Counter) > 0 && to.output == Output::Table {
         complain(
             "a counter that makes ids may have given out some of them twice since the mistake",
@@ -277,5 +291,5 @@ fn tell(
             "{worked} keys keep changes that look like the application's work; --with-work reverts those"
         ));
     }
-    Ok(if conflicts + new + worked > 0 { Exit::No } else { Exit::Done })
+    Ok(if conflicts + new + worked > 0 || indexes.has_conflicts() { Exit::No } else { Exit::Done })
 }

@@ -45,6 +45,8 @@ enum Decision {
     Put,
     /// Adds this number, or this element to a list.
     Add(Vec<u8>),
+    /// Puts this document, which keeps what clients have changed since.
+    Merge(Vec<u8>),
     Skip,
     Conflict,
 }
@@ -80,6 +82,15 @@ impl Loss {
                     && deadline_in(data, name) != lost.expires_at =>
             {
                 Decision::Conflict
+            }
+            // A client that has written the mistake's document again has chosen it.
+            (Type::Json, Some(Since::Set), Some(now))
+                if lost.left.as_ref().is_some_and(|it| *it != now) =>
+            {
+                match lost.merged_into(&now, false) {
+                    Some(merged) if merged == now => Decision::Skip,
+                    merged => merged.map_or(Decision::Conflict, Decision::Merge),
+                }
             }
             (_, Some(Since::Set), Some(now)) => {
                 let is_added_again =
@@ -214,6 +225,7 @@ impl Loss {
             (_, Some(data)) if self.has_conflict(data) => conflict,
             _ if self.since.values().any(|it| *it == Since::Incremented) => Verdict::Counter,
             _ => match self.key_type {
+                Type::Json if !self.since.is_empty() => Verdict::Members,
                 Type::String | Type::Json => Verdict::Reverted,
                 Type::List => Verdict::List,
                 Type::Stream => Verdict::Stream,
@@ -284,7 +296,11 @@ impl Loss {
                         Decision::Skip
                     }
                 }
-                Decision::Conflict if overwrites => Decision::Put,
+                Decision::Conflict if overwrites => {
+                    let document = value_in(data, name).filter(|_| self.key_type == Type::Json);
+                    let merged = document.and_then(|now| lost.merged_into(&now, true));
+                    merged.map_or(Decision::Put, Decision::Merge)
+                }
                 Decision::Conflict => Decision::Skip,
                 decision => decision,
             };
@@ -297,6 +313,8 @@ impl Loss {
     fn needed_version(&self, present: &Present<'_>, verdict: Verdict, puts: bool) -> Option<u64> {
         let Pushes { left, right } = present.pushes;
         let is_needed = match self.key_type {
+            // The patch has the whole document, so it would drop any later change.
+            Type::Json => true,
             _ if verdict == Verdict::Overwritten => false,
             _ if self.usurper.is_some() && verdict == Verdict::Reverted => true,
             // The first push shows at which end the old elements belong.
@@ -368,8 +386,11 @@ impl Loss {
         let puts = chosen.iter().any(|(_, decision)| *decision == Decision::Put);
         let elements = chosen.iter().map(|(name, decision)| {
             let LostElement { value, expires_at, .. } = &self.elements[name];
-            let added = if let Decision::Add(added) = decision { Some(added) } else { None };
-            let (value, is_added) = (added.unwrap_or(value), added.is_some());
+            let (value, is_added) = match decision {
+                Decision::Add(added) => (added, true),
+                Decision::Merge(merged) => (merged, false),
+                _ => (value, false),
+            };
             PatchElement { name, value, is_added, expires_at: *expires_at }
         });
         let is_over = self.is_over(present);

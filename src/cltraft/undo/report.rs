@@ -69,10 +69,8 @@ impl Verdict {
     }
 
     /// The application may need repair where these keys are concerned, so each one is named.
-    fn label(self) -> Option<&'static str> {
-        let is_named =
-            self == Verdict::Counter || (Verdict::Overwritten..Verdict::Present).contains(&self);
-        is_named.then(|| self.names().0)
+    fn is_always_named(self) -> bool {
+        self == Verdict::Counter || (Verdict::Overwritten..Verdict::Added).contains(&self)
     }
 }
 
@@ -85,7 +83,11 @@ struct Tally {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Report(BTreeMap<Verdict, Tally>);
+pub(super) struct Report {
+    tallies: BTreeMap<Verdict, Tally>,
+    /// Each key that the undo changes is named, too.
+    names_changes: bool,
+}
 
 /// Safe for a terminal.
 pub(in crate::cltraft) fn shown_key(key: &[u8]) -> String {
@@ -109,35 +111,45 @@ pub(in crate::cltraft) fn key_objects(keys: &[DbKey]) -> impl Iterator<Item = Ob
 }
 
 impl Report {
+    pub fn new(names_changes: bool) -> Self {
+        Report { tallies: BTreeMap::new(), names_changes }
+    }
+
+    fn names_all(&self, verdict: Verdict) -> bool {
+        verdict.is_always_named() || (self.names_changes && verdict.needs_patch())
+    }
+
     /// The losses of one key count as one key if they follow each other.
     pub fn add(&mut self, verdict: Verdict, key: &DbKey, elements: usize) {
-        let tally = self.0.entry(verdict).or_default();
+        // Only programs get the names of all keys that have lost nothing.
+        let is_named = self.names_all(verdict) || verdict == Verdict::Added;
+        let tally = self.tallies.entry(verdict).or_default();
         tally.elements += elements;
         if tally.last.replace(key.clone()).as_ref() != Some(key) {
             tally.keys += 1;
-            if tally.named.len() < EXAMPLES || verdict.label().is_some() {
+            if tally.named.len() < EXAMPLES || is_named {
                 tally.named.push(key.clone());
             }
         }
     }
 
     pub fn keys(&self, verdict: Verdict) -> usize {
-        self.0.get(&verdict).map_or(0, |it| it.keys)
+        self.tallies.get(&verdict).map_or(0, |it| it.keys)
     }
 
     pub fn needs_patches(&self) -> bool {
-        self.0.keys().any(|verdict| verdict.needs_patch())
+        self.tallies.keys().any(|verdict| verdict.needs_patch())
     }
 
     /// A key that only gets its expiry time back counts as one.
     pub fn patched_elements(&self) -> usize {
-        let patched = self.0.iter().filter(|(verdict, _)| verdict.needs_patch());
+        let patched = self.tallies.iter().filter(|(verdict, _)| verdict.needs_patch());
         patched.map(|(_, it)| it.elements.max(it.keys)).sum()
     }
 
     pub fn table(&self) -> String {
         let head = ["WHAT", "KEYS", "ELEMENTS", "EXAMPLES"].map(str::to_owned).to_vec();
-        let rows = self.0.iter().map(|(verdict, it)| {
+        let rows = self.tallies.iter().map(|(verdict, it)| {
             let elements =
                 if it.elements == 0 { table::MISSING.to_owned() } else { it.elements.to_string() };
             vec![
@@ -150,11 +162,12 @@ impl Report {
         table::aligned(&[head].into_iter().chain(rows).collect::<Vec<_>>())
     }
 
-    /// A line for each counter, and for each key that does not simply come back.
+    /// A line for each key of the verdicts whose keys are all named.
     pub fn named_keys(&self) -> String {
         let mut text = String::new();
-        for (label, tally) in self.0.iter().filter_map(|(verdict, it)| Some((verdict.label()?, it)))
+        for (verdict, tally) in self.tallies.iter().filter(|(verdict, _)| self.names_all(**verdict))
         {
+            let label = verdict.names().0;
             for (db, key) in &tally.named {
                 writeln!(text, "{label}: db {db}, {}", shown_key(key))
                     .expect("a String takes everything");
@@ -164,7 +177,7 @@ impl Report {
     }
 
     pub fn json(&self) -> impl Iterator<Item = Object> {
-        self.0.iter().map(|(verdict, it)| {
+        self.tallies.iter().map(|(verdict, it)| {
             let row = Object::default().with("verdict", verdict.names().0).with("keys", it.keys);
             row.with("elements", it.elements).with_all("names", key_objects(&it.named))
         })

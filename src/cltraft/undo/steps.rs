@@ -41,9 +41,9 @@ pub(super) struct Replayed<'a> {
 
 impl Replayed<'_> {
     /// The verdicts if the undo were done in this moment.
-    pub fn plan(&mut self) -> Result<Report, String> {
+    pub fn plan(&mut self, names_changes: bool) -> Result<Report, String> {
         let (mut report, store, now_ms) =
-            (Report::default(), self.machine.store(), self.history.time_ms);
+            (Report::new(names_changes), self.machine.store(), self.history.time_ms);
         let overrides = self.damage.mistake.overrides;
         self.damage.keys.for_each(|key, lost| {
             let present = Present { key, store, now_ms, pushes: lost.pushes, overrides };

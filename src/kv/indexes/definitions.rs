@@ -9,9 +9,9 @@
 //! definition: number of words 4; for each: length 4, bytes. The first word is the name
 //! ```
 
-use crate::kv::Blobs;
 use crate::kv::entry::opcode::Opcode;
 use crate::kv::search::Definition;
+use crate::kv::{Blobs, EntryKind};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub(crate) enum IndexChange {
     /// Like `Create`, but an index of the same name gives way. So a restore may repeat it.
     Replace(SavedIndex),
     Drop(Vec<u8>),
-    /// Like `Drop`, after `DD` has deleted keys from this entry on. So an undo finds all of the command.
+    /// Like `Drop`, after `DD` has deleted keys from this entry on.
     DropEmptied {
         name: Vec<u8>,
         first_deletion: Index,
@@ -134,6 +134,14 @@ impl IndexChange {
             _ => return Err(Malformed(WHAT)),
         };
         reader.finish("command: bytes after its end").map(|()| change)
+    }
+
+    /// The name of the index that a command drops.
+    pub fn dropped_by(command: &[u8]) -> Option<Vec<u8>> {
+        match (EntryKind::of(command) == EntryKind::Index).then(|| IndexChange::decode(command))? {
+            Ok(IndexChange::Drop(name) | IndexChange::DropEmptied { name, .. }) => Some(name),
+            _ => None,
+        }
     }
 
     pub fn added(&self) -> Option<&SavedIndex> {

@@ -12,11 +12,13 @@
 mod content;
 mod definitions;
 mod derived;
+mod drop_mark;
 mod read;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use definitions::{Definitions, IndexChange, SavedIndex};
+pub(crate) use drop_mark::DropMark;
 pub(crate) use read::{IndexAnswer, IndexQuestion, IndexRead, ReadStep, RunningSearch};
 
 use super::{Machine, Outcome};

@@ -98,7 +98,8 @@ fn an_undo_brings_back_the_indexes_of_a_flush_and_of_a_drop() {
     client.expect(&[(CARTS, "+OK"), ("FLUSHALL", "+OK")]);
     let flush = last_index();
     client.expect(&[("HSET book:3 year 2024", ":1"), ("FT.CREATE carts SCHEMA own TAG", "+OK")]);
-    cltraft_exits(&cluster, &["undo", &flush, "--yes"], 0);
+    let said = cltraft_exits(&cluster, &["undo", &flush, "--yes"], 1);
+    assert!(said.contains("conflict: the search index \"carts\""), "{said}");
     expect_everywhere(&cluster, &[(ALL_BOOKS, "[:3 book:1 book:2 book:3]")]);
     assert!(client.ask("FT.INFO carts").contains("own"));
     client.expect(&[("FT.DROPINDEX books", "+OK")]);
@@ -160,14 +161,50 @@ fn one_undo_brings_back_an_index_and_all_keys_that_its_drop_has_deleted() {
         "{listed}"
     );
     let words = rows[0].split_once("cltraft ").expect("it was found").1.split(' ');
-    let mut words: Vec<_> = words.take(8).map(|it| it.trim_matches('\'')).collect();
-    assert_eq!(words[6..], ["--match", "book:*"]);
+    let mut words: Vec<_> = words.take(2).collect();
     words.push("--yes");
     cltraft_exits(&cluster, &words, 0);
     client.expect(&[(COUNT_BOOKS, "[:1052]"), (CARTS, "+OK"), ("FLUSHALL", "+OK")]);
     let flush = cluster.client().digest().expect("a digest").index.to_string();
     cltraft_exits(&cluster, &["undo", &flush, "--match", "book:*", "--yes"], 0);
     client.expect(&[("FT._LIST", "[+books]")]);
+}
+
+#[test]
+fn the_undo_of_a_drop_revives_no_deletion_of_another_client() {
+    let (cluster, mut client) = with_books(1, &[]);
+    add_books(&mut client, 3000..9000);
+    let sessions: Vec<_> = (0..2000).map(|it| format!("book:session:{it}")).collect();
+    client.expect(&[(&format!("MSET {} x", sessions.join(" x ")), "+OK")]);
+    let (mut other, mut ended) = (Resp::connect(&cluster, 0), 0);
+    client.send_line("FT.DROPINDEX books DD");
+    while ended < sessions.len() && other.ask("FT._LIST") != "[]" {
+        other.expect(&[(&format!("DEL {}", sessions[ended]), ":1")]);
+        ended += 1;
+    }
+    assert_eq!(client.hear(), "+OK");
+    let listed = cltraft_exits(&cluster, &["undo"], 0);
+    let row = listed.lines().find(|it| it.contains("FT.DROPINDEX books")).expect(&listed);
+    cltraft_exits(&cluster, &["undo", row.split(' ').next().expect("an index"), "--yes"], 0);
+    let left = format!(":{}", sessions.len() - ended);
+    client.expect(&[(COUNT_BOOKS, "[:6002]"), (&format!("EXISTS {}", sessions.join(" ")), &left)]);
+}
+
+#[test]
+fn an_undo_gives_a_replaced_index_its_old_definition() {
+    let (cluster, mut client) = with_books(1, &[]);
+    let last_index = || cluster.client().digest().expect("a digest").index.to_string();
+    let (drop, wrong) = (("FT.DROPINDEX books", "+OK"), ("FT.CREATE books SCHEMA own TAG", "+OK"));
+    for (is_range, is_dropped_again) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        client.expect(&[drop]);
+        let first = last_index();
+        client.expect(&[wrong, drop][..=usize::from(is_dropped_again)]);
+        let range = ["undo", "--from", &first, "--yes"];
+        let single = ["undo", &first, "--yes"];
+        cltraft_exits(&cluster, if is_range { &range[..] } else { &single }, 0);
+        assert!(client.ask("FT.INFO books").contains("year"), "{is_range}, {is_dropped_again}");
+    }
 }
 
 #[test]

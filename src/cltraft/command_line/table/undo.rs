@@ -34,7 +34,7 @@ pub(super) const UNDO: CommandRow = CommandRow {
             "keep|overwrite|refuse",
             "for keys that clients have written since (keep)",
         ),
-        option("dry-run", "", "only print the plan"),
+        option("dry-run", "", "only print the plan, with each key that would change"),
         option("yes", "", "do not ask"),
         SINCE,
         SOURCE,

@@ -3,6 +3,7 @@
 mod packed;
 
 use super::changes::{KeyChange, KeyIntent};
+use super::documents;
 use super::elements::{
     Element, Name, cardinality, collection_of, difference, element_in, elements_of, is_lost,
     lost_from_list, value_in,
@@ -27,6 +28,13 @@ pub(super) struct LostElement {
     pub lost_at: Index,
     /// The value that the mistake has left in its place.
     pub left: Option<Vec<u8>>,
+}
+
+impl LostElement {
+    /// This document without the mistake's changes. `None`: there is a conflict, or nothing to compare.
+    pub fn merged_into(&self, document: &[u8], overwrites: bool) -> Option<Vec<u8>> {
+        documents::merge(&self.value, self.left.as_deref()?, document, overwrites)
+    }
 }
 
 /// How clients have written an element since it was lost.
@@ -241,6 +249,16 @@ impl Loss {
         let keeps_writes = change.intents.iter().all(|it| change.is_edited_by(it));
         for name in written {
             let Some(lost) = self.elements.get_mut(&name) else { continue };
+            // What clients have changed in a document between two entries of the mistake is to stay.
+            if key_type == Type::Json && keeps_writes && self.since.contains_key(&name) {
+                let reached = value_in(data_of(&change.before, key_type), &name);
+                let Some(merged) = reached.and_then(|it| lost.merged_into(&it, false)) else {
+                    lost.left = None;
+                    continue;
+                };
+                lost.value = merged;
+                self.since.remove(&name);
+            }
             // The increments between two entries of the mistake are lost too.
             if !keeps_writes
                 && self.since.remove(&name) == Some(Since::Incremented)

@@ -8,8 +8,8 @@ use super::RedisHandler;
 use super::pending::{AnswerContext, Pending, Progress};
 use crate::host;
 use crate::kv::{
-    Answer, Blobs, Command, IndexAnswer, IndexChange, IndexQuestion, IndexRead, KeyAccess, Outcome,
-    Request, WriteOp,
+    Answer, Blobs, DropMark, IndexAnswer, IndexChange, IndexQuestion, IndexRead, KeyAccess,
+    Outcome, Request,
 };
 use crate::node::RequestKind;
 use crate::protocol::acl::{self, Denial};
@@ -175,9 +175,7 @@ impl RedisHandler {
         }) {
             return dropping.end_with(error);
         }
-        let keys = Blobs::to_bytes(keys.iter().copied());
-        let op = WriteOp::DeleteMany { keys: Blobs::new(&keys).expect("they were just encoded") };
-        let command = Command::Write { request: None, op }.to_bytes();
+        let command = DropMark::of_index(&dropping.name).step(keys);
         Progress::Ask(Request::Write { command: command.into() }.into())
     }
 }

@@ -89,12 +89,25 @@ fn a_range_names_the_work_that_it_spares_and_reverts_it_on_request() {
         ["LPOP jobs", "DECRBY hits 3", "INCR hits", "SET added v", "HSET user x 1", "HDEL user x"];
     let undo = format!("undo {} --yes", mistake(&cluster, &mut client, &lines));
     send(&mut client, ["INCRBY hits 100", "RPUSH jobs d"]);
-    names(
-        &exits(1, &cluster, &undo),
-        &["worker: jobs", "worker: hits", "added: added", "new: user"],
-    );
+    names(&exits(1, &cluster, &undo), &["worker: jobs", "worker: hits", "new: user"]);
     exits(0, &cluster, &format!("{undo} --with-work --with-new"));
     client.expect(&[("LRANGE jobs 0 -1", "[a b c d]"), ("GET hits", "110"), ("HLEN user", ":2")]);
+}
+
+#[test]
+fn a_dry_run_names_each_key_that_would_change_and_only_counts_the_added_ones() {
+    let (cluster, mut client) = single_node(&[]);
+    let keys = ["a", "b", "c", "d", "e"];
+    send(&mut client, keys.map(|key| format!("MSET {key} 1 gone:{key} 1")));
+    let lines = ["MSET a 2 b 2 c 2 d 2 e 2 fresh 1", "DEL gone:a gone:b gone:c gone:d gone:e"];
+    let undo = format!("undo {} --dry-run", mistake(&cluster, &mut client, &lines));
+    let [said, json] =
+        [undo.clone(), format!("--output json {undo}")].map(|it| exits(0, &cluster, &it));
+    for key in keys {
+        names(&said, &[&format!("reverted: {key}"), &format!("missing: gone:{key}")]);
+        assert!(json.contains(&format!("\"gone:{key}\"")), "{json}");
+    }
+    assert!(!said.contains("added: "), "{said}");
 }
 
 #[test]

@@ -106,6 +106,39 @@ fn a_document_comes_back_whole_unless_a_client_has_written_it_since() {
 }
 
 #[test]
+fn a_document_keeps_the_later_changes_of_other_members() {
+    let (cluster, mut client) = single_node(&[]);
+    let keys = ["later", "between", "same"];
+    send(
+        &mut client,
+        keys.map(|key| format!(r#"JSON.SET {key} $ {{"a":{{"n":1,"m":1}},"notes":[],"z":1}}"#)),
+    );
+    let lines = [
+        "JSON.SET later $.a.n 0",
+        "JSON.DEL later $.z",
+        "JSON.SET later $.junk 0",
+        "JSON.SET between $.a.n 0",
+        "JSON.ARRAPPEND between $.notes 1",
+        "JSON.SET between $.z 0",
+        "JSON.SET same $.a.n 0",
+        "JSON.SET same $.z 0",
+    ];
+    let undo = format!("undo {} --yes", mistake(&cluster, &mut client, &lines));
+    send(&mut client, keys.map(|key| format!("JSON.ARRAPPEND {key} $.notes 2")));
+    send(&mut client, ["JSON.SET later $.a.m 5", "JSON.SET same $.z 7"]);
+    assert!(exits(1, &cluster, &undo).contains("conflict: db 0, same\n"));
+    let merged = [
+        ("JSON.GET later", r#"{"a":{"n":1,"m":5},"notes":[2],"z":1}"#),
+        ("JSON.GET between", r#"{"a":{"n":1,"m":1},"notes":[1,2],"z":1}"#),
+    ];
+    client.expect(&merged);
+    client.expect(&[("JSON.GET same", r#"{"a":{"n":0,"m":1},"notes":[2],"z":7}"#)]);
+    exits(1, &cluster, &format!("{undo} --on-conflict overwrite"));
+    client.expect(&merged);
+    client.expect(&[("JSON.GET same", r#"{"a":{"n":1,"m":1},"notes":[2],"z":1}"#)]);
+}
+
+#[test]
 fn the_work_on_a_document_stays_when_a_range_is_undone() {
     let (cluster, mut client) = single_node(&[]);
     let keys = ["a", "b", "c", "d", "between", "popped"];
