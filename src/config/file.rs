@@ -90,7 +90,7 @@ fn read_text(source: &mut dyn Read) -> io::Result<Vec<u8>> {
     {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    Ok(plain_text(&bytes).into_owned())
+    Ok(plain_text(&bytes))
 }
 
 /// Docker mounts a directory in the place of a missing file, and Redis reads that as an empty file.

@@ -1,26 +1,20 @@
 //! Files that people edit, as Windows and common editors save them.
 
-use std::borrow::Cow;
+use encoding_rs::UTF_8;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
-/// The text in UTF-8, without byte order marks, and with `\n` at the ends of lines. Marks also occur in
-/// the middle, where files were concatenated. Bytes that are neither UTF-8 nor UTF-16 stay as they are,
-/// apart from a mark at their start.
-pub(crate) fn plain_text(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let text = match from_utf16(bytes) {
-        Some(text) => Cow::Owned(text),
-        None => match std::str::from_utf8(bytes) {
-            Ok(text) => Cow::Borrowed(text),
-            Err(_) => return bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).into(),
-        },
-    };
-    text.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n").replace('\r', "\n").into_bytes().into()
+/// The text, which is in UTF-8 unless a byte order mark says UTF-16, with `\n` at the ends of lines.
+/// Marks also occur in the middle, where files were concatenated. Invalid bytes become U+FFFD.
+pub(crate) fn plain_string(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// Like `plain_text`, but as a string. Invalid bytes become U+FFFD.
-pub(crate) fn plain_string(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&plain_text(bytes)).into_owned()
+/// Like `plain_string`, but invalid bytes stay as they are, so that a file in Latin-1 cannot silently
+/// set another password.
+pub(crate) fn plain_text(bytes: &[u8]) -> Vec<u8> {
+    match UTF_8.decode(bytes) {
+        (.., false) => plain_string(bytes).into_bytes(),
+        (.., true) => bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).to_vec(),
+    }
 }
 
 /// The lines of a file with secrets or a password that count, without the space around them. A word
@@ -41,33 +35,21 @@ fn is_comment(line: &str) -> bool {
     is_ruler || is_boundary || (has_sign && is_text)
 }
 
-/// PowerShell's `>` writes UTF-16 with a mark. Without one, ASCII in UTF-16 shows by its zero bytes.
-fn from_utf16(bytes: &[u8]) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-    let unit = match pairs.first()? {
-        [0xff, 0xfe] => u16::from_le_bytes,
-        [0xfe, 0xff] => u16::from_be_bytes,
-        _ if pairs.iter().all(|[_, high]| *high == 0) => u16::from_le_bytes,
-        _ if pairs.iter().all(|[high, _]| *high == 0) => u16::from_be_bytes,
-        _ => return None,
-    };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn every_way_to_save_a_text_gives_the_same_text() {
-        for (mark, text) in [("", "one\ntwo\n"), ("\u{feff}", "zwölf\n€ 🔑\n")] {
-            for end in ["\n", "\r\n", "\r"] {
-                let saved = format!("{mark}{}", text.replace('\n', end));
-                let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-                let big: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [saved.as_bytes(), &little, &big] {
-                    assert_eq!(plain_string(bytes), text, "{bytes:?}");
-                }
+        let text = "zwölf\n€ 🔑\n";
+        for end in ["\n", "\r\n", "\r"] {
+            let plain = text.replace('\n', end);
+            let marked = format!("\u{feff}{plain}");
+            let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [plain.as_bytes(), marked.as_bytes(), &little, &big] {
+                assert_eq!(plain_string(bytes), text, "{bytes:?}");
+                assert_eq!(plain_text(bytes), text.as_bytes(), "{bytes:?}");
             }
         }
         assert_eq!(plain_string("\u{feff}a\n\u{feff}b".as_bytes()), "a\nb");

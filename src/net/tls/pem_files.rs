@@ -4,14 +4,11 @@
 //! passes on the text of a parser's error, which would.
 
 use super::der::SEQUENCE;
-use crate::util::base64;
 use crate::util::text_file::plain_string;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Around the words of PEM's markers.
-const DASHES: &str = "-----";
 const USABLE_KEYS: &str = "use ECDSA with P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
 const ENCRYPTED: &str = "it is encrypted with a passphrase: decrypt it with 'openssl pkey'";
 
@@ -86,30 +83,11 @@ pub(super) fn key(
     })
 }
 
-/// Undoes what happens to PEM on its way through variables, JSON, YAML and Kubernetes's Secrets:
-/// indentation, quotes, base64, and line ends that became `\n` or spaces.
+/// rustls would silently skip a part whose first line is indented, or follows the last line of another
+/// part without a line end.
 pub(crate) fn tidy_pem(file: &[u8]) -> String {
-    let is_padding = |c: char| c.is_whitespace() || c == '"' || c == '\'';
-    let text = plain_string(file);
-    let decoded = base64::decode(text.replace(is_padding, "").as_bytes());
-    // PEM itself may pass for base64, whose alphabet for URLs has the dash.
-    let text = decoded.map(|it| plain_string(&it)).filter(|it| it.contains(DASHES)).unwrap_or(text);
-    let text = text.replace("\\r\\n", "\n").replace("\\n", "\n");
-    let mut tidy = String::new();
-    for line in text.lines().map(|line| line.trim_matches(is_padding)) {
-        // A marker that does not begin its line was commented out.
-        if !line.starts_with(DASHES) {
-            tidy.extend([line, "\n"]);
-            continue;
-        }
-        for part in line.split(DASHES) {
-            match part.starts_with("BEGIN ") || part.starts_with("END ") {
-                true => tidy.extend([DASHES, part, DASHES, "\n"]),
-                false => tidy.extend(part.split_whitespace().flat_map(|word| [word, "\n"])),
-            }
-        }
-    }
-    tidy
+    let text = plain_string(file).replace("----------BEGIN", "-----\n-----BEGIN");
+    text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
 }
 
 fn pem_error(error: &pem::Error, file: &[u8]) -> &'static str {

@@ -64,8 +64,6 @@ impl Proof {
 #[derive(Clone)]
 pub struct Secrets {
     keys: Vec<hmac::Key>,
-    /// The secrets as text. `keys` may have an alias besides.
-    lines: Vec<String>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -90,23 +88,11 @@ impl Secrets {
             ));
         }
         let key = |secret: &&str| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        let keys = secrets.iter().map(key).collect();
-        Ok(Secrets { keys, lines: secrets.into_iter().map(str::to_owned).collect() })
-    }
-
-    /// Also proves and accepts the first secret of `text`, if that is another one and a proof has space.
-    pub(crate) fn with_alias(mut self, text: &str) -> Self {
-        if let Ok(mut alias) = Secrets::parse(text)
-            && self.keys.len() < SECRETS_MAX
-            && alias.lines[0] != self.lines[0]
-        {
-            self.keys.push(alias.keys.swap_remove(0));
-        }
-        self
+        Ok(Secrets { keys: secrets.iter().map(key).collect() })
     }
 
     pub fn count(&self) -> usize {
-        self.lines.len()
+        self.keys.len()
     }
 
     /// This node's proof.
@@ -165,19 +151,6 @@ mod tests {
             assert_eq!(theirs.accept(&dialled, &ours.prove(&dialler)), is_common);
             assert_eq!(ours.accept(&dialler, &theirs.prove(&dialled)), is_common);
         }
-    }
-
-    #[test]
-    fn an_alias_is_proved_and_accepted_beside_the_secret() {
-        let marked = format!("\u{feff}{OLD}");
-        let ours = secrets(&[OLD]).with_alias(&marked);
-        assert_eq!(ours.count(), 1);
-        for theirs in [secrets(&[OLD]), secrets(&[&marked])] {
-            assert!(theirs.accept(&greetings(false), &ours.prove(&greetings(true))));
-            assert!(ours.accept(&greetings(false), &theirs.prove(&greetings(true))));
-        }
-        let full = secrets(&[OLD, NEW]).with_alias(&marked);
-        assert_eq!(full.prove(&greetings(true)).0.len(), SECRETS_MAX);
     }
 
     #[test]

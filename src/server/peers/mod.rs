@@ -142,7 +142,7 @@ impl Peers {
         now: Instant,
     ) -> Result<Self, String> {
         let is_member = matches!(standing, Standing::Member { .. });
-        let secret = SecretFile::open(config, is_member, now)?;
+        let secret = SecretFile::open(config, now)?;
         let certificates = Certificates::open(config, is_member, net, now)?;
         let others = || config.members.iter().filter(|(number, _)| **number != config.number);
         for (number, member) in others() {

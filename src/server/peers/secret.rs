@@ -1,9 +1,6 @@
 //! Nodes prove to each other that they know the cluster's secret
 //! ([`proof`](crate::protocol::binary::proof)). It is in a file, which is read again when it changes. So
 //! a new secret needs no restart.
-//!
-//! Releases up to 0.3.0 take every line of the file for a secret, also a comment. One common secret is
-//! enough for a proof, so a node that skips the comment still gets along with them.
 
 use super::Peers;
 use super::handshake::{put_hello, take_frame};
@@ -30,13 +27,12 @@ pub struct SecretFile {
 }
 
 impl SecretFile {
-    /// `None`: the cluster has no secret. `is_member`: this node's disk belongs to a cluster.
-    pub fn open(config: &Config, is_member: bool, now: Instant) -> Result<Option<Self>, String> {
+    /// `None`: the cluster has no secret.
+    pub fn open(config: &Config, now: Instant) -> Result<Option<Self>, String> {
         let Some(path) = config.cluster_secret_file.clone() else { return Ok(None) };
         let file = WatchedFiles::open(vec![path.clone()], now);
-        let secrets = parse(&file, &path)
-            .or_else(|what| is_member.then(|| parse_comments(&file, &path)).flatten().ok_or(what))
-            .map_err(|what| format!("--cluster-secret-file {what}"))?;
+        let secrets =
+            parse(&file, &path).map_err(|what| format!("--cluster-secret-file {what}"))?;
         let is_optional = config.cluster_secret_optional;
         Ok(Some(SecretFile { path, file, is_optional, secrets }))
     }
@@ -67,31 +63,12 @@ fn parse(file: &WatchedFiles, path: &Path) -> Result<Secrets, String> {
 fn secrets_in(bytes: &[u8]) -> Result<Secrets, String> {
     let text = plain_string(bytes);
     let lines = secret_lines(&text);
-    let Some(first) = lines.first() else {
+    if lines.is_empty() {
         return Err("it has no secret, and comments do not count: make one with \
                     'openssl rand -hex 32'"
             .to_owned());
-    };
-    let secrets = Secrets::parse(&lines.join("\n"))?;
-    // Nodes of earlier releases take a byte order mark for a part of the first line.
-    Ok(match text.trim_start().starts_with(first) {
-        true => secrets.with_alias(&String::from_utf8_lossy(bytes)),
-        false => secrets,
-    })
-}
-
-/// A cluster of an earlier release may run on a file that has nothing but a comment. Its members must
-/// still find each other after an upgrade.
-fn parse_comments(file: &WatchedFiles, path: &Path) -> Option<Secrets> {
-    let bytes = &file.contents().ok()?[0];
-    let text = plain_string(bytes);
-    let secrets = Secrets::parse(&text).ok().filter(|_| secret_lines(&text).is_empty())?;
-    warn!(
-        "{} has only a comment, which this member uses as the secret, and with which no new node \
-         starts: add a line from 'openssl rand -hex 32' on every node",
-        path.display()
-    );
-    Some(secrets.with_alias(&String::from_utf8_lossy(bytes)))
+    }
+    Secrets::parse(&lines.join("\n"))
 }
 
 pub(super) fn new_nonce() -> Nonce {
@@ -221,20 +198,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_agrees_with_an_earlier_release_that_reads_the_same_file() {
-        for text in [
-            format!("{COMMENT}\n{ONE}\n"),
-            format!("\u{feff}{COMMENT}\n{ONE}\n"),
-            format!("\u{feff}{ONE}\n"),
-            format!("#{ONE}\n"),
-            format!("{}\n{ONE}\n", "-".repeat(40)),
-            format!("-----BEGIN RAFTKV CLUSTER SECRET-----\n{ONE}\n"),
-            format!("{COMMENT}\n#{ONE}\n"),
-            format!("//{ONE}\n"),
-            format!("{ONE} # since May\n"),
-        ] {
-            let (ours, theirs) = (secrets_in(text.as_bytes()), Secrets::parse(&text));
-            assert!(agree(&ours.unwrap(), &theirs.unwrap()), "{text}");
+    fn the_only_secret_may_begin_like_a_comment() {
+        for secret in [format!("#{ONE}"), format!("//{ONE}"), format!("{ONE} # since May")] {
+            let ours = secrets_in(format!("{COMMENT}\n{secret}\n").as_bytes());
+            assert!(agree(&ours.unwrap(), &Secrets::parse(&secret).unwrap()), "{secret}");
         }
     }
 }

@@ -150,10 +150,4 @@ fn a_comment_lets_no_node_in() {
     start_with_secret(&mut cluster, 1, COMMENT, &[]);
     assert_eq!(cluster.await_exit(1).code(), Some(1));
     cluster.await_log(1, "comments do not count");
-
-    // An earlier release may have made it a member with such a file.
-    cluster.terminate(0);
-    start_with_secret(&mut cluster, 0, COMMENT, &[]);
-    cluster.await_log(0, "has only a comment");
-    cluster.await_voters(&[0]);
 }

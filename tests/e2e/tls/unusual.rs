@@ -239,28 +239,10 @@ fn pem_files_work_however_they_were_saved_and_concatenated() {
     }
 }
 
-/// PEM after its way through variables, JSON and Kubernetes's Secrets.
-fn pasted(pem: &str) -> [String; 6] {
-    let escaped = pem.replace('\n', "\\n");
-    [
-        format!("\"{escaped}\"\n"),
-        escaped,
-        pem.replace('\n', "\\r\\n"),
-        pem.replace('\n', " "),
-        format!("'{pem}'"),
-        raftkv::util::base64::encode(pem.as_bytes()) + "\n",
-    ]
-}
-
 #[test]
-fn pem_files_work_however_they_were_pasted() {
+fn a_certificate_that_was_commented_out_is_not_trusted() {
     let ca = ca("root", 900, None);
     let (certificate, key) = issue("raft-0", BOTH, &ca);
-    let [cas, certificates, keys] = [&ca.pem(), &certificate, &key].map(|text| pasted(text));
-    for ((ca, certificate), key) in cas.iter().zip(&certificates).zip(&keys) {
-        let credentials = credentials(ca.as_bytes(), certificate.as_bytes(), key.as_bytes());
-        assert_eq!(credentials.and_then(|it| it.judge_own("raft-0")), Ok(()), "{ca}");
-    }
     let disabled = format!("# {}", ca.pem());
     assert!(credentials(disabled.as_bytes(), certificate.as_bytes(), key.as_bytes()).is_err());
 }
@@ -272,6 +254,19 @@ fn quotes(error: &str, key: &str) -> bool {
         let list = format!("{part:?}");
         error.contains(str::from_utf8(part).unwrap()) || error.contains(&list[1..list.len() - 1])
     })
+}
+
+/// PEM after its way through variables, JSON and Kubernetes's Secrets.
+fn pasted(pem: &str) -> [String; 6] {
+    let escaped = pem.replace('\n', "\\n");
+    [
+        format!("\"{escaped}\"\n"),
+        escaped,
+        pem.replace('\n', "\\r\\n"),
+        pem.replace('\n', " "),
+        format!("'{pem}'"),
+        raftkv::util::base64::encode(pem.as_bytes()) + "\n",
+    ]
 }
 
 /// A key that has lost or gained something.
