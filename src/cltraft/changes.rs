@@ -6,7 +6,7 @@ use super::{Exit, complain, output_failed};
 use crate::client::{Client, Place, StreamEvent};
 use crate::kv::Change;
 use crate::raft::Index;
-use std::fmt::Write as _;
+use crate::util::characters::{Escape, escaped};
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -67,9 +67,9 @@ fn tell(event: StreamEvent, out: &mut dyn Write) -> io::Result<()> {
 fn line(index: Index, change: &Change) -> String {
     let mut line = match change {
         Change::Set { key, value } => {
-            format!("{index} set {} {}", escaped(key, true), escaped(value, false))
+            format!("{index} set {} {}", shown(key, true), shown(value, false))
         }
-        Change::Deleted { key } => format!("{index} del {}", escaped(key, true)),
+        Change::Deleted { key } => format!("{index} del {}", shown(key, true)),
         Change::Flushed => format!("{index} flush"),
     };
     line.push('\n');
@@ -77,31 +77,12 @@ fn line(index: Index, change: &Change) -> String {
 }
 
 /// The text itself, except for bytes that would break a line or could not be read back.
-fn escaped(bytes: &[u8], in_words: bool) -> String {
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '\\' => text.push_str("\\\\"),
-                '\n' => text.push_str("\\n"),
-                '\t' => text.push_str("\\t"),
-                '\r' => text.push_str("\\r"),
-                blank if blank.is_control() || (in_words && blank.is_whitespace()) => {
-                    let mut bytes = [0; 4];
-                    push_bytes(&mut text, blank.encode_utf8(&mut bytes).as_bytes());
-                }
-                other => text.push(other),
-            }
-        }
-        push_bytes(&mut text, chunk.invalid());
-    }
-    text
-}
-
-fn push_bytes(text: &mut String, bytes: &[u8]) {
-    for byte in bytes {
-        write!(text, "\\x{byte:02x}").expect("a String takes everything");
-    }
+fn shown(bytes: &[u8], in_words: bool) -> String {
+    escaped(bytes, |letter| match letter {
+        '\n' | '\t' | '\r' => Escape::Rust,
+        _ if letter.is_control() || (in_words && letter.is_whitespace()) => Escape::Bytes,
+        _ => Escape::None,
+    })
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::plans::Scan;
 use crate::kv::Range;
+use crate::util::characters::{Escape, escaped};
 use crate::util::json::Object;
 use std::io::Write;
 use std::rc::Rc;
@@ -105,29 +106,16 @@ fn line(
             }
             writeln!(out, "{}", object.finish())?;
         }
-        (Output::Table, Some(value)) => writeln!(out, "{}\t{}", escaped(key), escaped(value))?,
-        (Output::Table, None) => writeln!(out, "{}", escaped(key))?,
+        (Output::Table, Some(value)) => writeln!(out, "{}\t{}", one_line(key), one_line(value))?,
+        (Output::Table, None) => writeln!(out, "{}", one_line(key))?,
     }
     Ok(())
 }
 
 /// One line of text without a tab, from which the bytes can be restored. Control characters and the
 /// backslash become `\n`, `\r`, `\t`, `\\` or `\u{...}`. Bytes that are not UTF-8 become `\x..`.
-fn escaped(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            if c == '\\' || c.is_control() {
-                text.extend(c.escape_default());
-            } else {
-                text.push(c);
-            }
-        }
-        for byte in chunk.invalid() {
-            text.push_str(&format!("\\x{byte:02x}"));
-        }
-    }
-    text
+fn one_line(bytes: &[u8]) -> String {
+    escaped(bytes, |letter| if letter.is_control() { Escape::Rust } else { Escape::None })
 }
 
 #[cfg(test)]
@@ -136,8 +124,8 @@ mod tests {
 
     #[test]
     fn bytes_as_text() {
-        assert_eq!(escaped("a\tb\\c\né \x1b[2J".as_bytes()), "a\\tb\\\\c\\né \\u{1b}[2J");
-        assert_eq!(escaped(b"\xff\x00"), "\\xff\\u{0}");
+        assert_eq!(one_line("a\tb\\c\né \x1b[2J".as_bytes()), "a\\tb\\\\c\\né \\u{1b}[2J");
+        assert_eq!(one_line(b"\xff\x00"), "\\xff\\u{0}");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! A line break could forge a line of the log. An escape sequence could control a terminal. Text whose
 //! direction changes, or with characters that nobody sees, may look like another name.
 
+use std::fmt::Write;
+
 /// Control characters, separators of lines and paragraphs, and characters that are not seen or change
 /// the direction of text.
 pub fn is_harmful(letter: char) -> bool {
@@ -11,6 +13,38 @@ pub fn is_harmful(letter: char) -> bool {
         || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(letter, '\u{2060}'..='\u{206f}' | '\u{fff9}'..='\u{fffb}')
         || matches!(letter, '\u{e0000}'..='\u{e007f}')
+}
+
+/// How [`escaped`] writes a character.
+#[derive(Clone, Copy)]
+pub enum Escape {
+    None,
+    /// `\xNN` for each of its bytes.
+    Bytes,
+    /// As in Rust: `\n`, `\r`, `\t` or `\u{1b}`.
+    Rust,
+}
+
+/// Text from which the bytes can be restored. A backslash is doubled, and a byte that is not UTF-8
+/// becomes `\xNN`. `escape_of` decides about the other characters.
+pub fn escaped(bytes: &[u8], escape_of: impl Fn(char) -> Escape) -> String {
+    fn put_hex(text: &mut String, bytes: &[u8]) {
+        for byte in bytes {
+            write!(text, "\\x{byte:02x}").expect("a String takes everything");
+        }
+    }
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match if letter == '\\' { Escape::Rust } else { escape_of(letter) } {
+                Escape::None => text.push(letter),
+                Escape::Bytes => put_hex(&mut text, letter.encode_utf8(&mut [0; 4]).as_bytes()),
+                Escape::Rust => text.extend(letter.escape_default()),
+            }
+        }
+        put_hex(&mut text, chunk.invalid());
+    }
+    text
 }
 
 #[cfg(test)]

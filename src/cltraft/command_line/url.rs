@@ -1,6 +1,7 @@
 //! `redis://user:password@host:port/database`, as applications have it. No error repeats a password.
 
 use crate::client::parse_address;
+use percent_encoding::percent_decode_str;
 
 pub(super) const REDIS_PORT: u16 = 6379;
 
@@ -16,18 +17,7 @@ pub(super) struct RedisUrl {
 /// Replaces each `%` and its two digits. As in redis-py, any other `%` stands for itself.
 pub(super) fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     const WRONG: &str = "in the user and the password of a URL, write % as %25";
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digit = |at: usize| char::from(*part.as_bytes().get(at)?).to_digit(16);
-        let (byte, rest) = match (digit(0), digit(1)) {
-            (Some(high), Some(low)) => ((high * 16 + low) as u8, &part[2..]),
-            _ => (b'%', part),
-        };
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    let text = String::from_utf8(bytes).map_err(|_| WRONG)?;
+    let text = percent_decode_str(text).decode_utf8().map_err(|_| WRONG)?.into_owned();
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 

@@ -56,23 +56,11 @@ impl From<f64> for JsonValue {
 
 impl From<&str> for JsonValue {
     fn from(text: &str) -> Self {
-        let mut out = String::with_capacity(text.len() + 2);
-        out.push('"');
-        for c in text.chars() {
-            match c {
-                '"' => out.push_str("\\\""),
-                '\\' => out.push_str("\\\\"),
-                '\n' => out.push_str("\\n"),
-                '\r' => out.push_str("\\r"),
-                '\t' => out.push_str("\\t"),
-                // Without escapes, a value could control the terminal.
-                c if c.is_control() => {
-                    let _ = write!(out, "\\u{:04x}", u32::from(c));
-                }
-                c => out.push(c),
-            }
+        let mut out = serde_json::to_string(text).expect("JSON can hold every string");
+        // JSON allows DEL and the C1 controls, with which a value could control the terminal.
+        while let Some(control) = out.chars().find(|it| it.is_control()) {
+            out = out.replace(control, &format!("\\u{:04x}", u32::from(control)));
         }
-        out.push('"');
         JsonValue(out)
     }
 }

@@ -11,6 +11,7 @@
 use super::input::InputFile;
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::complain;
+use crate::protocol::redis::resp::split_line;
 use crate::util::text_file::plain_string;
 use std::ffi::OsString;
 use std::fs;
@@ -163,7 +164,7 @@ fn listed_names(text: &str) -> Result<Vec<OsString>, String> {
             continue;
         }
         let wrong = || format!("line {number} makes no sense");
-        let words = split_words(line.as_bytes()).ok_or_else(wrong)?;
+        let words = split_line(line.as_bytes()).ok_or_else(wrong)?;
         let field = |name: &[u8]| {
             let pair = words.as_chunks().0.iter().find(|[key, _]| key.eq_ignore_ascii_case(name));
             pair.map(|[_, value]| &value[..]).ok_or_else(wrong)
@@ -184,27 +185,6 @@ fn listed_names(text: &str) -> Result<Vec<OsString>, String> {
     }
     let names: Vec<_> = base.into_iter().chain(increments).collect();
     if names.is_empty() { Err("it lists no file".to_owned()) } else { Ok(names) }
-}
-
-/// Redis quotes a name with spaces, and escapes the bytes outside ASCII.
-fn split_words(mut line: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (mut words, mut is_quoted) = (vec![Vec::new()], false);
-    while let Some(byte) = line.split_off_first() {
-        match byte {
-            b'"' => is_quoted = !is_quoted,
-            b' ' | b'\t' if !is_quoted => words.push(Vec::new()),
-            b'\\' if is_quoted => words.last_mut()?.push(match line.split_off_first()? {
-                b'x' => u8::from_str_radix(str::from_utf8(line.split_off(..2)?).ok()?, 16).ok()?,
-                b'n' => b'\n',
-                b'r' => b'\r',
-                b't' => b'\t',
-                other => *other,
-            }),
-            _ => words.last_mut()?.push(*byte),
-        }
-    }
-    words.retain(|word| !word.is_empty());
-    (!is_quoted).then_some(words)
 }
 
 #[cfg(test)]

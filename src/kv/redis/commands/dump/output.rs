@@ -3,28 +3,21 @@
 use super::input::COMPRESSED;
 use super::lzf::{self, LZF_PART_BYTES_MAX};
 use crate::kv::redis::context::{Context, PART_BYTES, Replied};
+use crc::{CRC_64_REDIS, Crc};
 
 /// As in Redis, a shorter string is not compressed.
 const COMPRESSED_BYTES_MIN: usize = 21;
 /// What compression has to save at least, for the longer head of the string.
 const COMPRESSED_HEAD_BYTES: usize = 4;
 
-/// The Jones polynomial, reflected.
-const CRC_POLYNOMIAL: u64 = 0x95AC_9329_AC4B_C9B5;
-
-static CRC_TABLE: [u64; 256] = {
-    let (mut table, mut step) = ([0; 256], 0);
-    while step < 8 * table.len() {
-        let crc = if step % 8 == 0 { step as u64 / 8 } else { table[step / 8] };
-        table[step / 8] = (crc >> 1) ^ ((crc & 1) * CRC_POLYNOMIAL);
-        step += 1;
-    }
-    table
-};
+static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 
 /// Continues the checksum `crc`, which begins as 0.
 pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(crc, |crc, byte| CRC_TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
+    // The crate reflects an initial value, and `crc` is reflected already.
+    let mut digest = CRC.digest_with_initial(crc.reverse_bits());
+    digest.update(bytes);
+    digest.finalize()
 }
 
 pub struct Output<'a> {

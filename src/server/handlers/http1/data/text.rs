@@ -2,8 +2,8 @@
 
 use super::Refusal;
 use crate::util::base64;
-use crate::util::characters::is_harmful;
-use std::fmt::Write;
+use crate::util::characters::{Escape, escaped, is_harmful};
+use percent_encoding::percent_decode_str;
 
 /// What follows the question mark of a request.
 pub struct Query<'a>(pub &'a str);
@@ -29,46 +29,26 @@ impl Query<'_> {
     }
 }
 
+/// `None` if a percent sign lacks its two digits.
 fn percent_decoded(text: &str) -> Option<Vec<u8>> {
-    let (mut rest, mut bytes) = (text.bytes(), Vec::new());
-    while let Some(byte) = rest.next() {
-        let mut digit = || char::from(rest.next()?).to_digit(16);
-        bytes.push(if byte == b'%' { (digit()? * 16 + digit()?) as u8 } else { byte });
-    }
-    Some(bytes)
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    (bytes.len() + 2 * text.matches('%').count() == text.len()).then_some(bytes)
 }
 
 /// Bytes as one line. What is not UTF-8, is invisible, or changes the direction of text becomes `\xNN`,
 /// and a backslash is doubled. So different keys never have the same text.
 pub fn line(bytes: &[u8]) -> String {
-    escaped(bytes, &[])
+    harmless(bytes, &[])
 }
 
 /// The same, but line ends and tabs stay.
 pub fn lines(bytes: &[u8]) -> String {
-    escaped(bytes, &['\n', '\t'])
+    harmless(bytes, &['\n', '\t'])
 }
 
-fn escaped(bytes: &[u8], kept: &[char]) -> String {
-    fn put_hex(text: &mut String, bytes: &[u8]) {
-        for byte in bytes {
-            let _ = write!(text, "\\x{byte:02x}");
-        }
-    }
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if letter == '\\' {
-                text.push_str("\\\\");
-            } else if is_harmful(letter) && !kept.contains(&letter) {
-                put_hex(&mut text, letter.encode_utf8(&mut [0; 4]).as_bytes());
-            } else {
-                text.push(letter);
-            }
-        }
-        put_hex(&mut text, chunk.invalid());
-    }
-    text
+fn harmless(bytes: &[u8], kept: &[char]) -> String {
+    let is_escaped = |letter| is_harmful(letter) && !kept.contains(&letter);
+    escaped(bytes, |letter| if is_escaped(letter) { Escape::Bytes } else { Escape::None })
 }
 
 /// At most the first `bytes_max` bytes, without half a character at the end.
