@@ -3,7 +3,8 @@
 use super::status::{self, Survey};
 use super::{Exit, colour, complain, locks, members, scan, streams, why};
 use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
-use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
+use crate::cltraft::command_line::args::{Options, Output};
+use crate::cltraft::command_line::commands::{CliCommand, Input, MemberCommand};
 use crate::cltraft::command_line::plans::Scan;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
 use crate::node::Feature;
@@ -49,7 +50,9 @@ pub fn run(
     let mut to = To { output: args.output, out };
     let exit = match command {
         CliCommand::Get { key, raw } => get(client, key, *raw, &mut to)?,
-        CliCommand::Put { key, value, expiry } => put(client, key, value, *expiry, &mut to)?,
+        CliCommand::Put { key, value, ttl, lease } => {
+            put(client, key, value, lease.map_or(expiry_after(*ttl), Expiry::Lease), &mut to)?
+        }
         CliCommand::Lease(command) => locks::lease(client, command, &mut to)?,
         CliCommand::Delete { key } => {
             let written = client.delete(key)?;
@@ -57,8 +60,10 @@ pub fn run(
             to.json(|| about(key, &written).with("deleted", existed))?;
             if existed { Exit::Done } else { no(&missing(key)) }
         }
-        CliCommand::CompareAndSet { key, expected, value } => {
-            let written = client.compare_and_set(key, expected.as_deref(), value)?;
+        CliCommand::CompareAndSet { key, first, second, absent } => {
+            let expected = (!absent).then_some(&first[..]);
+            let written =
+                client.compare_and_set(key, expected, second.as_ref().unwrap_or(first))?;
             let swapped = written.outcome == Outcome::Swapped(true);
             to.json(|| about(key, &written).with("swapped", swapped))?;
             match expected {
@@ -85,12 +90,10 @@ pub fn run(
         }
         CliCommand::Scan(plan) => scan_keys(client, plan, &mut to)?,
         CliCommand::Digest => digest(client, &mut to)?,
-        CliCommand::MemberList => {
-            let fields = client.leader_status()?;
-            to.say(|| members::table(&fields), || members::json(&fields))?;
-            Exit::Done
+        CliCommand::Member(command) => member(client, command, &mut to)?,
+        CliCommand::Transfer { node } => {
+            change_members(client, &MemberRequest::Transfer { to: node.clone() }, &mut to)?
         }
-        CliCommand::Member(request) => change_members(client, request, &mut to)?,
         CliCommand::Status => status(&ask_all(client, args), &mut to)?,
         CliCommand::Why => why_all(&ask_all(client, args), &mut to)?,
         _ => unreachable!("these are not requests"),
@@ -136,6 +139,12 @@ fn put(
     };
     to.json(|| about(key, &written))?;
     Ok(Exit::Done)
+}
+
+/// `None`: never.
+fn expiry_after(ttl: Option<Duration>) -> Expiry {
+    let ms = |ttl: Duration| i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
+    ttl.map_or(Expiry::Never, |ttl| Expiry::After(ms(ttl)))
 }
 
 /// A reader that exits early (`| head`) changes neither the answer nor the exit status.
@@ -217,6 +226,21 @@ fn ttl(client: &mut Client, key: &[u8], to: &mut To<'_>) -> Result<Exit, CliErro
         }
     }
     Ok(Exit::Done)
+}
+
+fn member(client: &mut Client, command: &MemberCommand, to: &mut To<'_>) -> Result<Exit, CliError> {
+    let request = match command {
+        MemberCommand::List => {
+            let fields = client.leader_status()?;
+            to.say(|| members::table(&fields), || members::json(&fields))?;
+            return Ok(Exit::Done);
+        }
+        MemberCommand::Add { node } => MemberRequest::Add { name: node.clone() },
+        MemberCommand::Promote { node } => MemberRequest::Promote { name: node.clone() },
+        MemberCommand::Remove { node } => MemberRequest::Remove { name: node.clone() },
+        MemberCommand::Level { level } => MemberRequest::Level { level: *level },
+    };
+    change_members(client, &request, to)
 }
 
 fn change_members(

@@ -8,8 +8,7 @@
 //! | `run/secret` | the cluster's secret, so that no other user's process can act as a node |
 //! | `run/tls/` | with `--tls`: the CA and the certificates |
 
-use super::command_line::args::DEMO_PREFIX;
-use super::command_line::demo::{ALL_NODES, DemoPlan, INITIAL_NODES};
+use super::command_line::demo::{ALL_NODES, DEMO_PREFIX, DemoPart, DemoPlan, INITIAL_NODES};
 use super::command_line::tls::{CertsPlan, TlsFiles};
 use super::commands::CliError;
 use super::demo_client::Job;
@@ -37,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LOG_TAIL_LINES: usize = 5;
 
 pub fn run(plan: &DemoPlan, lang: Lang, config: ClientConfig) -> Result<Exit, CliError> {
-    if let Some(number) = plan.node {
+    if let Some(DemoPart::Node { number }) = plan.part {
         return Err(cannot_run(&plan.node_command(number).exec()));
     }
     let signals = Signals::install().map_err(no_signals)?;

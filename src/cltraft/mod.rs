@@ -1,5 +1,5 @@
 //! The program `cltraft`: a client that writes, reads back and verifies for ever, and commands for
-//! single requests. [`command_line::help`] describes its output and its exit statuses.
+//! single requests. `cltraft --help` describes its output and its exit statuses.
 //!
 //! The parts that decide are pure, and have their own tests: the command line ([`command_line`]), what
 //! may be read ([`demo_client::ledger`]), and what is wrong with a cluster ([`status`]). This file
@@ -40,10 +40,11 @@ use crate::net::tls::{Pem, TlsCredentials};
 use crate::util::environment;
 use crate::util::process_title;
 use crate::util::watched_files::read_file;
-use crate::version;
 use bench::Bench;
-use command_line::args::{Action, CliCommand, Options};
-use command_line::backups::{BackupTo, RestoreTo};
+use command_line::args::{self, Options};
+use command_line::backups::{BackupTo, RestoreCommand};
+use command_line::commands::CliCommand;
+use command_line::demo::DemoClientPlan;
 use command_line::login::{CliUser, PasswordFrom};
 use command_line::servers::Listen;
 use command_line::tls::TlsFiles;
@@ -92,8 +93,8 @@ pub fn main() -> ExitCode {
     }
     let env = |name: &str| std::env::var(name).ok();
     let read = environment::check(std::env::vars_os())
-        .and_then(|()| command_line::args::read(std::env::args_os().skip(1), &env));
-    let (options, action) = match read {
+        .and_then(|()| args::read(std::env::args_os().skip(1), &env));
+    let (options, command) = match read {
         Ok(read) => read,
         Err(message) => {
             complain(&format!("{message}\nTry 'cltraft --help'."));
@@ -108,7 +109,7 @@ pub fn main() -> ExitCode {
             return Exit::NotDone.into();
         }
     };
-    run_action(options, action, config)
+    run(&options, &command, config)
 }
 
 /// URLs and the rules of users may have passwords. A first word that is no option is the command's name.
@@ -119,88 +120,29 @@ fn hide_arguments() {
     let _ = process_title::replace(command.as_slice());
 }
 
-fn run_action(options: Options, action: Action, config: ClientConfig) -> ExitCode {
-    match action {
-        Action::Command(command) => run(&options, &command, config),
-        Action::Import(plan) => {
-            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
-            let mut client = Client::new(config.clone()).on_change(tell_no_leader(options.lang));
-            let imported =
-                import::import(&mut client, &config, &plan, options.output, &mut io::stdout());
-            exit_of(imported, true).into()
-        }
-        Action::Export(plan) => {
-            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
-            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
-            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-            exit_of(backup::export(&mut client, &plan, &mut to), false).into()
-        }
-        Action::Rewind(plan) => {
-            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-            exit_of(backup::rewind(&plan, &mut to), false).into()
-        }
-        Action::Undo(plan) => {
-            with_client(&options, config, true, |client, to| undo::undo(client, &plan, to))
-        }
-        Action::History(plan) => {
-            with_client(&options, config, false, |client, to| undo::key_history(client, &plan, to))
-        }
-        Action::Archive(plan) => {
-            logging::stderr().set_patience(SLOW_READER_TIMEOUT);
-            let signals = Signals::install().map(Arc::new).map_err(no_signals);
-            let run = |signals| archive::run(&plan, config, &|| client_config(&options), &signals);
-            exit_of(signals.and_then(run), false).into()
-        }
-        Action::AbortRestore => {
-            with_client(&options, config, true, |mut client, to| backup::abort(&mut client, to))
-        }
-        Action::Print(text) => print(&text).into(),
-        Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
-        Action::Queues(command) => {
-            with_client(&options, config, command.is_write(), |mut client, to| {
-                command.run(&mut client, to)
-            })
-        }
-        Action::User(command) => {
-            with_client(&options, config, command.is_write(), |mut client, to| {
-                users::run(&mut client, &command, to)
-            })
-        }
-    }
-}
-
-/// `is_write`: the command may have changed something.
-fn with_client(
-    options: &Options,
-    config: ClientConfig,
-    is_write: bool,
-    run: impl FnOnce(Client, &mut commands::To<'_>) -> Result<Exit, commands::CliError>,
-) -> ExitCode {
-    let client = Client::new(config).on_change(tell_no_leader(options.lang));
-    let mut to = commands::To { output: options.output, out: &mut io::stdout() };
-    exit_of(run(client, &mut to), is_write).into()
-}
-
 fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCode {
     if goes_on_for_long(command) {
         logging::stderr().set_patience(SLOW_READER_TIMEOUT);
     }
     let exit = match *command {
-        CliCommand::Help(topic) => {
-            print(&topic.map_or_else(command_line::help::overview, command_line::help::of))
-        }
-        CliCommand::Completion(shell) => print(&completion::script(shell)),
-        CliCommand::Man => print(&man::page()),
-        CliCommand::Version => print(&version::of("cltraft")),
+        CliCommand::Print(ref text) => print(text),
+        CliCommand::Completion { shell, program } => print(&completion::script(program, shell)),
+        CliCommand::Man { program } => print(&man::page(program)),
         CliCommand::Lock(ref plan) => return locks::lock(&config, plan),
-        CliCommand::MainJob { interval, count, ref prefix, listen } => {
+        CliCommand::Demo(ref plan) => exit_of(demo::run(plan, options.lang, config), true),
+        CliCommand::DemoClient(DemoClientPlan { interval, count, ref prefix, listen }) => {
             let (prefix, lang) = (prefix.clone(), options.lang);
             let job = Job { interval, count, prefix, lang, answers_probes: false };
             run_demo_client(config, job, listen)
         }
         CliCommand::Changes { ref prefix, from } => {
             let client = Client::new(config).on_change(tell_no_leader(options.lang));
-            changes::run(client, prefix, from)
+            changes::run(client, prefix.as_deref().unwrap_or_default(), from)
+        }
+        CliCommand::Archive(ref plan) => {
+            let signals = Signals::install().map(Arc::new).map_err(no_signals);
+            let run = |signals| archive::run(plan, config, &|| client_config(options), &signals);
+            exit_of(signals.and_then(run), false)
         }
         CliCommand::LabelLeader => label_leader(config),
         _ => exit_of(one_request(options, command, &config), command.changes_something()),
@@ -211,7 +153,7 @@ fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCod
 fn goes_on_for_long(command: &CliCommand) -> bool {
     matches!(
         command,
-        CliCommand::MainJob { .. }
+        CliCommand::DemoClient(_)
             | CliCommand::Changes { .. }
             | CliCommand::LabelLeader
             | CliCommand::Lock(_)
@@ -220,7 +162,10 @@ fn goes_on_for_long(command: &CliCommand) -> bool {
             | CliCommand::Bench(_)
             | CliCommand::Verify(_)
             | CliCommand::Backup(_)
-            | CliCommand::Restore { .. }
+            | CliCommand::Restore(RestoreCommand::ToCluster(..) | RestoreCommand::ToFolder(..))
+            | CliCommand::Archive(_)
+            | CliCommand::Import(_)
+            | CliCommand::Export(_)
     )
 }
 
@@ -262,6 +207,7 @@ fn one_request(
 ) -> Result<Exit, commands::CliError> {
     let mut client = Client::new(config.clone()).on_change(tell_no_leader(args.lang));
     let mut out = io::stdout();
+    let to = &mut commands::To { output: args.output, out: &mut io::stdout() };
     match command {
         CliCommand::Bench(plan) => Signals::install().map_err(no_signals).and_then(|signals| {
             let (servers, timeout, signals) = (&args.servers, args.timeout, Arc::new(signals));
@@ -280,12 +226,22 @@ fn one_request(
         CliCommand::Backup(BackupTo::Folder { folder, keep }) => {
             backup::backup_and_keep(&mut client, folder, *keep, args.output, &mut out)
         }
-        CliCommand::Restore { file, to: RestoreTo::Folder(plan) } => {
+        CliCommand::Restore(RestoreCommand::ToFolder(file, plan)) => {
             backup::restore_first_folder(&mut client, file, plan, args, &mut out)
         }
-        CliCommand::Restore { file, to: RestoreTo::Cluster(old) } => {
-            backup::restore(&mut client, config, file, *old, args, &mut out)
+        CliCommand::Restore(RestoreCommand::ToCluster(file, old, options)) => {
+            backup::restore(&mut client, config, file, *old, options, args.output, &mut out)
         }
+        CliCommand::Restore(RestoreCommand::Abort) => backup::abort(&mut client, to),
+        CliCommand::Import(plan) => {
+            import::import(&mut client, config, plan, args.output, &mut out)
+        }
+        CliCommand::Export(plan) => backup::export(&mut client, plan, to),
+        CliCommand::Rewind(plan) => backup::rewind(plan, to),
+        CliCommand::Undo(plan) => undo::undo(client, plan, to),
+        CliCommand::History(plan) => undo::key_history(client, plan, to),
+        CliCommand::Queues { command } => queues::run(&mut client, command.as_ref(), to),
+        CliCommand::User(command) => users::run(&mut client, command, to),
         CliCommand::Check { file } => backup::check(file, args.output, &mut out),
         CliCommand::Certs(plan) => certs::make(plan, &mut out),
         CliCommand::Elect(plan) => locks::elect(config, plan, args.output),

@@ -17,10 +17,12 @@ pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Resul
         UserCommand::Get { name } => return get(client, name, to),
         UserCommand::Add { name, rules, password } => {
             let change = Change::new(AuthAction::AddUser, name, "is added");
-            change.with_rule(b"on").with_password(password)?.with_rules(rules)
+            let is_decided = *password == NewPassword::Ask && rules.decide_password();
+            let password = if is_decided { &NewPassword::None } else { password };
+            change.with_rule(b"on").with_password(password)?.with_rules(&rules.0)
         }
         UserCommand::Set { name, rules } => {
-            Change::new(AuthAction::ChangeUser, name, "is changed").with_rules(rules)
+            Change::new(AuthAction::ChangeUser, name, "is changed").with_rules(&rules.0)
         }
         UserCommand::Passwd { name, password, keep_old } => {
             let change = Change::new(AuthAction::ChangeUser, name, "is changed");

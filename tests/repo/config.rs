@@ -1,7 +1,7 @@
 //! The server's command line. Errors say what is wrong and what to do. The tables in
 //! docs/guides/operations.md and docs/reference/cltraft.md agree with `--help`.
 
-use raftkv::cltraft::command_line::table;
+use raftkv::cltraft::command_line::spec;
 use raftkv::config::{Config, Invocation, UsageError, unknown_variables};
 use raftkv::raft::MEMBERS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -277,7 +277,8 @@ fn the_document_has_no_option_that_does_not_exist() {
     for row in told {
         let name = row.trim_start_matches('-').split_whitespace().next().unwrap_or_default();
         assert!(
-            server.contains(name) || table::options().any(|option| option.name == name),
+            server.contains(name)
+                || spec::options(&spec::cltraft()).iter().any(|it| it.get_long() == Some(name)),
             "nobody knows {row}"
         );
     }

@@ -95,7 +95,7 @@ fn begin_cluster(
     if let Some(why) = find_cluster(client, prefix, founders, plan.patience)? {
         return Ok(Err(why));
     }
-    let mut machine = match past_state(file, options.restoring.before)? {
+    let mut machine = match past_state(file, plan.before)? {
         Some((_, machine)) => machine,
         None => read::<crate::kv::Machine>(file)?.1,
     };

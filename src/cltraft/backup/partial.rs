@@ -8,8 +8,8 @@ use super::records::check_support;
 use super::source::VerifiedBackup;
 use crate::client::Client;
 use crate::cltraft::Exit;
-use crate::cltraft::command_line::args::Options;
-use crate::cltraft::command_line::backups::{FileName, OldKeys};
+use crate::cltraft::command_line::args::Output;
+use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::kv::{LEVEL_9, Leases};
 use crate::util::json::Object;
@@ -18,15 +18,16 @@ use std::io::Write;
 pub(super) fn restore(
     client: &mut Client,
     file: &FileName,
-    options: &Options,
+    options: &RestoreOptions,
+    output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
     let mut keys = 0_u64;
-    let (mut backup, _) = VerifiedBackup::open(file, &options.restoring, &mut |_| {
+    let (mut backup, _) = VerifiedBackup::open(file, options, &mut |_| {
         keys += 1;
         Ok(())
     })?;
-    let (name, keeps) = (name_of(file), options.restoring.keeps_existing);
+    let (name, keeps) = (name_of(file), options.keeps_existing);
     if keys == 0 {
         return Err(nothing_done(format!("{name} has no such keys")));
     }
@@ -69,6 +70,6 @@ pub(super) fn restore(
             .with("keys_of_the_cluster_before", before)
             .with("keys_of_the_cluster", after)
     };
-    To { output: options.output, out }.say(text, json)?;
+    To { output, out }.say(text, json)?;
     Ok(if of_ended_leases > 0 { Exit::No } else { Exit::Done })
 }

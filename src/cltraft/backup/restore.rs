@@ -23,8 +23,8 @@ use super::records::{RecordSink, check_support, is_record};
 use super::source::VerifiedBackup;
 use super::users::BackupUsers;
 use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
-use crate::cltraft::command_line::args::{Options, Output};
-use crate::cltraft::command_line::backups::{FileName, OldKeys};
+use crate::cltraft::command_line::args::Output;
+use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
 use crate::kv::{
     AddPolicy, Cause, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId,
     Leases, Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,
@@ -46,14 +46,15 @@ pub fn restore(
     config: &ClientConfig,
     file: &FileName,
     old: OldKeys,
-    options: &Options,
+    options: &RestoreOptions,
+    output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
-    if options.restoring.is_partial() {
-        return super::partial::restore(client, file, options, out);
+    if options.is_partial() {
+        return super::partial::restore(client, file, options, output, out);
     }
     let (mut first_due_ms, mut has_records) = (u64::MAX, false);
-    let (mut backup, state) = VerifiedBackup::open(file, &options.restoring, &mut |saved| {
+    let (mut backup, state) = VerifiedBackup::open(file, options, &mut |saved| {
         first_due_ms = first_due_ms.min(first_due_ms_of(&saved));
         has_records |= is_record(&saved);
         Ok(())
@@ -70,7 +71,7 @@ pub fn restore(
         merge.survey(client, &capacity, &mut backup)?;
     }
     check_fit(client, &capacity, (&mut backup, leases), old)?;
-    let users = BackupUsers { users, replace_logins: options.restoring.with_users };
+    let users = BackupUsers { users, replace_logins: options.with_users };
     users.check(client)?;
     check_completion(client, &state, &capacity)?;
     let (origin, after) = if let Some(loading) = begin(client, &state, old, before)? {
@@ -107,7 +108,7 @@ pub fn restore(
         }
     };
     users.restore(client, config).map_err(perhaps_done)?;
-    unless_enough(report(file, (keys, digest), &after, options.output, out))?;
+    unless_enough(report(file, (keys, digest), &after, output, out))?;
     verdict
 }
 

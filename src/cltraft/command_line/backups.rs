@@ -1,12 +1,16 @@
 //! The command lines of `cltraft backup`, `archive`, `restore`, `rewind` and `export`.
 
-use super::times;
-use super::typed::Given;
+use super::undo::{SINCE_HELP, since};
+use super::values::{Bytes, bytes, number};
+use super::{servers, times};
 use crate::kv::RdbFormat;
+use crate::kv::redis::DATABASES;
 use crate::raft::Index;
+use crate::util::duration::parse_duration;
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
-use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +18,7 @@ use std::time::Duration;
 const DEFAULT_CLUSTER: &str = "raftkv";
 /// The highest `--keep`.
 const BACKUPS_MAX: u64 = 10_000;
-const DEFAULT_KEEP_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+const BEFORE_HELP: &str = "the index of an entry, or a time such as 14:05 or '5m ago'";
 /// A number without `@` is no Unix time unless it is this near to the present: ten years.
 const PLAUSIBLE_AGE_MS: u64 = 3653 * 24 * 3600 * 1000;
 
@@ -23,6 +27,12 @@ pub enum FileName {
     /// Standard output or input.
     Standard,
     Path(PathBuf),
+}
+
+impl From<OsString> for FileName {
+    fn from(word: OsString) -> Self {
+        if word == "-" { FileName::Standard } else { FileName::Path(word.into()) }
+    }
 }
 
 /// Where a backup goes.
@@ -35,6 +45,30 @@ pub enum BackupTo {
     },
     /// A new file in this folder, which then has `keep` of them at most.
     Folder { folder: PathBuf, keep: usize },
+}
+
+parsed_from!(BackupTo, BackupOptions);
+
+#[derive(Args)]
+#[command(override_usage = "cltraft backup FILE\n       cltraft backup --keep N DIR")]
+struct BackupOptions {
+    file: FileName,
+    /// replace an existing file
+    #[arg(long, conflicts_with = "keep")]
+    force: bool,
+    /// FILE is a directory: keep the N newest backups in it
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1..=BACKUPS_MAX))]
+    keep: Option<usize>,
+}
+
+impl BackupOptions {
+    fn plan(self) -> Result<BackupTo, String> {
+        match (self.keep, self.file) {
+            (None, file) => Ok(BackupTo::File { file, force: self.force }),
+            (Some(_), FileName::Standard) => Err("--keep needs a directory, not '-'".to_owned()),
+            (Some(keep), FileName::Path(folder)) => Ok(BackupTo::Folder { folder, keep }),
+        }
+    }
 }
 
 /// What to do with the keys that a cluster has before a restore.
@@ -57,25 +91,121 @@ pub struct FirstFolder {
     pub cluster: String,
     /// How long to wait for the answers of the other founders. `None`: for ever.
     pub patience: Option<Duration>,
+    pub before: Option<Before>,
 }
 
-/// What becomes of a backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RestoreTo {
-    Cluster(OldKeys),
-    Folder(FirstFolder),
+#[derive(Debug, PartialEq, Eq)]
+pub enum RestoreCommand {
+    ToCluster(FileName, OldKeys, RestoreOptions),
+    ToFolder(FileName, FirstFolder),
+    /// Ends an interrupted restore or import.
+    Abort,
 }
 
-#[derive(Debug)]
-pub(crate) struct ExportPlan {
+parsed_from!(RestoreCommand, RestoreArguments);
+
+#[derive(Args)]
+#[command(override_usage = "cltraft restore [OPTIONS] FILE\n       cltraft restore --abort")]
+struct RestoreArguments {
+    #[arg(required_unless_present = "abort")]
+    file: Option<FileName>,
+    /// remove all keys of the cluster first
+    #[arg(long, group = "old_keys")]
+    replace: bool,
+    /// keep the cluster's keys, and overwrite only those that the backup has, too
+    #[arg(long, group = "old_keys")]
+    merge: bool,
+    #[command(flatten)]
+    options: RestoreOptions,
+    /// end an interrupted restore or import: serve clients again, with the keys that have arrived
+    #[arg(long, conflicts_with_all = ["file", "old_keys", "selection", "before", "with_users"])]
+    #[arg(conflicts_with_all = ["data_dir", "name", "cluster"])]
+    abort: bool,
+    /// write this node's data directory, before a new cluster's first start
+    #[arg(long, value_name = "DIR", requires = "name", group = "old_keys")]
+    data_dir: Option<PathBuf>,
+    /// with --data-dir: the node, such as raft-0
+    #[arg(long, value_name = "NODE")]
+    name: Option<String>,
+    /// with --data-dir: as srvraft --cluster (raftkv)
+    #[arg(long, value_name = "TEXT")]
+    cluster: Option<String>,
+    #[arg(from_global)]
+    timeout: Option<Duration>,
+}
+
+impl RestoreArguments {
+    fn plan(self) -> Result<RestoreCommand, String> {
+        let (Some(file), options) = (self.file, self.options) else {
+            return Ok(RestoreCommand::Abort);
+        };
+        let old = match self.merge || options.keeps_existing {
+            true => OldKeys::Merge,
+            false if options.is_partial() => {
+                return Err("--db and --match need --keep-existing or --merge".to_owned());
+            }
+            false if self.replace => OldKeys::Replace,
+            false => OldKeys::Refuse,
+        };
+        match (self.data_dir, self.name, self.cluster) {
+            (None, None, None) => Ok(RestoreCommand::ToCluster(file, old, options)),
+            (Some(data_dir), Some(name), cluster) => {
+                let cluster = cluster.or_else(|| std::env::var("RAFTKV_CLUSTER").ok());
+                let cluster = cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned());
+                let (patience, before) = (self.timeout.filter(|it| !it.is_zero()), options.before);
+                let folder = FirstFolder { data_dir, name, cluster, patience, before };
+                Ok(RestoreCommand::ToFolder(file, folder))
+            }
+            _ => Err("--name and --cluster belong to --data-dir".to_owned()),
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct RestoreOptions {
+    /// restore only the keys that the cluster lacks
+    #[arg(long = "keep-existing", group = "old_keys")]
+    pub keeps_existing: bool,
+    #[command(flatten)]
+    pub selection: Selection,
+    #[arg(long, value_name = "WHEN", value_parser = Before::parse, help = BEFORE_HELP)]
+    pub before: Option<Before>,
+    /// restore users and passwords, even if the cluster has its own
+    #[arg(long, conflicts_with_all = ["keeps_existing", "selection"])]
+    pub with_users: bool,
+}
+
+impl RestoreOptions {
+    pub fn is_partial(&self) -> bool {
+        self.keeps_existing || self.selection.db.is_some() || self.selection.pattern.is_some()
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct ExportPlan {
+    /// the file; '-' is standard output
+    #[arg(long = "rdb")]
     pub file: FileName,
-    pub format: RdbFormat,
-    /// Replace an existing file.
+    /// the oldest server that is to load it; Valkey loads redis-7.0 too
+    #[arg(long = "for", value_name = "SERVER", value_parser = format(), default_value = "redis-7.0")]
+    pub(crate) format: RdbFormat,
+    /// replace FILE if it exists
+    #[arg(long)]
     pub force: bool,
 }
 
-#[derive(Debug)]
-pub(crate) struct RewindPlan {
+fn format() -> impl TypedValueParser<Value = RdbFormat> {
+    let names = PossibleValuesParser::new(["redis-7.0", "redis-7.4", "redis-8.8", "valkey-9"]);
+    names.map(|name| match &*name {
+        "redis-7.4" => RdbFormat::Redis74,
+        "redis-8.8" => RdbFormat::Redis88,
+        "valkey-9" => RdbFormat::Valkey9,
+        _ => RdbFormat::Redis70,
+    })
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct RewindPlan {
     /// A data directory or an archive.
     pub source: PathBuf,
     /// `None`: the destructive entries are listed.
@@ -84,17 +214,44 @@ pub(crate) struct RewindPlan {
     pub since: Option<Before>,
 }
 
-#[derive(Debug)]
-pub(crate) struct RewindTarget {
+#[derive(Debug, PartialEq, Eq)]
+pub struct RewindTarget {
     pub before: Before,
     pub file: FileName,
     /// Replace an existing file.
     pub force: bool,
 }
 
+parsed_from!(RewindPlan, RewindOptions);
+
+#[derive(Args)]
+#[command(override_usage = "cltraft rewind DIR\n       cltraft rewind DIR FILE --before WHEN")]
+struct RewindOptions {
+    dir: PathBuf,
+    #[arg(requires = "before")]
+    file: Option<FileName>,
+    #[arg(long, value_name = "WHEN", value_parser = Before::parse, help = BEFORE_HELP)]
+    #[arg(requires = "file")]
+    before: Option<Before>,
+    /// replace FILE if it exists
+    #[arg(long)]
+    force: bool,
+    #[arg(long, value_name = "WHEN", value_parser = since, help = SINCE_HELP)]
+    #[arg(conflicts_with_all = ["file", "before"])]
+    since: Option<Before>,
+}
+
+impl RewindOptions {
+    fn plan(self) -> Result<RewindPlan, String> {
+        let RewindOptions { dir, file, before, force, since } = self;
+        let target = file.zip(before).map(|(file, before)| RewindTarget { before, file, force });
+        Ok(RewindPlan { source: dir, target, since })
+    }
+}
+
 /// A place in a log, as it was typed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Before {
+pub enum Before {
     Index(Index),
     /// Milliseconds of Unix time.
     Time(u64),
@@ -106,10 +263,10 @@ pub(crate) enum Before {
 }
 
 impl Before {
-    /// Reads the value of an option such as `--before`. The error begins with the text.
+    /// Reads the value of an option such as `--before`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let now = times::now();
-        let time_ms = times::parse(text, &now).map_err(|why| format!("'{text}' {why}"));
+        let time_ms = times::parse(text, &now).map_err(|why| format!("it {why}"));
         let Ok(index) = text.parse() else { return time_ms.map(Before::Time) };
         let now_ms = now.timestamp().as_millisecond() as u64;
         Ok(match time_ms {
@@ -131,15 +288,15 @@ impl Before {
     }
 }
 
-#[derive(Debug)]
-pub(crate) enum ArchiveCommand {
+#[derive(Debug, PartialEq, Eq)]
+pub enum ArchiveCommand {
     Follow(ArchivePlan),
     /// Tells the cluster that its archive has ended on purpose.
     End,
 }
 
-#[derive(Debug)]
-pub(crate) struct ArchivePlan {
+#[derive(Debug, PartialEq, Eq)]
+pub struct ArchivePlan {
     /// A directory or a URL.
     pub target: PathBuf,
     /// How far back a restore can go.
@@ -149,20 +306,52 @@ pub(crate) struct ArchivePlan {
     pub listen: Option<std::net::SocketAddr>,
 }
 
-/// The options of `restore` for which the frozen `CliCommand` has no fields.
-#[derive(Debug)]
-pub(crate) struct RestoreOptions {
-    pub with_users: bool,
-    pub before: Option<Before>,
-    pub selection: Selection,
-    pub keeps_existing: bool,
+parsed_from!(ArchiveCommand, ArchiveOptions);
+
+#[derive(Args)]
+#[command(override_usage = "cltraft archive [OPTIONS] TARGET\n       cltraft archive --ended")]
+struct ArchiveOptions {
+    /// a directory, or s3://BUCKET/PREFIX
+    #[arg(required_unless_present = "ended")]
+    target: Option<PathBuf>,
+    /// how far back a restore can go
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "168h")]
+    keep_for: Duration,
+    /// the oldest moments go beyond this size (the volume's)
+    #[arg(long, value_name = "SIZE", value_parser = crate::config::parse_size)]
+    max_size: Option<usize>,
+    /// answer /readyz at this address and port
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<String>,
+    /// tell the cluster that its archive has ended on purpose
+    #[arg(long, conflicts_with_all = ["target", "keep_for", "max_size", "listen"])]
+    ended: bool,
 }
 
-/// Some keys of a backup.
-#[derive(Debug, Clone)]
-pub(crate) struct Selection {
+impl ArchiveOptions {
+    fn plan(self) -> Result<ArchiveCommand, String> {
+        let Some(target) = self.target else { return Ok(ArchiveCommand::End) };
+        let (keep_for, bytes_max) = (self.keep_for, self.max_size.map(|it| it as u64));
+        if bytes_max.is_some_and(|it| it < 1 << 20) {
+            return Err("--max-size must be at least 1MiB".to_owned());
+        } else if keep_for < Duration::from_secs(1) {
+            return Err("--keep-for must be at least 1s".to_owned());
+        }
+        let listen = servers::listen(self.listen.as_deref(), &|_| None)?.map(|it| it.address);
+        Ok(ArchiveCommand::Follow(ArchivePlan { target, keep_for, bytes_max, listen }))
+    }
+}
+
+/// Some keys of a backup or a log.
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+#[group(id = "selection")]
+pub struct Selection {
+    /// only this database
+    #[arg(long, value_name = "N", value_parser = number::<usize>(0..=DATABASES as u64 - 1))]
     db: Option<usize>,
-    pattern: Option<Vec<u8>>,
+    /// only the keys that fit this pattern, as in KEYS
+    #[arg(long = "match", value_parser = bytes())]
+    pattern: Option<Bytes>,
 }
 
 impl Selection {
@@ -173,144 +362,6 @@ impl Selection {
 
     pub fn has_database(&self, db: usize) -> bool {
         self.db.is_none_or(|it| it == db)
-    }
-}
-
-impl RestoreOptions {
-    pub(super) fn read(given: &Given) -> Result<Self, String> {
-        let db = given.number("db", 0..=crate::kv::redis::DATABASES as u64 - 1)?;
-        let pattern = given.bytes("match").map(<[u8]>::to_vec);
-        Ok(RestoreOptions {
-            with_users: given.has("with-users"),
-            before: before(given)?,
-            selection: Selection { db: db.map(|it| it as usize), pattern },
-            keeps_existing: given.has("keep-existing"),
-        })
-    }
-
-    pub fn is_partial(&self) -> bool {
-        self.keeps_existing || self.selection.db.is_some() || self.selection.pattern.is_some()
-    }
-}
-
-fn before(given: &Given) -> Result<Option<Before>, String> {
-    given.text("before").map(Before::parse).transpose().map_err(|why| format!("--before {why}"))
-}
-
-fn path_of(word: &[u8]) -> PathBuf {
-    OsString::from_vec(word.to_vec()).into()
-}
-
-pub(super) fn archive(words: &[Vec<u8>], given: &Given) -> Result<ArchiveCommand, String> {
-    let has_options = ["keep-for", "max-size", "listen"].iter().any(|name| given.has(name));
-    let target = match (words, given.has("ended")) {
-        ([target], false) => path_of(target),
-        ([], true) if !has_options => return Ok(ArchiveCommand::End),
-        _ => return Err("needs either one target, or --ended alone".to_owned()),
-    };
-    let size = given.text("max-size").map(crate::config::parse_size).transpose();
-    let bytes_max = size.map_err(|why| format!("--max-size: {why}"))?.map(|it| it as u64);
-    if bytes_max.is_some_and(|it| it < 1 << 20) {
-        return Err("needs a --max-size of at least 1MiB".to_owned());
-    }
-    let listen = super::servers::listen(given.text("listen"), &|_| None)?.map(|it| it.address);
-    let keep_for = given.duration("keep-for")?.unwrap_or(DEFAULT_KEEP_FOR);
-    if keep_for < Duration::from_secs(1) {
-        return Err("needs a --keep-for of at least 1s".to_owned());
-    }
-    Ok(ArchiveCommand::Follow(ArchivePlan { target, keep_for, bytes_max, listen }))
-}
-
-pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {
-    let since = super::undo::since(given)?;
-    match (words, before(given)?) {
-        ([source], None) => Ok(RewindPlan { source: path_of(source), target: None, since }),
-        ([source, file], Some(before)) if since.is_none() => {
-            let target = RewindTarget { before, file: file_of(file), force: given.has("force") };
-            Ok(RewindPlan { source: path_of(source), target: Some(target), since })
-        }
-        _ => Err("needs DIR, or DIR FILE --before INDEX|TIME".to_owned()),
-    }
-}
-
-pub(super) fn export(given: &Given) -> Result<ExportPlan, String> {
-    let format = match given.text("for") {
-        None | Some("redis-7.0") => RdbFormat::Redis70,
-        Some("redis-7.4") => RdbFormat::Redis74,
-        Some("redis-8.8") => RdbFormat::Redis88,
-        Some("valkey-9") => RdbFormat::Valkey9,
-        Some(_) => {
-            return Err("knows --for redis-7.0, redis-7.4, redis-8.8 and valkey-9".to_owned());
-        }
-    };
-    let file = file_of(given.bytes("rdb").ok_or("needs --rdb")?);
-    Ok(ExportPlan { file, format, force: given.has("force") })
-}
-
-pub(super) fn file_of(word: &[u8]) -> FileName {
-    if word == b"-" { FileName::Standard } else { FileName::Path(path_of(word)) }
-}
-
-pub(super) fn backup_to(word: &[u8], given: &Given) -> Result<BackupTo, String> {
-    let (file, force) = (file_of(word), given.has("force"));
-    match (given.number("keep", 1..=BACKUPS_MAX)?, file) {
-        (None, file) => Ok(BackupTo::File { file, force }),
-        (Some(_), FileName::Standard) => Err("--keep needs a directory, not '-'".to_owned()),
-        (Some(_), _) if force => Err("--keep, --force: every backup has its own name".to_owned()),
-        (Some(keep), FileName::Path(folder)) => {
-            Ok(BackupTo::Folder { folder, keep: keep as usize })
-        }
-    }
-}
-
-pub(super) fn restore_to(
-    given: &Given,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<RestoreTo, String> {
-    let alone = ["name", "cluster"].into_iter().find(|option| given.has(option));
-    let old = old_keys(given)?;
-    let Some(data_dir) = given.bytes("data-dir") else {
-        return match alone {
-            Some(option) => Err(format!("--{option} belongs to --data-dir")),
-            None => Ok(RestoreTo::Cluster(old)),
-        };
-    };
-    if old != OldKeys::Refuse {
-        return Err("--data-dir: a new cluster has no keys to replace or merge".to_owned());
-    }
-    let name = given.text("name").ok_or("--data-dir needs --name, such as raft-0")?;
-    let cluster = given.text("cluster").map(str::to_owned).or_else(|| env("RAFTKV_CLUSTER"));
-    Ok(RestoreTo::Folder(FirstFolder {
-        data_dir: path_of(data_dir),
-        name: name.to_owned(),
-        cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
-        patience: given.duration("timeout")?.filter(|patience| !patience.is_zero()),
-    }))
-}
-
-pub(super) fn check_abort(words: &[Vec<u8>], given: &Given) -> Result<(), String> {
-    let mut others = super::table::find("restore").into_iter().flat_map(|row| row.options);
-    match words.is_empty() && !others.any(|it| it.name != "abort" && given.has(it.name)) {
-        true => Ok(()),
-        false => Err("takes nothing else with --abort".to_owned()),
-    }
-}
-
-fn old_keys(given: &Given) -> Result<OldKeys, String> {
-    let ways = ["merge", "replace", "keep-existing"];
-    let ways: Vec<_> = ways.into_iter().filter(|way| given.has(way)).collect();
-    let is_partial = RestoreOptions::read(given)?.is_partial();
-    match ways[..] {
-        [one, other, ..] => Err(format!("--{one}, --{other}: the old keys stay or go")),
-        [] | ["replace"] if is_partial => {
-            Err("--db and --match need --keep-existing or --merge".to_owned())
-        }
-        _ if is_partial && given.has("with-users") => {
-            Err("--with-users needs all keys, with --merge or --replace".to_owned())
-        }
-        [] => Ok(OldKeys::Refuse),
-        ["replace"] => Ok(OldKeys::Replace),
-        _ => Ok(OldKeys::Merge),
     }
 }
 

@@ -1,35 +1,23 @@
 //! `cltraft completion`: scripts that let a shell complete commands, options and their choices.
 
 use super::spec::{self, Program};
-use super::table;
+use clap::{Arg, ValueEnum};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Shell {
     Bash,
     Zsh,
     Fish,
 }
 
-impl Shell {
-    pub fn named(name: &[u8]) -> Option<Shell> {
-        match name {
-            b"bash" => Some(Shell::Bash),
-            b"zsh" => Some(Shell::Zsh),
-            b"fish" => Some(Shell::Fish),
-            _ => None,
-        }
-    }
-}
-
-/// The script for `cltraft`.
-pub fn script(shell: Shell) -> String {
-    script_of(Program::Cltraft, shell)
-}
-
-pub(super) fn script_of(program: Program, shell: Shell) -> String {
+pub fn script(program: Program, shell: Shell) -> String {
     let mut command = match program {
         Program::Cltraft => {
-            spec::cltraft().subcommands(table::commands().map(spec::command_with_words))
+            let cltraft = spec::cltraft().mut_arg("lang", |it| it.value_parser(["en", "es"]));
+            let names: Vec<_> =
+                cltraft.get_subcommands().map(|it| it.get_name().to_owned()).collect();
+            let with_names = |topic: Arg| topic.value_parser(names);
+            cltraft.mut_subcommand("help", |help| help.mut_arg("command", with_names))
         }
         Program::Srvraft => spec::srvraft(),
     };

@@ -1,21 +1,22 @@
 //! The command line of `cltraft import`.
 
-use super::backups::{FileName, file_of};
+use super::backups::FileName;
 use super::login::{CliUser, PasswordFrom};
 use super::source_url::SourceUrl;
-use super::typed::Given;
 use crate::client::parse_address;
 use crate::kv::DEFAULT_USER;
 use crate::net::tls::Verification;
-use std::fmt;
+use clap::{Args, ValueEnum};
 use std::path::PathBuf;
+use std::{env, fmt};
 
 const ETCD_PORT: u16 = 2379;
-/// Each store has these options, after its name.
-const SOURCE_OPTIONS: [&str; 5] = ["cacert", "cert", "key", "user", "password-file"];
+const USAGE: &str = "cltraft import [OPTIONS] --from-etcd ENDPOINTS
+       cltraft import [OPTIONS] --from-redis ADDRESS
+       cltraft import [OPTIONS] --from-rdb FILE";
 
-#[derive(Debug)]
-pub(crate) struct ImportPlan {
+#[derive(Debug, PartialEq, Eq)]
+pub struct ImportPlan {
     pub source: Source,
     /// Remove the keys and leases that the cluster has.
     pub replaces: bool,
@@ -29,15 +30,15 @@ pub(crate) struct ImportPlan {
 }
 
 /// What a merge does with a key that the cluster has with other contents.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnConflict {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum OnConflict {
     Refuse,
     Keep,
     Overwrite,
 }
 
-#[derive(Debug)]
-pub(crate) enum Source {
+#[derive(Debug, PartialEq, Eq)]
+pub enum Source {
     Etcd(EtcdSource),
     Redis(RedisSource),
     Rdb(FileName),
@@ -46,29 +47,29 @@ pub(crate) enum Source {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RedisStep {
+pub enum RedisStep {
     Copy,
     Follow,
     CutOver,
 }
 
-#[derive(Debug)]
-pub(crate) struct RedisSource {
+#[derive(Debug, PartialEq, Eq)]
+pub struct RedisSource {
     pub endpoint: RedisAddress,
     pub tls: Option<SourceTls>,
     pub user: Option<CliUser>,
     pub step: RedisStep,
 }
 
-#[derive(Debug)]
-pub(crate) struct EtcdSource {
+#[derive(Debug, PartialEq, Eq)]
+pub struct EtcdSource {
     pub endpoints: Vec<Endpoint>,
     pub tls: Option<SourceTls>,
     pub user: Option<CliUser>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     pub host: String,
     pub port: u16,
     pub has_tls: bool,
@@ -83,8 +84,8 @@ impl fmt::Display for Endpoint {
     }
 }
 
-#[derive(Debug, Clone)]
-pub(crate) enum RedisAddress {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RedisAddress {
     Tcp(Endpoint),
     Unix(PathBuf),
 }
@@ -99,8 +100,8 @@ impl fmt::Display for RedisAddress {
 }
 
 /// TLS towards the source. The default trusts the system's CAs.
-#[derive(Debug, Default)]
-pub(crate) struct SourceTls {
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct SourceTls {
     /// The file of `--redis-cacert` or `--etcd-cacert`, which replaces all other CAs.
     pub only_ca: Option<PathBuf>,
     /// These three come from a URL. As in redis-py, they add to the system's CAs.
@@ -109,144 +110,173 @@ pub(crate) struct SourceTls {
     pub ca_text: Option<String>,
     /// The client's certificate and its key.
     pub own: Option<(PathBuf, PathBuf)>,
-    pub verification: Verification,
+    pub(crate) verification: Verification,
     /// The names of the URL's other options of TLS.
     pub ignored_options: Vec<String>,
 }
 
-pub(super) fn import(
-    given: &Given,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<ImportPlan, String> {
-    let sources = (given.text("from-etcd"), given.text("from-redis"), given.bytes("from-rdb"));
-    let source = match sources {
-        (Some(endpoints), None, None) => Source::Etcd(etcd_source(endpoints, given, env)?),
-        (None, Some(address), None) => Source::Redis(redis_source(address, given, env)?),
-        (None, None, Some(file)) => Source::Rdb(file_of(file)),
-        (None, None, None) if given.has("cut-over") && given.has("force") => {
-            if given.has("dry-run") {
-                return Err("takes --cut-over without --dry-run".to_owned());
-            }
-            Source::LostRedis
-        }
-        (None, None, None) => return Err("needs a source".to_owned()),
-        _ => return Err("takes only one source".to_owned()),
-    };
-    let of_store = |store| SOURCE_OPTIONS.iter().map(move |it| (format!("{store}-{it}"), store));
-    let cut_over = (!matches!(source, Source::LostRedis)).then_some("cut-over");
-    let steps = ["follow"].into_iter().chain(cut_over).map(|option| (option.to_owned(), "redis"));
-    for (option, store) in of_store("etcd").chain(of_store("redis")).chain(steps) {
-        if given.has(&option) && !given.has(&format!("from-{store}")) {
-            return Err(format!("takes --{option} only with --from-{store}"));
-        }
-    }
-    let may_force = given.has("cut-over") || (given.has("follow") && given.has("replace"));
-    if given.has("force") && !may_force {
-        return Err("takes --force only with --cut-over, or with --follow --replace".to_owned());
-    }
-    let of_redis = ["partial", "dry-run"].into_iter().find(|option| given.has(option));
-    if let Some(option) = of_redis.filter(|_| given.has("from-etcd")) {
-        return Err(format!("takes --{option} only with --from-redis or --from-rdb"));
-    }
-    let (is_partial, is_dry_run) = (given.has("partial"), given.has("dry-run"));
-    let merge = merge_policy(given)?;
-    let is_forced = given.has("force");
-    Ok(ImportPlan {
-        source,
-        replaces: given.has("replace"),
-        is_partial,
-        is_dry_run,
-        is_forced,
-        merge,
-    })
+parsed_from!(ImportPlan, ImportOptions);
+
+// The addresses have no value parsers, whose errors would repeat a password in them.
+#[derive(Args)]
+#[command(override_usage = USAGE)]
+struct ImportOptions {
+    /// members of etcd, as for etcdctl --endpoints
+    #[arg(long, value_name = "ENDPOINTS", group = "source")]
+    from_etcd: Option<String>,
+    #[command(flatten)]
+    etcd: EtcdOptions,
+    #[arg(long, value_name = "ADDRESS", group = "source")]
+    #[arg(help = "HOST[:PORT], or a URL as for redis-py")]
+    from_redis: Option<String>,
+    /// act as a replica of Redis, and apply its writes until --cut-over
+    #[arg(long, conflicts_with_all = ["from_etcd", "from_rdb", "cut_over"])]
+    follow: bool,
+    /// pause Redis's writers, and end the import that follows it
+    #[arg(long, conflicts_with_all = ["from_etcd", "from_rdb", "dry_run"])]
+    cut_over: bool,
+    /// with --cut-over: even without Redis, or if jobs may be lost
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    redis: RedisOptions,
+    /// dump.rdb or appendonlydir, also gzipped; '-' is standard input
+    #[arg(long, value_name = "FILE", group = "source")]
+    from_rdb: Option<FileName>,
+    /// only say whether Redis's data fit, and what raftkv lacks
+    #[arg(long, conflicts_with = "from_etcd")]
+    dry_run: bool,
+    /// with --replace or --follow: leave out what cannot be copied
+    #[arg(long, conflicts_with = "from_etcd")]
+    partial: bool,
+    /// add to the keys that the cluster has
+    #[arg(long, conflicts_with_all = ["replace", "cut_over"])]
+    merge: bool,
+    /// with --merge: for keys that differ (refuse)
+    #[arg(long, value_name = "WHAT")]
+    on_conflict: Option<OnConflict>,
+    /// remove all keys of the cluster first
+    #[arg(long)]
+    replace: bool,
 }
 
-fn merge_policy(given: &Given) -> Result<Option<OnConflict>, String> {
-    let policy = match given.text("on-conflict") {
-        None if !given.has("merge") => return Ok(None),
-        _ if !given.has("merge") => return Err("takes --on-conflict only with --merge".to_owned()),
-        None | Some("refuse") => OnConflict::Refuse,
-        Some("keep") => OnConflict::Keep,
-        Some("overwrite") => OnConflict::Overwrite,
-        Some(_) => return Err("takes refuse, keep or overwrite after --on-conflict".to_owned()),
-    };
-    match ["replace", "cut-over", "follow", "from-etcd"].into_iter().find(|it| given.has(it)) {
-        None => Ok(Some(policy)),
-        Some(first @ ("follow" | "from-etcd")) => Err(format!(
-            "takes --{first} only for the first source: import that one, and then --merge the others"
-        )),
-        Some(other) => Err(format!("takes --merge without --{other}")),
-    }
-}
-
-/// `store` is the first word of the options.
-fn tls_files(given: &Given, store: &str) -> Result<Option<SourceTls>, String> {
-    let file = |option| given.text(&format!("{store}-{option}")).map(PathBuf::from);
-    match (file("cacert"), file("cert"), file("key")) {
-        (None, None, None) => Ok(None),
-        (only_ca, certificate, key) if certificate.is_some() == key.is_some() => {
-            Ok(Some(SourceTls { only_ca, own: certificate.zip(key), ..SourceTls::default() }))
-        }
-        _ => Err(format!("needs --{store}-cert and --{store}-key together")),
-    }
-}
-
-fn password(file: Option<&str>, variable: Option<String>) -> Option<PasswordFrom> {
-    let variable = variable.filter(|it| !it.is_empty()).map(PasswordFrom::Variable);
-    file.map(|file| PasswordFrom::File(file.into())).or(variable)
-}
-
-fn etcd_source(
-    endpoints: &str,
-    given: &Given,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<EtcdSource, String> {
-    let tls = tls_files(given, "etcd")?;
-    let password = password(given.text("etcd-password-file"), env("ETCDCTL_PASSWORD"));
-    let user = match (given.text("etcd-user"), password) {
-        (Some(name), Some(password)) => Some(CliUser { name: name.to_owned(), password }),
-        (Some(_), None) => {
-            return Err(
-                "needs --etcd-password-file or ETCDCTL_PASSWORD with --etcd-user".to_owned()
+impl ImportOptions {
+    fn plan(self) -> Result<ImportPlan, String> {
+        let refuse = |why: &str| Err(why.to_owned());
+        if self.force && !(self.cut_over || (self.follow && self.replace)) {
+            return refuse("--force needs --cut-over, or --follow --replace");
+        } else if self.on_conflict.is_some() && !self.merge {
+            return refuse("--on-conflict needs --merge");
+        } else if self.merge && (self.follow || self.from_etcd.is_some()) {
+            return refuse(
+                "--follow and --from-etcd are only for the first source: import that one, and then \
+                 --merge the others",
             );
         }
-        (None, Some(PasswordFrom::File(_))) => {
-            return Err("needs --etcd-user with --etcd-password-file".to_owned());
-        }
-        (None, _) => None,
-    };
-    let endpoints = parse_endpoints(endpoints, tls.is_some())
-        .map_err(|why| format!("cannot use --from-etcd: {why}"))?;
-    let tls = tls.or_else(|| endpoints.iter().any(|it| it.has_tls).then(SourceTls::default));
-    Ok(EtcdSource { endpoints, tls, user })
+        let step = match (self.follow, self.cut_over) {
+            (true, _) => RedisStep::Follow,
+            (_, true) => RedisStep::CutOver,
+            _ => RedisStep::Copy,
+        };
+        let source = match (self.from_etcd, self.from_redis, self.from_rdb) {
+            (Some(endpoints), ..) => Source::Etcd(self.etcd.source(&endpoints)?),
+            (_, Some(address), _) => Source::Redis(self.redis.source(&address, step)?),
+            (.., Some(file)) => Source::Rdb(file),
+            _ if self.cut_over && self.force => Source::LostRedis,
+            _ => {
+                return refuse("an import needs a source: --from-etcd, --from-redis or --from-rdb");
+            }
+        };
+        Ok(ImportPlan {
+            source,
+            replaces: self.replace,
+            is_partial: self.partial,
+            is_dry_run: self.dry_run,
+            is_forced: self.force,
+            merge: self.merge.then(|| self.on_conflict.unwrap_or(OnConflict::Refuse)),
+        })
+    }
 }
 
-fn redis_source(
-    address: &str,
-    given: &Given,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<RedisSource, String> {
-    let url = SourceUrl::parse(address, tls_files(given, "redis")?)
-        .map_err(|why| format!("cannot use --from-redis: {why}"))?;
-    let name = given.text("redis-user").or(url.user.as_deref());
-    let password =
-        password(given.text("redis-password-file"), url.password.or_else(|| env("REDISCLI_AUTH")));
-    if name.is_some() && password.is_none() {
-        return Err("needs --redis-password-file or REDISCLI_AUTH with --redis-user".to_owned());
+#[derive(Args)]
+#[group(conflicts_with_all = ["from_redis", "from_rdb", "cut_over"])]
+struct EtcdOptions {
+    /// speak TLS with etcd, whose certificates come from this CA
+    #[arg(long, value_name = "FILE")]
+    etcd_cacert: Option<PathBuf>,
+    /// a client certificate for etcd
+    #[arg(long, value_name = "FILE", requires = "etcd_key")]
+    etcd_cert: Option<PathBuf>,
+    /// its private key
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    etcd_key: Option<PathBuf>,
+    /// a user of etcd who may read all keys
+    #[arg(long, value_name = "NAME")]
+    etcd_user: Option<String>,
+    /// a file with the password (else from ETCDCTL_PASSWORD)
+    #[arg(long, value_name = "FILE", requires = "etcd_user")]
+    etcd_password_file: Option<PathBuf>,
+}
+
+impl EtcdOptions {
+    fn source(self, endpoints: &str) -> Result<EtcdSource, String> {
+        let tls = tls(self.etcd_cacert, self.etcd_cert.zip(self.etcd_key));
+        let password = password(self.etcd_password_file, env::var("ETCDCTL_PASSWORD").ok());
+        if self.etcd_user.is_some() && password.is_none() {
+            return Err("--etcd-user needs --etcd-password-file or ETCDCTL_PASSWORD".to_owned());
+        }
+        let user = self.etcd_user.zip(password).map(|(name, password)| CliUser { name, password });
+        let endpoints = parse_endpoints(endpoints, tls.is_some())
+            .map_err(|why| format!("cannot use --from-etcd: {why}"))?;
+        let tls = tls.or_else(|| endpoints.iter().any(|it| it.has_tls).then(SourceTls::default));
+        Ok(EtcdSource { endpoints, tls, user })
     }
-    let name = name.unwrap_or(DEFAULT_USER).to_owned();
-    let step = match (given.has("follow"), given.has("cut-over")) {
-        (false, false) => RedisStep::Copy,
-        (true, false) => RedisStep::Follow,
-        (false, true) if !given.has("dry-run") => RedisStep::CutOver,
-        _ => return Err("takes --cut-over without --follow and --dry-run".to_owned()),
-    };
-    Ok(RedisSource {
-        endpoint: url.address,
-        tls: url.tls,
-        user: password.map(|password| CliUser { name, password }),
-        step,
-    })
+}
+
+#[derive(Args)]
+#[group(requires = "from_redis", conflicts_with_all = ["from_etcd", "from_rdb"])]
+struct RedisOptions {
+    /// speak TLS with Redis, whose certificate comes from this CA
+    #[arg(long, value_name = "FILE")]
+    redis_cacert: Option<PathBuf>,
+    /// a client certificate for Redis
+    #[arg(long, value_name = "FILE", requires = "redis_key")]
+    redis_cert: Option<PathBuf>,
+    /// its private key
+    #[arg(long, value_name = "FILE", requires = "redis_cert")]
+    redis_key: Option<PathBuf>,
+    /// a user of Redis who may read all keys, and run INFO
+    #[arg(long, value_name = "NAME")]
+    redis_user: Option<String>,
+    /// a file with the password (else from REDISCLI_AUTH)
+    #[arg(long, value_name = "FILE")]
+    redis_password_file: Option<PathBuf>,
+}
+
+impl RedisOptions {
+    fn source(self, address: &str, step: RedisStep) -> Result<RedisSource, String> {
+        let tls = tls(self.redis_cacert, self.redis_cert.zip(self.redis_key));
+        let url = SourceUrl::parse(address, tls)
+            .map_err(|why| format!("cannot use --from-redis: {why}"))?;
+        let name = self.redis_user.or(url.user);
+        let variable = url.password.or_else(|| env::var("REDISCLI_AUTH").ok());
+        let password = password(self.redis_password_file, variable);
+        if name.is_some() && password.is_none() {
+            return Err("--redis-user needs --redis-password-file or REDISCLI_AUTH".to_owned());
+        }
+        let name = name.unwrap_or_else(|| DEFAULT_USER.to_owned());
+        let user = password.map(|password| CliUser { name, password });
+        Ok(RedisSource { endpoint: url.address, tls: url.tls, user, step })
+    }
+}
+
+fn tls(only_ca: Option<PathBuf>, own: Option<(PathBuf, PathBuf)>) -> Option<SourceTls> {
+    (only_ca.is_some() || own.is_some()).then(|| SourceTls { only_ca, own, ..SourceTls::default() })
+}
+
+fn password(file: Option<PathBuf>, variable: Option<String>) -> Option<PasswordFrom> {
+    let variable = variable.filter(|it| !it.is_empty()).map(PasswordFrom::Variable);
+    file.map(PasswordFrom::File).or(variable)
 }
 
 /// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA. An error never

@@ -3,7 +3,7 @@
 //! clap_mangen would write one page for each command. Here its sections are joined into one page.
 
 use super::spec::{self, Program};
-use super::table::{self, CHAPTERS};
+use super::texts::CHAPTERS;
 use crate::config;
 use clap::Command;
 use clap_mangen::Man;
@@ -11,25 +11,13 @@ use std::io::{self, Write};
 
 type Section = fn(&Man, &mut dyn Write) -> io::Result<()>;
 
-/// The page of `cltraft`.
-pub fn page() -> String {
-    page_of(Program::Cltraft)
-}
-
-pub(super) fn page_of(program: Program) -> String {
+pub fn page(program: Program) -> String {
     match program {
         Program::Cltraft => {
             let about = "With a command, cltraft sends one request or does one job. Without one, it is \
                          the demo client, which writes, reads back and verifies in a loop.";
             let mut page = head(spec::cltraft().long_about(about)) + ".SH COMMANDS\n";
-            for row in table::commands() {
-                let man = Man::new(spec::command(row));
-                page += &format!(".SS {}\n", row.name);
-                page += &body(&man, Man::render_synopsis_section);
-                page += ".PP\n";
-                page += &body(&man, Man::render_description_section);
-                page += &body(&man, Man::render_options_section);
-            }
+            page += &commands(&spec::cltraft(), "cltraft");
             page.extend(CHAPTERS.iter().map(|(title, text)| chapter(title, text)));
             page + &chapter("See also", "srvraft(1)")
         }
@@ -39,6 +27,25 @@ pub(super) fn page_of(program: Program) -> String {
             page + &chapter("See also", "cltraft(1)")
         }
     }
+}
+
+/// A subsection for each command below `parent`, which is typed as `path`.
+fn commands(parent: &Command, path: &str) -> String {
+    let mut page = String::new();
+    for command in parent.get_subcommands() {
+        let path = format!("{path} {}", command.get_name());
+        let [about, text] = [command.get_about(), command.get_after_help()];
+        let text = text.or(about).cloned().unwrap_or_default();
+        let alone = command.clone().bin_name(&path).long_about(text).disable_help_flag(true);
+        let man = Man::new(alone.disable_help_subcommand(true));
+        page += &format!(".SS {}\n", path.trim_start_matches("cltraft "));
+        page += &body(&man, Man::render_synopsis_section);
+        page += ".PP\n";
+        page += &body(&man, Man::render_description_section);
+        page += &body(&man, Man::render_options_section);
+        page += &commands(command, &path);
+    }
+    page
 }
 
 /// The title and the sections up to the options.
@@ -53,7 +60,7 @@ fn head(command: Command) -> String {
 }
 
 fn chapter(title: &str, text: &'static str) -> String {
-    let man = Man::new(spec::bare(title).long_about(text));
+    let man = Man::new(Command::new(title.to_owned()).long_about(text));
     format!(".SH {}\n{}", title.to_uppercase(), body(&man, Man::render_description_section))
 }
 
@@ -79,18 +86,18 @@ mod tests {
 
     #[test]
     fn every_command_and_option_is_on_the_page() {
-        let page = page();
-        for command in table::commands() {
-            assert!(page.contains(&format!("\n.SS {}\n", command.name)), "{}", command.name);
+        let (page, program) = (page(Program::Cltraft), spec::cltraft());
+        for name in program.get_subcommands().map(Command::get_name) {
+            assert!(page.contains(&format!("\n.SS {name}\n")), "{name}");
         }
-        for option in table::options() {
-            assert!(has_option(&page, option.name), "--{}", option.name);
+        for name in spec::options(&program).iter().filter_map(|it| it.get_long()) {
+            assert!(has_option(&page, name), "--{name}");
         }
     }
 
     #[test]
     fn every_flag_of_the_server_is_on_its_page() {
-        let page = page_of(Program::Srvraft);
+        let page = page(Program::Srvraft);
         for flag in config::FLAGS {
             assert!(has_option(&page, flag.name), "--{}", flag.name);
         }

@@ -1,7 +1,10 @@
 //! The commands with many options: what to scan, to measure and to verify.
 
-use super::typed::Given;
+use super::values::{Bytes, above_zero, bytes, number};
 use crate::kv::VALUE_BYTES_MAX;
+use crate::util::duration::parse_duration;
+use clap::Args;
+use clap::builder::ArgPredicate;
 use std::time::Duration;
 
 /// The most connections of `bench`, and requests in flight on each. A node allows as many by default.
@@ -13,87 +16,78 @@ const RATE_MAX: u64 = 10_000_000;
 const VERIFY_CLIENTS_MAX: u64 = 256;
 const VERIFY_KEYS_MAX: u64 = 10_000;
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq, Args)]
 pub struct Scan {
-    pub prefix: Vec<u8>,
-    /// The first key.
-    pub start: Option<Vec<u8>>,
-    /// The scan ends before this key.
-    pub end: Option<Vec<u8>>,
+    /// only the keys that begin with it
+    #[arg(value_parser = bytes(), default_value = "", hide_default_value = true)]
+    pub prefix: Bytes,
+    /// begin at this key
+    #[arg(long, value_name = "KEY", value_parser = bytes())]
+    pub start: Option<Bytes>,
+    /// end before this key
+    #[arg(long, value_name = "KEY", value_parser = bytes())]
+    pub end: Option<Bytes>,
+    /// end after N keys
+    #[arg(long, value_name = "N", value_parser = above_zero)]
     pub limit: Option<u64>,
+    /// leave out the values
+    #[arg(long)]
     pub keys_only: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct BenchPlan {
-    /// Connections.
+    /// connections, all driven by one thread
+    #[arg(long, value_name = "N", default_value_t = 16)]
+    #[arg(value_parser = number::<usize>(1..=BENCH_CLIENTS_MAX))]
     pub clients: usize,
-    /// Requests in flight on each connection.
+    /// requests in flight on each; 64 with --rate
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1..=PIPELINE_MAX))]
+    #[arg(default_value_t = 1, default_value_if("rate", ArgPredicate::IsPresent, "64"))]
     pub pipeline: usize,
+    /// measured time
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
     pub duration: Duration,
-    /// Not measured.
+    /// time before that
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1s")]
     pub warmup: Duration,
+    /// size of a value
+    #[arg(long = "value-size", value_name = "BYTES", default_value_t = 100)]
+    #[arg(value_parser = number::<usize>(0..=VALUE_BYTES_MAX as u64))]
     pub value_bytes: usize,
-    /// Number of different keys.
+    /// different keys
+    #[arg(long, value_name = "N", value_parser = above_zero, default_value_t = 10_000)]
     pub keys: u64,
-    /// Share of reads. The other requests are writes.
+    /// share of linearizable reads
+    #[arg(long = "reads", value_name = "PERCENT", default_value_t = 0)]
+    #[arg(value_parser = number::<u64>(0..=100))]
     pub reads_percent: u64,
-    /// Requests a second, however long answers take. `None`: a closed loop.
+    /// open loop: N requests a second in all, whether answers come or not
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1..=RATE_MAX))]
     pub rate: Option<u64>,
+    /// seed for the choice of keys
+    #[arg(long, value_name = "N", default_value_t = fastrand::u64(..), hide_default_value = true)]
     pub seed: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct VerifyPlan {
+    /// number of clients, each with one operation in flight
+    #[arg(long, value_name = "N", default_value_t = 8)]
+    #[arg(value_parser = number::<usize>(1..=VERIFY_CLIENTS_MAX))]
     pub clients: usize,
+    /// fewer keys find more errors
+    #[arg(long, value_name = "N", default_value_t = 5)]
+    #[arg(value_parser = number::<usize>(1..=VERIFY_KEYS_MAX))]
     pub keys: usize,
-    /// `None`: until a signal comes.
+    /// end after this time
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub duration: Option<Duration>,
+    /// seed for the operations; their times differ in each run
+    #[arg(long, value_name = "N", default_value_t = fastrand::u64(..), hide_default_value = true)]
     pub seed: u64,
+    /// the keys are TEXTk0.0 and so on (verify-RANDOM/); they are deleted at the end
+    #[arg(long, value_name = "TEXT", hide_default_value = true)]
+    #[arg(default_value_t = format!("verify-{:08x}/", fastrand::u32(..)))]
     pub prefix: String,
-}
-
-pub(super) fn scan(words: &[Vec<u8>], given: &Given) -> Result<Scan, String> {
-    Ok(Scan {
-        prefix: words.first().cloned().unwrap_or_default(),
-        start: given.bytes("start").map(<[u8]>::to_vec),
-        end: given.bytes("end").map(<[u8]>::to_vec),
-        limit: given.number("limit", 1..=u64::MAX)?,
-        keys_only: given.has("keys-only"),
-    })
-}
-
-pub(super) fn bench(given: &Given) -> Result<BenchPlan, String> {
-    let number =
-        |name, range, default| Ok::<_, String>(given.number(name, range)?.unwrap_or(default));
-    Ok(BenchPlan {
-        clients: number("clients", 1..=BENCH_CLIENTS_MAX, 16)? as usize,
-        // In an open loop, this is only a limit that it should not reach.
-        pipeline: number("pipeline", 1..=PIPELINE_MAX, if given.has("rate") { 64 } else { 1 })?
-            as usize,
-        duration: given.duration("duration")?.unwrap_or(Duration::from_secs(10)),
-        warmup: given.duration("warmup")?.unwrap_or(Duration::from_secs(1)),
-        value_bytes: number("value-size", 0..=VALUE_BYTES_MAX as u64, 100)? as usize,
-        keys: number("keys", 1..=u64::MAX, 10_000)?,
-        reads_percent: number("reads", 0..=100, 0)?,
-        rate: given.number("rate", 1..=RATE_MAX)?,
-        seed: number("seed", 0..=u64::MAX, fastrand::u64(..))?,
-    })
-}
-
-pub(super) fn verify(given: &Given) -> Result<VerifyPlan, String> {
-    let number =
-        |name, range, default| Ok::<_, String>(given.number(name, range)?.unwrap_or(default));
-    let seed = number("seed", 0..=u64::MAX, fastrand::u64(..))?;
-    Ok(VerifyPlan {
-        clients: number("clients", 1..=VERIFY_CLIENTS_MAX, 8)? as usize,
-        keys: number("keys", 1..=VERIFY_KEYS_MAX, 5)? as usize,
-        // Without an option, it runs until a signal comes.
-        duration: given.duration("duration")?,
-        seed,
-        prefix: match given.text("prefix") {
-            Some(prefix) => prefix.to_owned(),
-            None => format!("verify-{:08x}/", fastrand::u32(..)),
-        },
-    })
 }

@@ -1,126 +1,127 @@
-//! The tables of both programs as clap's commands.
+//! Both programs as clap's commands.
 
-use super::table::{self, COMMON, CommandRow, DEMO_CLIENT, OptionRow};
+use super::args::CommandLine;
+use super::texts::CHAPTERS;
 use crate::config::{self, Flag};
-use clap::builder::PossibleValuesParser;
-use clap::{Arg, ArgAction, Command, ValueHint};
+use clap::{Arg, ArgAction, Command, CommandFactory, ValueEnum, ValueHint};
 
 /// The width of the help. It is the same on every terminal.
-pub(super) const COLUMNS: usize = 95;
+const COLUMNS: usize = 95;
+
+const OVERVIEW: &str = "\
+{name}: {about}
+
+Usage: {usage}
+
+Without a command, it is the demo client, which writes, reads back and verifies in a loop.
+'cltraft help COMMAND' shows the arguments and options of a command.
+
+{all-args}{after-help}";
 
 /// A program that `cltraft` has a manual page and completions for. The server does not link clap, so
 /// the client writes them for both.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Program {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Program {
     Cltraft,
     Srvraft,
 }
 
-impl Program {
-    pub fn named(name: &[u8]) -> Result<Program, String> {
-        match name {
-            b"cltraft" => Ok(Program::Cltraft),
-            b"srvraft" => Ok(Program::Srvraft),
-            _ => Err("knows the programs cltraft and srvraft".to_owned()),
-        }
-    }
-}
-
-/// A command without clap's own `--help` and `help`: the tables have rows for them.
-pub(super) fn bare(name: impl Into<String>) -> Command {
-    Command::new(name.into())
-        .disable_help_flag(true)
+pub fn cltraft() -> Command {
+    let chapters: Vec<String> =
+        CHAPTERS.iter().map(|(title, text)| format!("{title}:\n{text}")).collect();
+    with_house_rules(CommandLine::command())
+        .flatten_help(false)
+        .override_usage("cltraft [OPTIONS] COMMAND ARGUMENTS\n       cltraft [OPTIONS]")
+        .help_template(OVERVIEW)
+        .after_help(chapters.join("\n"))
+        .args_override_self(true)
         .disable_help_subcommand(true)
         .term_width(COLUMNS)
 }
 
-/// An option. `value` is the name of its value, or empty if it takes none.
-fn long(name: &'static str, value: &'static str) -> Arg {
-    let short = match name {
-        "help" => Some('h'),
-        "version" => Some('V'),
-        _ => None,
+/// The value of an option may begin with a dash, and `-5` is no option. One help has all forms of a
+/// command.
+fn with_house_rules(command: Command) -> Command {
+    let with_dashes = |arg: Arg| match arg.is_positional() {
+        _ if !arg.get_action().takes_values() => arg,
+        true => with_hint(arg).allow_negative_numbers(true),
+        false => with_hint(arg).allow_hyphen_values(true),
     };
-    let arg = Arg::new(name).long(name).short(short);
-    match value {
-        "" => arg.action(ArgAction::SetTrue),
-        value => arg.value_name(value).value_hint(hint(value)),
-    }
+    command.mut_args(with_dashes).mut_subcommands(with_house_rules).flatten_help(true)
 }
 
-fn hint(value: &str) -> ValueHint {
-    match value {
-        table::FILE => ValueHint::FilePath,
-        "DIR" => ValueHint::DirPath,
+/// Tells a shell what to offer as the value.
+fn with_hint(arg: Arg) -> Arg {
+    let hint = match arg.get_value_names().and_then(<[_]>::first).map(|name| name.as_str()) {
+        Some("FILE") => ValueHint::FilePath,
+        Some("DIR" | "TARGET") => ValueHint::DirPath,
         _ => ValueHint::Other,
-    }
-}
-
-pub(super) fn option(row: &OptionRow) -> Arg {
-    let arg = long(row.name, row.value).help(row.help);
-    match row.choices() {
-        Some(choices) => with_choices(arg, choices),
-        None => arg,
-    }
-}
-
-/// The choices are for completion. The help shows them as the name of the value.
-fn with_choices(arg: Arg, choices: impl IntoIterator<Item = &'static str>) -> Arg {
-    arg.value_parser(PossibleValuesParser::new(choices)).hide_possible_values(true)
-}
-
-/// `cltraft` with its options, and without its commands.
-pub(super) fn cltraft() -> Command {
-    let of_demo = |row| option(row).help_heading("Options of the demo client");
-    bare("cltraft")
-        .about("the command-line client of raftkv")
-        .override_usage("cltraft [OPTIONS] COMMAND ARGUMENTS\n       cltraft [OPTIONS]")
-        .args(COMMON.iter().map(|row| option(row).global(true)))
-        .args(DEMO_CLIENT.options.iter().map(of_demo))
-}
-
-/// One command of `cltraft` with its own options.
-pub(super) fn command(row: &CommandRow) -> Command {
-    let forms: Vec<String> = row.forms.iter().map(|(form, _)| row.written(form)).collect();
-    let examples: String = row.examples.iter().map(|line| format!("\n  {line}")).collect();
-    bare(row.name)
-        .about(row.summary())
-        .long_about(format!("{}\nExamples:{examples}", row.about))
-        .override_usage(forms.join("\n       "))
-        .args(row.options.iter().map(option))
-}
-
-/// The same, with what a shell can offer as its first argument: fixed words, or files.
-pub(super) fn command_with_words(row: &CommandRow) -> Command {
-    let mut words: Vec<&str> = row.first_words().flat_map(|word| word.split('|')).collect();
-    let is_path = |word: &&&str| hint(word) != ValueHint::Other;
-    if let Some(path) = words.iter().find(is_path) {
-        return command(row).arg(Arg::new(*path).value_hint(hint(path)));
-    }
-    words.retain(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase()));
-    if row.name == "help" {
-        words.extend(table::commands().map(|command| command.name));
-    }
-    command(row).args((!words.is_empty()).then(|| with_choices(Arg::new("word"), words)))
-}
-
-/// `srvraft` with its flags and commands.
-pub(super) fn srvraft() -> Command {
-    let flag = |flag: &Flag| {
-        let arg = long(flag.name, flag.value).help(flag.described());
-        match flag.value {
-            "on/off" => with_choices(arg, ["on", "off"]),
-            _ => arg,
-        }
     };
-    let commands = config::commands()
-        .map(|(name, about, flags)| bare(name).about(about).args(flags.into_iter().map(flag)));
-    bare("srvraft")
+    arg.value_hint(hint)
+}
+
+/// The options of a command and of all below it. A name may come more than once.
+pub fn options(command: &Command) -> Vec<&Arg> {
+    let own = command.get_arguments().filter(|arg| !arg.is_positional());
+    own.chain(command.get_subcommands().flat_map(options)).collect()
+}
+
+pub(super) fn srvraft() -> Command {
+    let switch = |name| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    let flag = |flag: &Flag| {
+        let arg = Arg::new(flag.name).long(flag.name).value_name(flag.value);
+        let arg = match flag.value {
+            "" => switch(flag.name),
+            "on/off" => arg.value_parser(["on", "off"]).hide_possible_values(true),
+            _ => with_hint(arg),
+        };
+        arg.help(flag.described())
+    };
+    let commands = config::commands().map(|(name, about, flags)| {
+        Command::new(name).about(about).args(flags.into_iter().map(flag))
+    });
+    Command::new("srvraft")
+        .disable_help_flag(true)
+        .disable_help_subcommand(true)
         .about(config::SUMMARY)
         .long_about(config::INTRODUCTION)
         .override_usage(config::USAGE)
         .args(config::FLAGS.iter().map(flag))
-        .arg(long("help", "").help("print the help"))
-        .arg(long("version", "").help("version, commit, and versions of the formats"))
+        .arg(switch("help").short('h').help("print the help"))
+        .arg(switch("version").short('V').help("version, commit, and versions of the formats"))
         .subcommands(commands)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_rule_names_options_that_exist() {
+        cltraft().debug_assert();
+    }
+
+    /// Otherwise nobody could tell the name of a command from the value of an option before it.
+    #[test]
+    fn an_option_takes_a_value_everywhere_or_nowhere() {
+        let program = cltraft();
+        let options = options(&program);
+        for one in &options {
+            for other in options.iter().filter(|other| other.get_long() == one.get_long()) {
+                let [ours, theirs] = [one, other].map(|it| it.get_action().takes_values());
+                assert_eq!(ours, theirs, "{}", one.get_id());
+            }
+        }
+    }
+
+    #[test]
+    fn no_line_of_the_help_is_wider_than_most_terminals() {
+        let mut program = cltraft();
+        program.build();
+        let mut text = program.render_help().to_string();
+        text.extend(program.get_subcommands_mut().map(|it| it.render_help().to_string()));
+        for line in text.lines() {
+            assert!(line.chars().count() <= COLUMNS, "{line}");
+        }
+    }
 }

@@ -39,7 +39,7 @@ pub(super) fn now() -> ZonedDateTime {
     now.unwrap_or_default().to_zoned_datetime(zone)
 }
 
-/// Returns milliseconds of Unix time. The error continues a sentence that begins with the text.
+/// Returns milliseconds of Unix time. The error continues a sentence that begins with "it".
 pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<u64, String> {
     let text = text.trim().to_ascii_lowercase();
     if let Some(ms) = unix_ms(text.strip_prefix('@').unwrap_or(&text)).or_else(|| ago(&text, now)) {

@@ -1,8 +1,7 @@
 //! The options of TLS, and of the command that makes certificates.
 
-use super::typed::Given;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
+use super::args::Env;
+use clap::Args;
 use std::path::PathBuf;
 
 /// What a client needs to speak TLS.
@@ -13,39 +12,60 @@ pub struct TlsFiles {
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CertsPlan {
-    pub folder: PathBuf,
-    pub nodes: Vec<String>,
-    /// More names and addresses of the nodes.
-    pub hosts: Vec<String>,
-    pub clients: Vec<String>,
+#[derive(Default, Args)]
+pub(super) struct TlsOptions {
+    /// speak TLS; the servers' certificates come from this CA
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_ca: Option<String>,
+    /// the client's own certificate, if the servers want one
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_cert: Option<String>,
+    /// its private key
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_key: Option<String>,
 }
 
-/// From the options, else from the environment.
-pub(super) fn tls_files(
-    given: &Given,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Option<TlsFiles>, String> {
-    let file = |option: &str, variable: &str| {
-        let set = || env(variable).filter(|value| !value.is_empty());
-        given.text(option).map(str::to_owned).or_else(set).map(PathBuf::from)
-    };
-    let ca = file("tls-ca", "RAFTKV_TLS_CA");
-    let own = (file("tls-cert", "RAFTKV_TLS_CERT"), file("tls-key", "RAFTKV_TLS_KEY"));
-    match (ca, own) {
-        (None, (None, None)) => Ok(None),
-        (None, _) => Err("TLS needs --tls-ca, the CA of the servers".to_owned()),
-        (Some(ca), (Some(certificate), Some(key))) => {
-            Ok(Some(TlsFiles { ca, own: Some((certificate, key)) }))
+impl TlsOptions {
+    /// From the options, else from the environment.
+    pub fn files(self, env: Env<'_>) -> Result<Option<TlsFiles>, String> {
+        let file = |option: Option<String>, variable: &str| {
+            option.or_else(|| env(variable).filter(|value| !value.is_empty())).map(PathBuf::from)
+        };
+        let ca = file(self.tls_ca, "RAFTKV_TLS_CA");
+        let own = (file(self.tls_cert, "RAFTKV_TLS_CERT"), file(self.tls_key, "RAFTKV_TLS_KEY"));
+        match (ca, own) {
+            (None, (None, None)) => Ok(None),
+            (None, _) => Err("TLS needs --tls-ca, the CA of the servers".to_owned()),
+            (Some(ca), (Some(certificate), Some(key))) => {
+                Ok(Some(TlsFiles { ca, own: Some((certificate, key)) }))
+            }
+            (Some(ca), (None, None)) => Ok(Some(TlsFiles { ca, own: None })),
+            (Some(_), _) => Err("--tls-cert and --tls-key belong together".to_owned()),
         }
-        (Some(ca), (None, None)) => Ok(Some(TlsFiles { ca, own: None })),
-        (Some(_), _) => Err("--tls-cert and --tls-key belong together".to_owned()),
     }
 }
 
 const DEFAULT_NODES: &str = "raft-0,raft-1,raft-2";
 const DEFAULT_CLIENTS: &str = "client";
+
+/// One argument with commas. Under its own name, clap would take it for a repeated option.
+type Names = Vec<String>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct CertsPlan {
+    #[arg(value_name = "DIR")]
+    pub folder: PathBuf,
+    /// names of the nodes
+    #[arg(long, value_name = "NAME,...", value_parser = names, default_value = DEFAULT_NODES)]
+    pub nodes: Names,
+    /// more names and addresses that clients dial
+    #[arg(long, value_name = "HOST,...", value_parser = names)]
+    #[arg(default_value = "", hide_default_value = true)]
+    pub hosts: Names,
+    /// names of the clients
+    #[arg(long, value_name = "NAME,...", value_parser = names, default_value = DEFAULT_CLIENTS)]
+    pub clients: Names,
+}
 
 impl CertsPlan {
     /// Whether it is the plan of a command without `--nodes` and `--clients`.
@@ -54,20 +74,11 @@ impl CertsPlan {
     }
 }
 
-pub(super) fn certs(folder: &[u8], given: &Given) -> Result<CertsPlan, String> {
-    let names = |option: &str, default: &str| -> Result<Vec<String>, String> {
-        let names = given.text(option).unwrap_or(default).split(',').map(str::trim);
-        let names: Vec<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        // Names become names of files.
-        match names.iter().find(|name| name.starts_with('.') || name.contains('/')) {
-            Some(wrong) => Err(format!("--{option}: '{wrong}' cannot be the name of a file")),
-            None => Ok(names),
-        }
-    };
-    Ok(CertsPlan {
-        folder: OsString::from_vec(folder.to_vec()).into(),
-        nodes: names("nodes", DEFAULT_NODES)?,
-        hosts: names("hosts", "")?,
-        clients: names("clients", DEFAULT_CLIENTS)?,
-    })
+fn names(list: &str) -> Result<Names, String> {
+    let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
+    // Names become names of files.
+    match names.clone().find(|name| name.starts_with('.') || name.contains('/')) {
+        Some(wrong) => Err(format!("'{wrong}' cannot be the name of a file")),
+        None => Ok(names.map(str::to_owned).collect()),
+    }
 }

@@ -1,15 +1,24 @@
 //! The command lines of `cltraft undo` and `cltraft history`.
 
-use super::backups::{Before, RestoreOptions, Selection};
+use super::backups::{Before, Selection};
 use super::import::OnConflict;
-use super::typed::Given;
+use super::values::{Bytes, bytes};
 use crate::kv::redis::Db;
+use crate::raft::Index;
 use crate::util::duration::parse_duration;
 use crate::util::stamp::unix_ms;
+use clap::{ArgGroup, Args};
 use std::path::PathBuf;
 
-#[derive(Debug)]
-pub(crate) struct UndoPlan {
+pub(super) const SINCE_HELP: &str =
+    "read the log from this index or time on, such as 24h (the last hour)";
+const SOURCE_HELP: &str = "read the past from this archive or data directory, or s3://...";
+const UNDO_USAGE: &str = "cltraft undo
+       cltraft undo INDEX
+       cltraft undo --from WHEN [--to WHEN]";
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct UndoPlan {
     /// `None`: the likely mistakes are listed, from `since` on.
     pub range: Option<UndoRange>,
     pub since: Option<Before>,
@@ -23,8 +32,8 @@ pub(crate) struct UndoPlan {
 }
 
 /// Both ends belong to it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct UndoRange {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UndoRange {
     pub from: Before,
     /// `None`: the newest entry.
     pub to: Option<Before>,
@@ -34,8 +43,8 @@ pub(crate) struct UndoRange {
 }
 
 /// Each of these brings back what an undo would leave out for one reason.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Overrides {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Overrides {
     /// The old value wins a conflict.
     pub overwrites: bool,
     pub with_deleted: bool,
@@ -46,11 +55,17 @@ pub(crate) struct Overrides {
     pub with_work: bool,
 }
 
-#[derive(Debug)]
-pub(crate) struct HistoryPlan {
-    key: Option<Vec<u8>>,
+#[derive(Debug, PartialEq, Eq, Args)]
+#[command(override_usage = "cltraft history KEY\n       cltraft history --match PATTERN")]
+#[command(group = ArgGroup::new("keys").args(["key", "pattern"]).required(true))]
+pub struct HistoryPlan {
+    #[arg(value_parser = bytes())]
+    key: Option<Bytes>,
+    #[command(flatten)]
     selection: Selection,
+    #[arg(long, value_name = "WHEN", value_parser = since, help = SINCE_HELP)]
     pub since: Option<Before>,
+    #[arg(long, value_name = "DIR", help = SOURCE_HELP)]
     pub source: Option<PathBuf>,
 }
 
@@ -60,14 +75,8 @@ impl HistoryPlan {
     }
 }
 
-fn moment(given: &Given, option: &str) -> Result<Option<Before>, String> {
-    let parse = |text| Before::parse(text).map_err(|why| format!("cannot use --{option} {why}"));
-    given.text(option).map(parse).transpose()
-}
-
 /// A time that ends a range includes its whole minute or second.
-fn range_end(given: &Given) -> Result<Option<Before>, String> {
-    let text = given.text("to").unwrap_or_default();
+fn range_end(text: &str) -> Result<Before, String> {
     let clock =
         text.split(|it: char| !it.is_ascii_digit() && it != ':').find(|it| it.contains(':'));
     let unit_ms = match clock.map(|it| it.matches(':').count()) {
@@ -77,77 +86,96 @@ fn range_end(given: &Given) -> Result<Option<Before>, String> {
         None if text.starts_with('@') => 1000,
         None => 1,
     };
-    Ok(moment(given, "to")?.map(|end| match end {
+    Ok(match Before::parse(text)? {
         Before::Time(ms) if ms.is_multiple_of(1000) => Before::Time(ms.saturating_add(unit_ms - 1)),
         end => end,
-    }))
-}
-
-/// As `kubectl logs` does, it also takes a duration.
-pub(super) fn since(given: &Given) -> Result<Option<Before>, String> {
-    let text = given.text("since").filter(|it| it.ends_with(char::is_alphabetic));
-    match text.and_then(|it| parse_duration(it).ok()) {
-        Some(age) => Ok(Some(Before::Time(unix_ms().saturating_sub(age.as_millis() as u64)))),
-        None => moment(given, "since"),
-    }
-}
-
-pub(super) fn undo(words: &[Vec<u8>], given: &Given) -> Result<UndoPlan, String> {
-    let only_removals = given.has("only-removals");
-    let range = |from, to, is_single| UndoRange { from, to, is_single, only_removals };
-    let range = match (words, moment(given, "from")?, range_end(given)?) {
-        ([], None, None) => None,
-        ([], Some(from), to) => Some(range(from, to, false)),
-        ([], None, Some(_)) => return Err("needs --from with --to".to_owned()),
-        ([word], None, None) => {
-            let index = std::str::from_utf8(word).ok().and_then(|it| it.parse().ok());
-            let index = Before::Index(
-                index.ok_or("needs a number as INDEX; a directory follows --source")?,
-            );
-            Some(range(index, Some(index), true))
-        }
-        _ => return Err("takes one INDEX, or --from and --to".to_owned()),
-    };
-    let of_undo = ["db", "match", "only-removals", "on-conflict", "dry-run", "yes"]
-        .into_iter()
-        .chain(["with-deleted", "with-expired", "with-new", "with-work"])
-        .find(|it| given.has(it));
-    match (range, of_undo) {
-        (None, Some(option)) => return Err(format!("needs INDEX or --from with --{option}")),
-        (Some(_), _) if given.has("since") => {
-            return Err("takes --since only for its list".to_owned());
-        }
-        _ => {}
-    }
-    Ok(UndoPlan {
-        range,
-        since: since(given)?,
-        source: given.text("source").map(PathBuf::from),
-        selection: RestoreOptions::read(given)?.selection,
-        on_conflict: match given.text("on-conflict") {
-            None | Some("keep") => OnConflict::Keep,
-            Some("refuse") => OnConflict::Refuse,
-            Some("overwrite") => OnConflict::Overwrite,
-            Some(_) => return Err("takes keep, overwrite or refuse after --on-conflict".to_owned()),
-        },
-        overrides: Overrides {
-            overwrites: given.text("on-conflict") == Some("overwrite"),
-            with_deleted: given.has("with-deleted"),
-            with_expired: given.has("with-expired"),
-            with_new: given.has("with-new"),
-            with_work: given.has("with-work"),
-        },
-        is_dry_run: given.has("dry-run"),
-        is_confirmed: given.has("yes"),
     })
 }
 
-pub(super) fn history(words: &[Vec<u8>], given: &Given) -> Result<HistoryPlan, String> {
-    let key = match (words, given.has("match")) {
-        ([key], false) => Some(key.clone()),
-        ([], true) => None,
-        _ => return Err("needs one KEY, or --match".to_owned()),
-    };
-    let (selection, source) = (RestoreOptions::read(given)?.selection, given.text("source"));
-    Ok(HistoryPlan { key, selection, since: since(given)?, source: source.map(PathBuf::from) })
+/// As `kubectl logs` does, it also takes a duration.
+pub(super) fn since(text: &str) -> Result<Before, String> {
+    match parse_duration(text).ok().filter(|_| text.ends_with(char::is_alphabetic)) {
+        Some(age) => Ok(Before::Time(unix_ms().saturating_sub(age.as_millis() as u64))),
+        None => Before::parse(text),
+    }
+}
+
+fn index(text: &str) -> Result<Index, &'static str> {
+    text.parse().map_err(|_| "it must be a number; a directory follows --source")
+}
+
+parsed_from!(UndoPlan, UndoOptions);
+
+#[derive(Args)]
+#[command(override_usage = UNDO_USAGE, group = ArgGroup::new("range").args(["index", "from"]))]
+#[command(group = ArgGroup::new("of_range").multiple(true).requires("range")
+    .args(["db", "pattern", "only_removals", "on_conflict", "dry_run", "yes"])
+    .args(["with_deleted", "with_expired", "with_new", "with_work"]))]
+struct UndoOptions {
+    /// bring back what this entry has destroyed; without it, list the likely mistakes
+    #[arg(value_parser = index)]
+    index: Option<Index>,
+    /// the first entry of a range: its index, or a time such as 14:05 or '5m ago'
+    #[arg(long, value_name = "WHEN", value_parser = Before::parse)]
+    from: Option<Before>,
+    /// the last entry (the newest)
+    #[arg(long, value_name = "WHEN", value_parser = range_end)]
+    #[arg(requires = "from", conflicts_with_all = ["index", "since"])]
+    to: Option<Before>,
+    #[command(flatten)]
+    selection: Selection,
+    /// only the keys that were deleted, not what was overwritten
+    #[arg(long)]
+    only_removals: bool,
+    /// also what the range has first created, and then destroyed
+    #[arg(long)]
+    with_new: bool,
+    /// also the pops, increments and appends of the range
+    #[arg(long)]
+    with_work: bool,
+    /// also what clients have deleted since
+    #[arg(long)]
+    with_deleted: bool,
+    /// also keys whose time or lease has ended; they then never expire
+    #[arg(long)]
+    with_expired: bool,
+    /// for keys that clients have written since
+    #[arg(long, value_name = "WHAT", default_value = "keep")]
+    on_conflict: OnConflict,
+    /// only print the plan, with each key that would change
+    #[arg(long)]
+    dry_run: bool,
+    /// do not ask
+    #[arg(long)]
+    yes: bool,
+    #[arg(long, value_name = "WHEN", value_parser = since, help = SINCE_HELP)]
+    #[arg(conflicts_with_all = ["range", "of_range"])]
+    since: Option<Before>,
+    #[arg(long, value_name = "DIR", help = SOURCE_HELP)]
+    source: Option<PathBuf>,
+}
+
+impl UndoOptions {
+    fn plan(self) -> Result<UndoPlan, String> {
+        let UndoOptions { only_removals, on_conflict, since, .. } = self;
+        let UndoOptions { with_deleted, with_expired, with_new, with_work, .. } = self;
+        let single = self.index.map(Before::Index);
+        let (to, is_single) = (single.or(self.to), single.is_some());
+        let overwrites = on_conflict == OnConflict::Overwrite;
+        Ok(UndoPlan {
+            range: single.or(self.from).map(|from| UndoRange {
+                from,
+                to,
+                is_single,
+                only_removals,
+            }),
+            since,
+            source: self.source,
+            selection: self.selection,
+            on_conflict,
+            overrides: Overrides { overwrites, with_deleted, with_expired, with_new, with_work },
+            is_dry_run: self.dry_run,
+            is_confirmed: self.yes,
+        })
+    }
 }

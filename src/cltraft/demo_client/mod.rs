@@ -5,7 +5,7 @@ pub mod lang;
 pub mod ledger;
 pub mod probe;
 
-use super::command_line::args::DEMO_PREFIX;
+use super::command_line::demo::DEMO_PREFIX;
 use super::signals::Signals;
 use crate::client::{Client, ClientError, ErrorCause};
 use crate::logging;

@@ -3,11 +3,12 @@
 use crate::support::mock;
 use crate::support::mock::{Mock, Seen, Step, Store, failed, written};
 use raftkv::client::Place;
-use raftkv::cltraft::command_line::args::{Args, CliCommand as Parsed, Input, parse};
+use raftkv::cltraft::command_line::args::{Options, read};
+use raftkv::cltraft::command_line::commands::{CliCommand as Parsed, Input, MemberCommand};
+use raftkv::cltraft::command_line::demo::DemoClientPlan;
 use raftkv::cltraft::command_line::plans::Scan;
-use raftkv::cltraft::command_line::table;
 use raftkv::cltraft::demo_client::lang::Lang;
-use raftkv::kv::{Expiry, FailureCode, MemberRequest, Outcome, Refusal};
+use raftkv::kv::{FailureCode, Outcome, Refusal};
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::ffi::OsStringExt;
@@ -17,18 +18,18 @@ use std::time::Duration;
 
 // The command line.
 
-fn parsed(words: &[&str], env: &[(&str, &str)]) -> Result<Args, String> {
+fn parsed(words: &[&str], env: &[(&str, &str)]) -> Result<(Options, Parsed), String> {
     let env =
         |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
-    parse(words.iter().map(Into::into), &env)
+    read(words.iter().map(Into::into), &env)
 }
 
 fn command(words: &[&str]) -> Parsed {
-    parsed(words, &[]).unwrap_or_else(|error| panic!("{words:?}: {error}")).command
+    parsed(words, &[]).unwrap_or_else(|error| panic!("{words:?}: {error}")).1
 }
 
 fn servers(words: &[&str], env: &[(&str, &str)]) -> Vec<String> {
-    parsed(words, env).unwrap().servers
+    parsed(words, env).unwrap().0.servers
 }
 
 #[test]
@@ -36,13 +37,18 @@ fn without_arguments_it_verifies_every_two_seconds() {
     let args = parsed(&[], &[]).unwrap();
     let interval = Duration::from_secs(2);
     let prefix = "demo/".to_owned();
-    let job = Parsed::MainJob { interval, count: None, prefix, listen: None };
-    assert_eq!((args.command, args.lang), (job, Lang::English));
+    let job = Parsed::DemoClient(DemoClientPlan { interval, count: None, prefix, listen: None });
+    assert_eq!((args.1, args.0.lang), (job, Lang::English));
     let words = ["--interval", "500ms", "--count=3", "--prefix", "x.", "--lang", "es"];
     let args = parsed(&words, &[("LANG", "en_GB.UTF-8")]).unwrap();
     let interval = Duration::from_millis(500);
-    let job = Parsed::MainJob { interval, count: Some(3), prefix: "x.".to_owned(), listen: None };
-    assert_eq!((args.command, args.lang), (job, Lang::Spanish));
+    let job = Parsed::DemoClient(DemoClientPlan {
+        interval,
+        count: Some(3),
+        prefix: "x.".to_owned(),
+        listen: None,
+    });
+    assert_eq!((args.1, args.0.lang), (job, Lang::Spanish));
 }
 
 #[test]
@@ -54,29 +60,29 @@ fn commands_and_their_arguments() {
     let literal = |text: &str| Input::Literal(text.as_bytes().to_vec());
     assert_eq!(
         command(&["put", "k", "a b"]),
-        Parsed::Put { key: key(), value: literal("a b"), expiry: Expiry::Never }
+        Parsed::Put { key: key(), value: literal("a b"), ttl: None, lease: None }
     );
     assert_eq!(
         command(&["put", "k", ""]),
-        Parsed::Put { key: key(), value: literal(""), expiry: Expiry::Never }
+        Parsed::Put { key: key(), value: literal(""), ttl: None, lease: None }
     );
     assert_eq!(
         command(&["put", "k", "-"]),
-        Parsed::Put { key: key(), value: Input::Stdin, expiry: Expiry::Never }
+        Parsed::Put { key: key(), value: Input::Stdin, ttl: None, lease: None }
     );
     assert_eq!(
         command(&["put", "k", "-5"]),
-        Parsed::Put { key: key(), value: literal("-5"), expiry: Expiry::Never }
+        Parsed::Put { key: key(), value: literal("-5"), ttl: None, lease: None }
     );
     assert_eq!(
         command(&["put", "--", "k", "--help"]),
-        Parsed::Put { key: key(), value: literal("--help"), expiry: Expiry::Never }
+        Parsed::Put { key: key(), value: literal("--help"), ttl: None, lease: None }
     );
     let ttl = Some(Duration::from_secs(10));
-    for (option, value, expiry) in
-        [("--ttl", "10s", Expiry::After(10_000)), ("--lease", "7", Expiry::Lease(7))]
+    for (option, value, ttl, lease) in
+        [("--ttl", "10s", ttl, None), ("--lease", "7", None, Some(7))]
     {
-        let put = Parsed::Put { key: key(), value: literal("v"), expiry };
+        let put = Parsed::Put { key: key(), value: literal("v"), ttl, lease };
         assert_eq!(command(&["put", "k", "v", option, value]), put);
     }
     assert_eq!(command(&["ttl", "k"]), Parsed::Ttl { key: key() });
@@ -84,34 +90,82 @@ fn commands_and_their_arguments() {
     assert_eq!(command(&["expire", "k", "never"]), Parsed::Expire { key: key(), ttl: None });
     let cas = |expected: Option<&[u8]>| Parsed::CompareAndSet {
         key: key(),
-        expected: expected.map(<[u8]>::to_vec),
-        value: b"new".to_vec(),
+        first: expected.unwrap_or(b"new").to_vec(),
+        second: expected.map(|_| b"new".to_vec()),
+        absent: expected.is_none(),
     };
     assert_eq!(command(&["cas", "k", "old", "new"]), cas(Some(b"old")));
     assert_eq!(command(&["cas", "--absent", "k", "new"]), cas(None));
     assert_eq!(command(&["cas", "k", "new", "--absent"]), cas(None));
     assert_eq!(command(&["incr", "k"]), Parsed::Increment { key: key(), delta: 1 });
     assert_eq!(command(&["incr", "k", "-12"]), Parsed::Increment { key: key(), delta: -12 });
-    let changes = |prefix: &str, from| Parsed::Changes { prefix: prefix.into(), from };
-    assert_eq!(command(&["changes"]), changes("", None));
+    let changes =
+        |prefix: Option<&str>, from| Parsed::Changes { prefix: prefix.map(Into::into), from };
+    assert_eq!(command(&["changes"]), changes(None, None));
     let words = ["changes", "--prefix", "user:", "--from", "15"];
-    assert_eq!(command(&words), changes("user:", Some(15.into())));
+    assert_eq!(command(&words), changes(Some("user:"), Some(15.into())));
     let of_cluster = Place { index: 15, cluster: Some(0xc1) };
-    assert_eq!(command(&["changes", "--from", "15@c1"]), changes("", Some(of_cluster)));
-    let name = || "raft-3".to_owned();
-    assert_eq!(command(&["member", "list"]), Parsed::MemberList);
-    assert_eq!(command(&["member", "add", "raft-3"]), member(MemberRequest::Add { name: name() }));
-    let promote = MemberRequest::Promote { name: name() };
-    assert_eq!(command(&["member", "promote", "raft-3"]), member(promote));
-    let remove = MemberRequest::Remove { name: name() };
-    assert_eq!(command(&["member", "remove", "raft-3"]), member(remove));
-    let to = Some(name());
-    assert_eq!(command(&["transfer", "raft-3"]), member(MemberRequest::Transfer { to }));
-    assert_eq!(command(&["transfer"]), member(MemberRequest::Transfer { to: None }));
-    assert_eq!(command(&["put", "--help"]), Parsed::Help(table::find("put")));
-    assert_eq!(command(&["help", "cas"]), Parsed::Help(table::find("cas")));
-    assert_eq!(command(&["-h"]), Parsed::Help(None));
-    assert_eq!(command(&["-V"]), Parsed::Version);
+    assert_eq!(command(&["changes", "--from", "15@c1"]), changes(None, Some(of_cluster)));
+    let node = || "raft-3".to_owned();
+    assert_eq!(command(&["member", "list"]), Parsed::Member(MemberCommand::List));
+    for (name, change) in [
+        ("add", MemberCommand::Add { node: node() }),
+        ("promote", MemberCommand::Promote { node: node() }),
+        ("remove", MemberCommand::Remove { node: node() }),
+    ] {
+        assert_eq!(command(&["member", name, "raft-3"]), Parsed::Member(change));
+    }
+    assert_eq!(command(&["transfer", "raft-3"]), Parsed::Transfer { node: Some(node()) });
+    assert_eq!(command(&["transfer"]), Parsed::Transfer { node: None });
+}
+
+#[test]
+fn the_help_is_about_the_command_that_is_named() {
+    for (words, part) in [
+        (&["put", "--help"][..], "Usage: cltraft put"),
+        (&["--help", "put"], "Usage: cltraft put"),
+        (&["help", "cas", "--servers", "a"], "cltraft cas --absent KEY NEW"),
+        (&["help", "user"], "--generate-password"),
+        (&["-h"], "Exit status:"),
+        (&["help"], "Exit status:"),
+        (&["-V"], env!("CARGO_PKG_VERSION")),
+    ] {
+        assert!(matches!(command(words), Parsed::Print(text) if text.contains(part)), "{words:?}");
+    }
+}
+
+/// clap waives what an option requires if that conflicts with another option.
+#[test]
+fn no_option_is_ignored_beside_one_that_excludes_it() {
+    for line in [
+        "undo 5 --to 6",
+        "undo --since 1h --yes",
+        "undo --since 1h --to 6",
+        "rewind dir --since 1h --before 5",
+        "restore file --merge --name raft-0",
+        "restore file --replace --db 1",
+        "import --from-rdb file --follow",
+        "import --from-rdb file --redis-user ann",
+        "import --from-rdb file --replace --on-conflict keep",
+        "import --cut-over --force --etcd-user ann",
+        "import --cut-over --force --redis-user ann",
+    ] {
+        assert!(parsed(&line.split(' ').collect::<Vec<_>>(), &[]).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn no_mistake_repeats_a_password() {
+    for line in [
+        "import redis://:hunter2@a",
+        "import --from-redis redis://:hunter2@a:b",
+        "user passwd ann hunter2",
+        "status --password=hunter2",
+        "status -ahunter2",
+    ] {
+        let error = parsed(&line.split(' ').collect::<Vec<_>>(), &[]).unwrap_err();
+        assert!(!error.contains("hunter2"), "{error}");
+    }
 }
 
 #[test]
@@ -119,8 +173,13 @@ fn options_stand_anywhere_and_their_values_may_begin_with_a_dash() {
     let get = || Parsed::Get { key: b"-k".to_vec(), raw: true };
     assert_eq!(command(&["--raw", "--raw", "get", "--", "-k"]), get());
     assert_eq!(command(&["--raw", "--", "get", "-k"]), get());
+    let add = command(&["user", "add", "--no-password", "--", "ann", "-@all"]);
+    assert_eq!(
+        command(&["--no-password", "user", "--servers", "get", "--", "add", "ann", "-@all"]),
+        add
+    );
     for value in ["-x", "--help", "--", "-", ""] {
-        let changes = Parsed::Changes { prefix: value.into(), from: None };
+        let changes = Parsed::Changes { prefix: Some(value.into()), from: None };
         assert_eq!(command(&["--prefix", "overridden", "changes", "--prefix", value]), changes);
     }
 }
@@ -138,16 +197,16 @@ fn a_scan_has_bounds_of_any_bytes() {
     let expected = Scan { prefix: b"p".to_vec(), start, end, limit: Some(5), keys_only: true };
     assert_eq!(bounded, expected);
     let words = ["scan", "--start"].map(OsString::from).into_iter();
-    let args = parse(words.chain([OsString::from_vec(b"\xff".to_vec())]), &|_| None).unwrap();
+    let args = read(words.chain([OsString::from_vec(b"\xff".to_vec())]), &|_| None).unwrap();
     let start = Some(b"\xff".to_vec());
-    assert_eq!(args.command, Parsed::Scan(Scan { start, ..Scan::default() }));
+    assert_eq!(args.1, Parsed::Scan(Scan { start, ..Scan::default() }));
 }
 
 #[test]
 fn the_main_job_listens_in_kubernetes_and_where_it_is_told() {
     let listen = |words: &[&str], env: &[(&str, &str)]| {
-        parsed(words, env).map(|args| match args.command {
-            Parsed::MainJob { listen, .. } => {
+        parsed(words, env).map(|args| match args.1 {
+            Parsed::DemoClient(DemoClientPlan { listen, .. }) => {
                 listen.map(|to| (to.address.to_string(), to.is_asked_for))
             }
             other => panic!("{other:?}"),
@@ -168,7 +227,7 @@ fn the_main_job_listens_in_kubernetes_and_where_it_is_told() {
 #[test]
 fn the_user_comes_from_the_command_line_or_the_environment() {
     let user = |words: &[&str], env: &[(&str, &str)]| {
-        parsed(words, env).unwrap().user.map(|user| user.name)
+        parsed(words, env).unwrap().0.user.map(|user| user.name)
     };
     let (name, password) = (("RAFTKV_USER", "backup"), ("RAFTKV_PASSWORD", "secret"));
     assert_eq!(user(&["status"], &[name]), None, "a name alone proves nothing");
@@ -178,10 +237,6 @@ fn the_user_comes_from_the_command_line_or_the_environment() {
     assert_eq!(user(&words, &[name, password]), Some("shop".to_owned()));
 }
 
-fn member(request: MemberRequest) -> Parsed {
-    Parsed::Member(request)
-}
-
 #[test]
 fn mistakes_get_a_hint() {
     for (words, hint) in [
@@ -189,26 +244,26 @@ fn mistakes_get_a_hint() {
         (&["--server", "x"], "did you mean --servers?"),
         (&["--endpoints=a:2379", "get", "a"], "did you mean --servers?"),
         (&["get", "a", "--json"], "did you mean --output json?"),
-        (&["version"], "did you mean --version?"),
-        (&["get", "a", "--raw=yes"], "--raw takes no value"),
-        (&["man", "etcd"], "knows the programs cltraft and srvraft"),
-        (&["put", "a"], "write cltraft put KEY VALUE"),
+        (&["version"], "did you mean '--version'?"),
+        (&["get", "a", "--raw=yes"], "unexpected value 'yes' for '--raw'"),
+        (&["man", "etcd"], "cltraft, srvraft"),
+        (&["put", "a"], "Usage: cltraft put <KEY> <VALUE>"),
         (&["put", "a", "b", "c"], "needs quotes"),
-        (&["get"], "write cltraft get KEY"),
+        (&["get"], "Usage: cltraft get <KEY>"),
         (&["cas", "a", "b"], "--absent"),
-        (&["incr", "a", "many"], "64-bit number"),
-        (&["incr", "a", "9223372036854775808"], "64-bit number"),
+        (&["incr", "a", "many"], "invalid value 'many'"),
+        (&["incr", "a", "9223372036854775808"], "too large"),
         (&["get", "a", "--interval", "1s"], "--interval does not belong to 'get'"),
         (&["get", "a", "--absent"], "--absent does not belong"),
         (&["get", "a", "--from", "1"], "--from does not belong to 'get'"),
         (&["--from", "1"], "--from belongs to 'changes'"),
-        (&["changes", "--from", "-1"], "--from -1: not a log index"),
-        (&["changes", "a"], "can't be done with 1 word"),
+        (&["changes", "--from", "-1"], "not a log index"),
+        (&["changes", "a"], "too many arguments"),
         (&["--timeout", "1s"], "needs a command"),
         (&["--absent"], "belongs to 'cas'"),
         (&["--interval", "5"], "5s or 5ms"),
         (&["--count", "0"], "above 0"),
-        (&["--count"], "--count needs a value"),
+        (&["--count"], "a value is required for '--count <N>'"),
         (&["--lang", "fr"], "en and es"),
         (&["--servers", "a:b", "status"], "port"),
         (&["--servers", ",", "status"], "names no server"),
@@ -217,25 +272,25 @@ fn mistakes_get_a_hint() {
         (&["--servers", "http://a:6000", "status"], "it is a URL; write only host:port"),
         (&["get", "a", "--raw", "--output", "json"], "leave out --output json"),
         (&["--raw"], "--raw belongs to 'get'"),
-        (&["help", "me"], "knows no 'me'"),
-        (&["completion", "tcsh"], "knows bash, zsh and fish"),
+        (&["help", "me"], "there is no command 'me'"),
+        (&["completion", "tcsh"], "bash, zsh, fish"),
         (&["-x"], "no option -x"),
-        (&["member"], "'member' needs more words: write cltraft member list"),
-        (&["member", "lst"], "knows no 'lst'"),
-        (&["member", "list", "raft-1"], "'member' list shows all nodes and takes no name"),
-        (&["member", "remove", "raft-1", "raft-2"], "'member' changes one node at a time"),
-        (&["member", "remove"], "'member' needs the name of a node"),
-        (&["member", "add"], "write cltraft member list, or cltraft member add NODE, or"),
-        (&["member", "remove", "3"], "a node's name, such as raft-2, not '3'"),
-        (&["transfer", "leader"], "a node's name, such as raft-2, not 'leader'"),
-        (&["transfer", "raft-1", "raft-2"], "'transfer' hands over to one node: write cltraft"),
+        (&["member"], "cltraft member list"),
+        (&["member", "lst"], "unrecognized subcommand 'lst'"),
+        (&["member", "list", "raft-1"], "Usage: cltraft member list"),
+        (&["member", "remove", "raft-1", "raft-2"], "too many arguments"),
+        (&["member", "remove"], "Usage: cltraft member remove <NODE>"),
+        (&["member", "add"], "Usage: cltraft member add <NODE>"),
+        (&["member", "remove", "3"], "a node's name, such as raft-2"),
+        (&["transfer", "leader"], "a node's name, such as raft-2"),
+        (&["transfer", "raft-1", "raft-2"], "Usage: cltraft transfer"),
         (&["transfer", "raft-1", "--count", "2"], "--count does not belong to 'transfer'"),
         (&["members"], "did you mean 'member'"),
         (&["list"], "did you mean 'scan'"),
-        (&["scan", "a", "b"], "write cltraft scan [PREFIX]"),
-        (&["scan", "--limit", "0"], "--limit 0: not a number above 0"),
+        (&["scan", "a", "b"], "[PREFIX]"),
+        (&["scan", "--limit", "0"], "not a number above 0"),
         (&["--limit", "3"], "--limit belongs to 'scan'"),
-        (&["get", "a", "--output", "xml"], "there is table and json"),
+        (&["get", "a", "--output", "xml"], "table, json"),
         (&["get", "a", "--keys-only"], "--keys-only does not belong to 'get'"),
     ] {
         let error = parsed(words, &[]).expect_err(hint);

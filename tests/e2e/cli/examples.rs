@@ -104,7 +104,7 @@ fn check_arguments(call: &[String]) -> Result<(), String> {
     let words = words.map(OsString::from);
     match &*call[0] {
         _ if call.iter().any(is_placeholder) => Ok(()),
-        "cltraft" => args::check(words, &|_| None),
+        "cltraft" => args::read(words, &|_| None).map(drop),
         "srvraft" => Config::from_args(words, |_| None).map(drop).map_err(|it| it.0),
         _ => Ok(()),
     }

@@ -99,7 +99,7 @@ fn a_user_is_added_changed_and_deleted() {
         (&["set", "shop", "+role:none"], "", 3, "there is no such role"),
         (&["set", "shop", "+frobnicate"], "", 2, "cannot use the rule '+frobnicate'"),
         (&["set", "shop", ">secret"], "", 0, "fewer than 22 characters may be guessed"),
-        (&["list", "--no-password"], "", 2, "only with add and passwd"),
+        (&["list", "--no-password"], "", 2, "does not belong to 'user list'"),
         (&["delete", "default"], "", 3, "cannot be deleted"),
         (&["delete", "shop"], "", 0, ""),
         (&["delete", "shop"], "", 1, "no such user"),

@@ -279,7 +279,7 @@ def is_request(line: str) -> bool:
 def unused_names(session: Session, lines: list[str]) -> list[str]:
     """The options in the programs' help and the node's commands that no request has."""
     helps = "srvraft --help; cltraft --help; cltraft --help | grep -Eo '^  [a-z-]+' | xargs -n 1 cltraft help"
-    names = set(re.findall(r"^  (--[a-z-]+)", session.shell(helps)[1], re.MULTILINE))
+    names = set(re.findall(r"^ {2,6}(--[a-z-]+)", session.shell(helps)[1], re.MULTILINE))
     names |= {command[0] for command in session.ask_redis(["COMMAND"])}
     return sorted(names - set(re.findall(r"(?:json\.|ft\.)?[\w-]+", " ".join(filter(is_request, lines)).lower())))
 
