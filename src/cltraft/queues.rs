@@ -36,7 +36,8 @@ pub(super) fn run(
     to.say(
         || {
             let list = if patterns.is_empty() {
-                "no queue is protected by name; the jobs of the known libraries need none".to_owned()
+                "no queue is protected by name; the jobs of the known libraries need none"
+                    .to_owned()
             } else {
                 patterns.join("\n")
             };

@@ -10,6 +10,7 @@ pub(super) mod history;
 pub(super) mod indexes;
 pub(super) mod load;
 mod merge;
+pub(super) mod merge_writer;
 pub(super) mod mistakes;
 pub(super) mod new_directory;
 mod partial;

@@ -39,7 +39,7 @@ pub(super) fn restore(
         ));
     }
     let mut merge = Merge::new(&capacity, keeps);
-    merge.survey(client, &capacity, &mut backup)?;
+    merge.survey(client, &mut backup)?;
     check_fit(client, &capacity, (&mut backup, &Leases::default()), OldKeys::Merge)?;
     let before = client.digest()?.keys;
     merge.write(client, &mut backup, true, if keeps { "--keep-existing" } else { "--merge" })?;

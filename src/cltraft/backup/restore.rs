@@ -68,7 +68,7 @@ pub fn restore(
     let mut merge = Merge::new(&capacity, false);
     if old == OldKeys::Merge && before > 0 && !capacity.may_be_incomplete() {
         capacity = capacity.with_eviction();
-        merge.survey(client, &capacity, &mut backup)?;
+        merge.survey(client, &mut backup)?;
     }
     check_fit(client, &capacity, (&mut backup, leases), old)?;
     let users = BackupUsers { users, replace_logins: options.with_users };

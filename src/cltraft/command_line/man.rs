@@ -37,12 +37,13 @@ fn commands(parent: &Command, path: &str) -> String {
         let [about, text] = [command.get_about(), command.get_after_help()];
         let text = text.or(about).cloned().unwrap_or_default();
         let alone = command.clone().bin_name(&path).long_about(text).disable_help_flag(true);
-        let man = Man::new(alone.disable_help_subcommand(true));
+        let man = Man::new(alone.clone().disable_help_subcommand(true));
         page += &format!(".SS {}\n", path.trim_start_matches("cltraft "));
         page += &body(&man, Man::render_synopsis_section);
         page += ".PP\n";
         page += &body(&man, Man::render_description_section);
-        page += &body(&man, Man::render_options_section);
+        let explained = alone.mut_args(|arg| arg.clone().hide(arg.get_help().is_none()));
+        page += &body(&Man::new(explained), Man::render_options_section);
         page += &commands(command, &path);
     }
     page

@@ -47,7 +47,8 @@ fn with_house_rules(command: Command) -> Command {
         true => with_hint(arg).allow_negative_numbers(true),
         false => with_hint(arg).allow_hyphen_values(true),
     };
-    command.mut_args(with_dashes).mut_subcommands(with_house_rules).flatten_help(true)
+    let command = command.mut_args(with_dashes).mut_subcommands(with_house_rules);
+    command.flatten_help(true).arg_required_else_help(false)
 }
 
 /// Tells a shell what to offer as the value.

@@ -398,16 +398,16 @@ fn a_dry_run_names_the_settings_that_stay_behind() {
 fn a_merge_leaves_a_key_alone_that_a_client_creates_after_the_check() {
     let (cluster, source) = (started(&[]), Valkey::start_redis());
     let (mut ours, link) = (Resp::connect(&cluster, 0), Link::to(cluster.address(0)));
-    succeed(&mut Resp::over(source.connect()), "SETRANGE long 100000 x");
+    succeed_all(&mut Resp::over(source.connect()), "SETRANGE long 100000 x, SET other 1");
     let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     command.env_clear().args(["--servers", &link.address, "import", "--merge"]);
     command.args(["--from-redis", &source.address()]);
     thread::scope(|scope| {
-        scope.spawn(|| expect(&mut command, 4, &["a client has created"]));
+        scope.spawn(|| expect(&mut command, 1, &["\"long\"", "1 keys imported"]));
         await_condition("the long value", || link.stalled() > 0);
         succeed(&mut ours, "SET long mine");
         link.release();
     });
     expect(&mut command, 3, &["conflict"]);
-    ours.expect(&[("GET long", "mine")]);
+    ours.expect(&[("GET long", "mine"), ("GET other", "1")]);
 }

@@ -2,8 +2,8 @@
 //!
 //! The import notes a fingerprint of each key of the source, and then reads a backup of the cluster. A
 //! key that is in both with other contents is a conflict. A key with the same contents is skipped, so an
-//! interrupted merge can be repeated. The records go to the cluster outside a load, and each key appears
-//! in one moment. The cluster refuses the record of a key that a client has created since the backup.
+//! interrupted merge can be repeated. A key that a client creates after the backup is a conflict too,
+//! which the writer finds.
 
 use super::super::Target;
 use super::super::spool::Spool;
@@ -13,13 +13,13 @@ use super::session::Session;
 use super::snapshot::Counts;
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::backup::capacity::{Capacity, Footprint, KeyFootprint, key_in_words};
-use crate::cltraft::backup::load::write_all;
+use crate::cltraft::backup::merge_writer::MergeWriter;
 use crate::cltraft::backup::take;
 use crate::cltraft::command_line::import::OnConflict;
 use crate::cltraft::commands::{CliError, nothing_done};
 use crate::cltraft::complain;
 use crate::kv::collections::{Pair, Type};
-use crate::kv::{Data, IndexChange, LEVEL_9, Load, LoadStep, OnExisting, Record, SavedKey};
+use crate::kv::{Data, IndexChange, Load, LoadStep, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -103,7 +103,7 @@ impl Counts {
         Ok(())
     }
 
-    /// Leaves out the search indexes whose names the cluster has. Below their feature level it has none.
+    /// Leaves out the search indexes whose names the cluster has.
     fn spare_indexes(&mut self, client: &mut Client, config: &ClientConfig) -> Result<(), String> {
         let names =
             Session::new(config).read(client, |leader| match leader.ask(&[b"FT._LIST"])? {
@@ -194,44 +194,36 @@ impl MergePlan {
         self.conflicts == 0 || target.merge == Some(OnConflict::Overwrite)
     }
 
+    /// Returns how many keys it has left out because clients have created them meanwhile.
     pub fn run(
-        &self,
+        &mut self,
         client: &mut Client,
-        config: &ClientConfig,
         target: &Target,
         spool: Spool,
-    ) -> Result<(), CliError> {
-        let can_refuse = target.capacity.feature_level().is_some_and(|level| level >= LEVEL_9);
-        let (mut position, mut has_sent_records) = (0, false);
-        let merged = write_all(client, config, |send| {
-            let sent = spool.replay(&mut |step| {
-                let mut load = Load::decode(&step).map_err(|error| error.to_string())?;
-                if let LoadStep::Records { on_existing, records, .. } = &mut load.step {
-                    if target.merge == Some(OnConflict::Overwrite) || !can_refuse {
-                        *on_existing = OnExisting::Overwrite;
-                    }
-                    has_sent_records = true;
-                    records.retain(|record| {
-                        let is_skipped = self.keys[position].is_skipped;
-                        position +=
-                            usize::from(matches!(record, Record::String(..) | Record::End(_)));
-                        !is_skipped
-                    });
-                }
-                send(load.to_bytes())
-            });
-            // After a failure, this frees the collection that is not whole.
-            let closed = send(Load { id: target.loading.id, step: LoadStep::Close }.to_bytes());
-            sent.and(closed).map(|()| 0)
-        });
-        merged.map(drop).map_err(|why| {
-            if !has_sent_records {
-                return nothing_done(why);
+    ) -> Result<u64, CliError> {
+        let overwrites = target.merge == Some(OnConflict::Overwrite);
+        let mut writer = MergeWriter::new(client, target.loading, overwrites);
+        let (known_conflicts, mut position, mut has_sent_records) = (self.conflicts, 0, false);
+        let sent = spool.replay(&mut |step| {
+            let mut step = Load::decode(&step).map_err(|error| error.to_string())?.step;
+            if let LoadStep::Records { records, .. } = &mut step {
+                has_sent_records = true;
+                records.retain(|record| {
+                    let is_skipped = self.keys[position].is_skipped;
+                    position += usize::from(matches!(record, Record::String(..) | Record::End(_)));
+                    !is_skipped
+                });
             }
-            CliError::Unknown(format!(
-                "{why}; outcome unknown\nA merge also stops at a key that a client has created \
-                 meanwhile. The cluster may have a part of the source: run the command again"
-            ))
-        })
+            writer.send(step, &mut |db, key| self.note_conflict(&key_in_words(db.into(), key)))
+        });
+        // After a failure, this frees the collection that is not whole.
+        match sent.and(writer.send(LoadStep::Close, &mut |_, _| {})) {
+            Ok(()) => Ok(self.conflicts - known_conflicts),
+            Err(why) if !has_sent_records => Err(nothing_done(why)),
+            Err(why) => Err(CliError::Unknown(format!(
+                "{why}; outcome unknown\nThe cluster may have a part of the source: run the \
+                 command again"
+            ))),
+        }
     }
 }

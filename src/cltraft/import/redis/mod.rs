@@ -38,9 +38,10 @@ fn deliver(
     plan: &ImportPlan,
     target: &Target,
     spool: Spool,
-    counts: Counts,
+    counts: &mut Counts,
 ) -> Result<bool, CliError> {
-    let Counts { footprint, refused, gaps, merge, libraries, indexes, .. } = counts;
+    let (refused, gaps) = (counts.refused, counts.gaps);
+    let Counts { footprint, copied, merge, libraries, indexes, .. } = counts;
     if plan.replaces || plan.merge == Some(OnConflict::Overwrite) {
         check_complete(refused, plan)?;
         if gaps > 0 && !plan.is_partial {
@@ -49,24 +50,30 @@ fn deliver(
             return Err(nothing_done(why.to_owned()));
         }
         if !plan.is_partial {
-            check_indexes(&target.capacity, &indexes)?;
+            check_indexes(&target.capacity, indexes)?;
         }
     }
     if let Some(policy) = plan.merge {
         if merge.conflicts > 0 && policy == OnConflict::Refuse {
             return Err(nothing_done(merge.conflicts_in_words(policy)));
         }
-        target.capacity.check(&footprint).map_err(nothing_done)?;
+        target.capacity.check(footprint).map_err(nothing_done)?;
         if merge.conflicts > 0 {
             complain(&merge.conflicts_in_words(policy));
         }
-        merge.run(client, config, target, spool)?;
+        let created = merge.run(client, target, spool)?;
+        if created > 0 {
+            complain(&format!(
+                "the cluster keeps {created} keys that clients have created meanwhile"
+            ));
+        }
+        *copied -= created;
     } else {
-        target.begin(client, footprint, 0)?;
+        target.begin(client, footprint.clone(), 0)?;
         target.loading.run(client, config, |send| spool.replay(send).map(|()| 0))?;
     }
-    let lacks_functions = copy_libraries(client, config, &libraries, plan.replaces)?;
-    let refused_indexes = indexes::copy_indexes(client, &indexes).map_err(|why| {
+    let lacks_functions = copy_libraries(client, config, libraries, plan.replaces)?;
+    let refused_indexes = indexes::copy_indexes(client, indexes).map_err(|why| {
         CliError::Unknown(format!(
             "{why}\nThe keys are imported, but perhaps not all search indexes"
         ))

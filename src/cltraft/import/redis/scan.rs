@@ -54,8 +54,8 @@ pub(in crate::cltraft::import) fn import(
         let calls = Info::total_calls(shards.iter().map(|shard| &shard.info));
         return dry_run::report(&target, &counts, Some(&calls), to);
     }
+    let is_complete = deliver(client, config, plan, &target, spool, &mut counts)?;
     let Counts { copied, refused, expired: gone, .. } = counts;
-    let is_complete = deliver(client, config, plan, &target, spool, counts)?;
     let changes = changes(source, &mut shards);
     let counted = if let Changes::Counted(changes) = changes { changes } else { 0 };
     to.say(

@@ -54,8 +54,8 @@ pub(in crate::cltraft::import) fn import(
     if plan.is_dry_run {
         return dry_run::report(&target, &counts, None, to);
     }
+    let is_complete = deliver(client, config, plan, &target, spool, &mut counts)?;
     let Counts { copied, refused, expired, .. } = counts;
-    let is_complete = deliver(client, config, plan, &target, spool, counts)?;
     to.say(
         || format!("{copied} keys imported from {name}; {refused} refused, {expired} expired\n"),
         || Object::default().with("keys", copied).with("refused", refused).with("expired", expired),
