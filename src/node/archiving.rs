@@ -13,9 +13,9 @@
 
 use super::answers::overloaded;
 use super::{BackupTicket, Node, Origin};
-use crate::kv::{Answer, BackupPart, ClusterSetting, Command, Override, SettingChange};
+use crate::kv::{Answer, BackupPart, ClusterSetting, Command, Machine, Override, SettingChange};
 use crate::raft::payload::put_payload;
-use crate::raft::{Entry, Index, Payload, Term, number};
+use crate::raft::{Entry, Index, Payload, Raft, Term, number};
 use crate::util::codec::{put_sized, put_u64};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -54,56 +54,90 @@ struct ArchiveWatch {
     may_log: bool,
 }
 
-impl Node {
-    #[cfg(feature = "server")]
-    pub(crate) fn date_entries(&mut self) {
-        self.archiving.next_date_ms = Some(0);
+impl Archiving {
+    /// The time that the envelope of this command has to carry, if any.
+    #[inline]
+    pub(super) fn date_for(&mut self, command: &[u8], now_ms: u64) -> Option<u64> {
+        // The time may have been set back since the last date.
+        let is_due =
+            |next_ms: &&mut u64| !(1..=DATE_INTERVAL_MS).contains(&next_ms.wrapping_sub(now_ms));
+        let next_ms = self.next_date_ms.as_mut().filter(is_due)?;
+        if Command::stamp_in(command).is_some() {
+            return None;
+        }
+        *next_ms = now_ms + DATE_INTERVAL_MS;
+        Some(now_ms)
     }
+}
 
+/// What this node knows of the archive.
+pub(crate) struct ArchiveStatus<'a> {
+    archiving: &'a Archiving,
+    machine: &'a Machine,
+    now_ms: u64,
+}
+
+impl ArchiveStatus<'_> {
     /// 0 if no archiver has asked this process.
     #[cfg(feature = "server")]
-    pub(crate) fn archive_complete_ms(&self) -> u64 {
+    pub(crate) fn complete_ms(&self) -> u64 {
         self.archiving.complete_ms
     }
 
     #[cfg(feature = "server")]
-    pub(crate) fn archive_gaps(&self) -> u64 {
+    pub(crate) fn gaps(&self) -> u64 {
         self.archiving.gaps
     }
 
     /// Whether an archive has begun, and advances.
     #[cfg(feature = "server")]
     pub(crate) fn is_archived(&self) -> bool {
-        self.logged_archive().is_some() && self.archive_stopped_ms().is_none()
+        self.logged().is_some() && self.stopped_ms().is_none()
     }
 
-    fn logged_archive(&self) -> Option<u64> {
+    fn logged(&self) -> Option<u64> {
         self.machine.settings().get(ClusterSetting::Archive)
     }
 
     /// If the archive has stopped: it lacks at least the writes from this time on.
-    pub(crate) fn archive_stopped_ms(&self) -> Option<u64> {
-        match self.logged_archive() {
-            Some(0) | None => self.archive_late_ms(),
+    pub(crate) fn stopped_ms(&self) -> Option<u64> {
+        match self.logged() {
+            Some(0) | None => self.late_ms(),
             stopped => stopped,
         }
     }
 
-    fn archive_late_ms(&self) -> Option<u64> {
+    fn late_ms(&self) -> Option<u64> {
         let known_ms = self.archiving.complete_ms.max(self.archiving.watch?.since_ms);
-        (self.now_ms().saturating_sub(known_ms) > ARCHIVE_LAG_MAX.as_millis() as u64)
+        (self.now_ms.saturating_sub(known_ms) > ARCHIVE_LAG_MAX.as_millis() as u64)
             .then_some(known_ms)
+    }
+}
+
+/// Takes the archiver's reports, and writes what follows from them into the log.
+pub(super) struct ArchiveKeeper<'a> {
+    archiving: &'a mut Archiving,
+    raft: &'a mut Raft,
+    machine: &'a Machine,
+    now_ms: u64,
+    is_below_floor: bool,
+    has_unsynced: bool,
+}
+
+impl ArchiveKeeper<'_> {
+    fn status(&self) -> ArchiveStatus<'_> {
+        ArchiveStatus { archiving: self.archiving, machine: self.machine, now_ms: self.now_ms }
     }
 
     /// Once a tick.
-    pub(super) fn watch_archive(&mut self) {
+    pub(super) fn watch(&mut self) {
         if !self.raft.is_leader() {
             self.archiving.watch = None;
             self.archiving.proposed = 0;
             return;
         }
-        let (logged, now_ms) = (self.logged_archive(), self.now_ms());
-        if !self.has_applied_archive() || (logged.is_none() && self.archiving.watch.is_none()) {
+        let (logged, now_ms) = (self.status().logged(), self.now_ms);
+        if !self.has_applied_all() || (logged.is_none() && self.archiving.watch.is_none()) {
             return;
         }
         let watch =
@@ -114,23 +148,23 @@ impl Node {
         // With half of the limit, an archive that is just at the limit causes no series of entries.
         let advances =
             now_ms.abs_diff(self.archiving.complete_ms) < ARCHIVE_LAG_MAX.as_millis() as u64 / 2;
-        let value = self.archive_stopped_ms().filter(|_| !advances).unwrap_or(0);
+        let value = self.status().stopped_ms().filter(|_| !advances).unwrap_or(0);
         if may_log && logged != Some(value) {
-            self.propose_archive(SettingChange::Set, value);
+            self.propose(SettingChange::Set, value);
         }
     }
 
     /// Whether the state has every entry about the archive.
-    fn has_applied_archive(&self) -> bool {
+    fn has_applied_all(&self) -> bool {
         let applied = self.machine.applied();
         applied >= self.archiving.proposed
             && self.raft.log().term_at(applied) == Some(self.raft.term())
     }
 
     /// If the entry cannot be proposed now, its cause remains, and leads here again.
-    fn propose_archive(&mut self, change: fn(Override) -> SettingChange, value: u64) {
+    fn propose(&mut self, change: fn(Override) -> SettingChange, value: u64) {
         let change = change(Override { setting: ClusterSetting::Archive, value, node: 0, flag: 0 });
-        if !self.is_below_floor()
+        if !self.is_below_floor
             && let Ok(position) =
                 self.raft.propose(Payload::Command(SettingChange::to_entry(&[change]).into()))
         {
@@ -139,7 +173,7 @@ impl Node {
     }
 
     fn note_report(&mut self, report: u64) {
-        let (complete_ms, now_ms) = (report & !OLDER_ARCHIVER, self.now_ms());
+        let (complete_ms, now_ms) = (report & !OLDER_ARCHIVER, self.now_ms);
         if complete_ms == 0 {
             return;
         }
@@ -152,56 +186,82 @@ impl Node {
     }
 
     /// Returns whether the end is committed. Until then the client asks again.
-    fn end_archive(&mut self) -> bool {
+    fn end(&mut self) -> bool {
         self.archiving.watch = None;
-        let (logged, is_applied) = (self.logged_archive(), self.has_applied_archive());
+        let (logged, is_applied) = (self.status().logged(), self.has_applied_all());
         if let Some(value) = logged.filter(|_| is_applied) {
-            self.propose_archive(SettingChange::Remove, value);
+            self.propose(SettingChange::Remove, value);
         }
         is_applied && logged.is_none()
     }
 
-    /// The time that the envelope of this command has to carry, if any.
-    #[inline]
-    pub(super) fn date_for(&mut self, command: &[u8], now_ms: u64) -> Option<u64> {
-        // The time may have been set back since the last date.
-        let is_due =
-            |next_ms: &&mut u64| !(1..=DATE_INTERVAL_MS).contains(&next_ms.wrapping_sub(now_ms));
-        let next_ms = self.archiving.next_date_ms.as_mut().filter(is_due)?;
-        if Command::stamp_in(command).is_some() {
-            return None;
+    /// The cluster's id and its time, and then the term and the payload of each entry.
+    fn log_piece<'a>(&self, entries: impl Iterator<Item = &'a Entry>) -> Answer {
+        let mut bytes = Vec::new();
+        put_u64(&mut bytes, self.machine.membership().cluster_id);
+        put_u64(&mut bytes, self.now_ms);
+        for entry in entries {
+            put_u64(&mut bytes, entry.term);
+            put_sized(&mut bytes, |out| put_payload(out, &entry.payload));
+            if bytes.len() >= LOG_PIECE_BYTES {
+                break;
+            }
         }
-        *next_ms = now_ms + DATE_INTERVAL_MS;
-        Some(now_ms)
+        let (index, leader) = (self.machine.applied(), number(self.raft.id()));
+        Answer::Backup { part: BackupPart::Piece(bytes.into()), index, leader }
     }
 
-    /// Answers a request for the log, unless that has to read the disk. Only a leader that has caught up
+    /// At the leader. `None`: the entries have to be read from the disk. Only a leader that has caught up
     /// answers, because an archiver takes an answer without entries for proof that it lacks none.
+    fn answer(&mut self, first: Index, report: u64) -> Option<Answer> {
+        let later = |what: &str| Some(Answer::Failed(overloaded(what.to_owned())));
+        if self.raft.log().term_at(self.machine.applied()) != Some(self.raft.term()) {
+            return later("the leader has not applied its log yet");
+        }
+        if report != ARCHIVE_ENDED {
+            self.note_report(report);
+        } else if !self.end() {
+            return later("the end of the archive is not committed yet");
+        }
+        let wanted = if first == 0 { 0..0 } else { first..self.machine.applied() + 1 };
+        // What a power cut could take from the log must not reach the archive.
+        if !wanted.is_empty() && (self.raft.log().get(first).is_none() || self.has_unsynced) {
+            return None;
+        }
+        Some(self.log_piece(wanted.map_while(|index| self.raft.log().get(index))))
+    }
+}
+
+impl Node {
+    pub(crate) fn archive(&self) -> ArchiveStatus<'_> {
+        ArchiveStatus { archiving: &self.archiving, machine: &self.machine, now_ms: self.now_ms() }
+    }
+
+    pub(super) fn archive_keeper(&mut self) -> ArchiveKeeper<'_> {
+        ArchiveKeeper {
+            now_ms: self.now_ms(),
+            is_below_floor: self.is_below_floor(),
+            has_unsynced: self.syncing.has_unsynced(),
+            archiving: &mut self.archiving,
+            raft: &mut self.raft,
+            machine: &self.machine,
+        }
+    }
+
+    /// Answers a request for the log. Returns false if that has to read the disk.
     pub(super) fn answer_archiver(&mut self, origin: Origin, first: Index, report: u64) -> bool {
         if !self.raft.is_leader() {
             self.fail_not_leader(origin);
             return true;
         }
-        if self.raft.log().term_at(self.machine.applied()) != Some(self.raft.term()) {
-            let what = "the leader has not applied its log yet".to_owned();
-            self.answer(origin, Answer::Failed(overloaded(what)));
-            return true;
-        }
-        if report != ARCHIVE_ENDED {
-            self.note_report(report);
-        } else if !self.end_archive() {
-            let what = "the end of the archive is not committed yet".to_owned();
-            self.answer(origin, Answer::Failed(overloaded(what)));
-            return true;
-        }
-        let wanted = if first == 0 { 0..0 } else { first..self.machine.applied() + 1 };
-        // What a power cut could take from the log must not reach the archive.
-        if !wanted.is_empty() && (self.raft.log().get(first).is_none() || self.has_unsynced()) {
-            return false;
-        }
-        let answer = self.log_piece(wanted.map_while(|index| self.raft.log().get(index)));
+        let Some(answer) = self.archive_keeper().answer(first, report) else { return false };
         self.answer(origin, answer);
         true
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn date_entries(&mut self) {
+        self.archiving.next_date_ms = Some(0);
     }
 
     /// The entries to read from the disk for an archiver.
@@ -227,25 +287,9 @@ impl Node {
             let (index, leader) = (self.machine.applied(), number(self.raft.id()));
             Answer::Backup { part: BackupPart::Begun, index, leader }
         } else {
-            self.log_piece(entries.iter())
+            self.archive_keeper().log_piece(entries.iter())
         };
         self.answer(ticket.0, answer);
-    }
-
-    /// The cluster's id and its time, and then the term and the payload of each entry.
-    fn log_piece<'a>(&self, entries: impl Iterator<Item = &'a Entry>) -> Answer {
-        let mut bytes = Vec::new();
-        put_u64(&mut bytes, self.machine.membership().cluster_id);
-        put_u64(&mut bytes, self.now_ms());
-        for entry in entries {
-            put_u64(&mut bytes, entry.term);
-            put_sized(&mut bytes, |out| put_payload(out, &entry.payload));
-            if bytes.len() >= LOG_PIECE_BYTES {
-                break;
-            }
-        }
-        let (index, leader) = (self.machine.applied(), number(self.raft.id()));
-        Answer::Backup { part: BackupPart::Piece(bytes.into()), index, leader }
     }
 }
 
@@ -253,7 +297,7 @@ impl Node {
 mod tests {
     use super::super::{Routing, testing};
     use super::*;
-    use crate::kv::{BackupRequest, Machine, Request};
+    use crate::kv::{BackupRequest, Request};
     use crate::raft::{RaftConfig, Restored};
 
     const BEGIN_MS: u64 = 1_800_000_000_000;
@@ -287,25 +331,25 @@ mod tests {
     fn a_stopped_archive_is_in_the_state_until_it_advances_or_is_ended() {
         let mut node = leader();
         report(&mut node, BEGIN_MS);
-        assert_eq!((node.logged_archive(), node.archive_stopped_ms()), (Some(0), None));
+        assert_eq!((node.archive().logged(), node.archive().stopped_ms()), (Some(0), None));
         // A new leader has only the state.
         node.archiving = Archiving::default();
         pass_to(&mut node, BEGIN_MS + 1);
         pass_to(&mut node, BEGIN_MS + LATE_MS);
         node.archiving = Archiving::default();
-        assert_eq!(node.archive_stopped_ms(), Some(BEGIN_MS + 1));
+        assert_eq!(node.archive().stopped_ms(), Some(BEGIN_MS + 1));
         // An archiver that asks and stores nothing does not help.
         report(&mut node, BEGIN_MS);
-        assert_eq!(node.archive_stopped_ms(), Some(BEGIN_MS + 1));
+        assert_eq!(node.archive().stopped_ms(), Some(BEGIN_MS + 1));
         report(&mut node, BEGIN_MS + LATE_MS);
-        assert_eq!(node.archive_stopped_ms(), None);
+        assert_eq!(node.archive().stopped_ms(), None);
         pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
-        assert_eq!(node.logged_archive(), Some(BEGIN_MS + LATE_MS));
-        assert!(!node.end_archive());
+        assert_eq!(node.archive().logged(), Some(BEGIN_MS + LATE_MS));
+        assert!(!node.archive_keeper().end());
         pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
         report(&mut node, ARCHIVE_ENDED);
         pass_to(&mut node, BEGIN_MS + 4 * LATE_MS);
-        assert_eq!((node.logged_archive(), node.archive_stopped_ms()), (None, None));
+        assert_eq!((node.archive().logged(), node.archive().stopped_ms()), (None, None));
     }
 
     #[test]
@@ -313,11 +357,11 @@ mod tests {
         let mut node = leader();
         report(&mut node, 0);
         pass_to(&mut node, BEGIN_MS + LATE_MS);
-        assert_eq!(node.archive_stopped_ms(), None);
+        assert_eq!(node.archive().stopped_ms(), None);
         report(&mut node, (BEGIN_MS + LATE_MS) | OLDER_ARCHIVER);
         pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
         assert_eq!(
-            (node.logged_archive(), node.archive_stopped_ms()),
+            (node.archive().logged(), node.archive().stopped_ms()),
             (None, Some(BEGIN_MS + LATE_MS))
         );
     }

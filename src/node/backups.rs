@@ -56,6 +56,13 @@ pub enum BackupBytes {
     Gone,
 }
 
+impl Backups {
+    pub(super) fn has_log_reads(&self) -> bool {
+        let mut reads = self.reads.iter();
+        reads.any(|(_, read)| matches!(read.position.term, LOG_TERM | PAST_LOG_TERM))
+    }
+}
+
 impl Node {
     /// A snapshot is on disk: taken, received, or found there at the start.
     pub fn snapshot_is_there(&mut self, position: Position, payload_bytes: u64) {
@@ -165,13 +172,8 @@ impl Node {
 
     /// A read of the log waits until all of it is synced.
     pub(super) fn has_backup_reads(&self) -> bool {
-        let waits = self.has_unsynced() && self.has_log_reads();
+        let waits = self.syncing.has_unsynced() && self.backups.has_log_reads();
         !waits && !self.backups.reads.is_empty()
-    }
-
-    pub(super) fn has_log_reads(&self) -> bool {
-        let mut reads = self.backups.reads.iter();
-        reads.any(|(_, read)| matches!(read.position.term, LOG_TERM | PAST_LOG_TERM))
     }
 
     pub fn backup_read(&mut self, ticket: BackupTicket, read: BackupRead, bytes: BackupBytes) {

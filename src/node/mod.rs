@@ -429,7 +429,7 @@ impl Node {
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
         self.tick_cache();
-        self.watch_archive();
+        self.archive_keeper().watch();
         self.tick_service();
     }
 

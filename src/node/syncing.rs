@@ -17,10 +17,12 @@
 //! Clients may have seen the revisions of lost entries. So a leader that may lack some begins its term
 //! with an entry that skips them.
 
-use super::Node;
+use super::backups::Backups;
+use super::memory::growth::Capacity;
 use super::snapshot::log_in_memory_bytes;
+use super::{Node, NodeConfig};
 use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
-use crate::raft::{Entry, Index, Payload, Ready, StretchRules};
+use crate::raft::{Entry, Index, Payload, Raft, Ready, StretchRules};
 use std::time::{Duration, Instant};
 
 /// The most bytes of unsynced entries. It bounds what a start has to skip.
@@ -134,9 +136,8 @@ pub(crate) enum TailDemand {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Syncing {
-    /// `None` until the server sets it. A caller that never does may be unable to encode notices, so
-    /// its node sends none about stretches.
+pub(crate) struct Syncing {
+    /// `None` until the server sets it. Until then, the node sends no notices about stretches.
     setting: Option<AppendFsync>,
     in_flight: Option<Unsynced>,
     /// The entries after those.
@@ -182,14 +183,91 @@ impl Syncing {
             batch.urgency = batch.urgency.max(urgency);
         }
     }
-}
 
-impl Node {
-    #[inline]
-    pub(crate) fn set_appendfsync(&mut self, setting: AppendFsync) {
-        self.syncing.setting = Some(setting);
+    pub(super) fn has_sync_setting(&self) -> bool {
+        self.setting.is_some()
     }
 
+    #[inline]
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.in_flight.is_some() || self.waiting.is_some()
+    }
+
+    /// Whether the batch in flight has unsynced entries, and whether the next one has.
+    #[inline]
+    pub(crate) fn unsynced_batches(&self) -> [bool; 2] {
+        [self.in_flight.is_some(), self.waiting.is_some()]
+    }
+
+    #[inline]
+    pub(crate) fn is_sync_due(&self) -> bool {
+        self.waiting.as_ref().is_some_and(|batch| batch.urgency > Urgency::Young)
+    }
+
+    #[inline]
+    pub(crate) fn set_appendfsync(&mut self, setting: AppendFsync) {
+        self.setting = Some(setting);
+    }
+
+    /// The sync of the unsynced entries begins as soon as the disk is free.
+    pub(crate) fn want_sync(&mut self) {
+        self.urge(Urgency::Due);
+    }
+
+    /// Like [`Syncing::want_sync`], but writes wait meanwhile. So a turn will end with nothing unsynced.
+    pub(crate) fn await_sync(&mut self) {
+        self.urge(Urgency::Awaited);
+    }
+
+    /// Call this before and after each flush. Ticks would not do, because long turns miss some. Returns
+    /// when the next sync becomes due.
+    #[inline]
+    pub(crate) fn time_syncs(&mut self, now: Instant) -> Option<Instant> {
+        let Syncing { in_flight, waiting, .. } = self;
+        for batch in in_flight.iter_mut().chain(waiting.iter_mut()) {
+            let age = now.saturating_duration_since(*batch.since.get_or_insert(now));
+            if age >= UNSYNCED_TIME_MAX {
+                batch.urgency = Urgency::Awaited;
+            } else if age >= SYNC_DELAY {
+                batch.urgency = batch.urgency.max(Urgency::Due);
+            }
+        }
+        let young = waiting.as_ref().filter(|batch| batch.urgency == Urgency::Young)?;
+        young.since.map(|since| since + SYNC_DELAY)
+    }
+
+    #[inline]
+    pub(crate) fn note_sync_begun(&mut self) {
+        assert!(self.in_flight.is_none(), "one batch is in flight at a time");
+        self.in_flight = self.waiting.take();
+    }
+
+    #[inline]
+    pub(crate) fn note_sync_ended(&mut self) {
+        self.in_flight = None;
+    }
+
+    /// A blocking sync has covered both batches.
+    pub(crate) fn note_synced(&mut self) {
+        self.in_flight = None;
+        self.waiting = None;
+    }
+}
+
+/// The decisions about syncs, which depend on the rest of the node.
+pub(crate) struct SyncRules<'a> {
+    syncing: &'a Syncing,
+    raft: &'a Raft,
+    config: &'a NodeConfig,
+    capacity: &'a Capacity,
+    backups: &'a Backups,
+    now_ticks: u64,
+    is_below_floor: bool,
+    /// A full disk has refused the turn.
+    awaits_disk: bool,
+}
+
+impl SyncRules<'_> {
     #[inline]
     pub(crate) fn sync_policy(&self) -> SyncPolicy {
         match self.own_sync_policy() {
@@ -204,8 +282,7 @@ impl Node {
     /// What this node would do without other members.
     #[inline]
     pub(crate) fn own_sync_policy(&self) -> SyncPolicy {
-        if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) || self.is_below_floor()
-        {
+        if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) || self.is_below_floor {
             SyncPolicy::Always
         } else if self.capacity.is_disk_low() {
             SyncPolicy::AlwaysOnFullDisk
@@ -224,84 +301,24 @@ impl Node {
         !self.own_sync_policy().skips_syncs() && !self.raft.is_in_stretch()
     }
 
-    pub(super) fn has_sync_setting(&self) -> bool {
-        self.syncing.setting.is_some()
-    }
-
     fn is_sole_member(&self) -> bool {
         self.raft.membership().members.keys().eq([&self.raft.id()])
-    }
-
-    /// The newest entry that outlasts a power cut of this node.
-    #[inline]
-    pub fn synced_index(&self) -> Index {
-        let durable = self.raft.log().durable_index();
-        self.syncing.batches().next().map_or(durable, |oldest| durable.min(oldest.first - 1))
-    }
-
-    #[inline]
-    pub(crate) fn has_unsynced(&self) -> bool {
-        self.syncing.in_flight.is_some() || self.syncing.waiting.is_some()
-    }
-
-    /// Whether the batch in flight has unsynced entries, and whether the next one has.
-    #[inline]
-    pub(crate) fn unsynced_batches(&self) -> [bool; 2] {
-        [self.syncing.in_flight.is_some(), self.syncing.waiting.is_some()]
     }
 
     /// Whether an answer may show an entry that this node has not synced. If a full disk refuses the
     /// turn, the log syncs its tail instead.
     #[inline]
     pub(crate) fn may_show_unsynced(&self) -> bool {
-        self.has_unsynced() && !self.service.awaits_disk
-    }
-
-    /// The sync of the unsynced entries begins as soon as the disk is free.
-    pub(crate) fn want_sync(&mut self) {
-        self.syncing.urge(Urgency::Due);
-    }
-
-    /// Like [`Node::want_sync`], but writes wait meanwhile. So a turn will end with nothing unsynced.
-    pub(crate) fn await_sync(&mut self) {
-        self.syncing.urge(Urgency::Awaited);
-    }
-
-    /// Like [`Node::want_sync`], but a majority syncs too.
-    pub(crate) fn want_sync_of_all(&mut self) {
-        self.want_sync();
-        self.raft.want_barrier();
-    }
-
-    /// Call this before and after each flush. Ticks would not do, because long turns miss some. Returns
-    /// when the next sync becomes due.
-    #[inline]
-    pub(crate) fn time_syncs(&mut self, now: Instant) -> Option<Instant> {
-        let Syncing { in_flight, waiting, .. } = &mut self.syncing;
-        for batch in in_flight.iter_mut().chain(waiting.iter_mut()) {
-            let age = now.saturating_duration_since(*batch.since.get_or_insert(now));
-            if age >= UNSYNCED_TIME_MAX {
-                batch.urgency = Urgency::Awaited;
-            } else if age >= SYNC_DELAY {
-                batch.urgency = batch.urgency.max(Urgency::Due);
-            }
-        }
-        let young = waiting.as_ref().filter(|batch| batch.urgency == Urgency::Young)?;
-        young.since.map(|since| since + SYNC_DELAY)
-    }
-
-    #[inline]
-    pub(crate) fn is_sync_due(&self) -> bool {
-        self.syncing.waiting.as_ref().is_some_and(|batch| batch.urgency > Urgency::Young)
+        self.syncing.has_unsynced() && !self.awaits_disk
     }
 
     /// A sync in flight wakes the loop by itself.
     #[inline]
     pub(super) fn has_sync_to_begin(&self) -> bool {
-        self.has_unsynced()
+        self.syncing.has_unsynced()
             && !self.raft.is_persisting()
             && self.syncing.in_flight.is_none()
-            && (self.is_sync_due() || self.has_log_reads())
+            && (self.syncing.is_sync_due() || self.backups.has_log_reads())
     }
 
     /// Whether this turn, whose entries have so many `bytes`, may end without a sync.
@@ -315,7 +332,7 @@ impl Node {
         (self.raft.is_in_stretch() || (self.raft.is_leader() && ready.messages.is_empty()))
             && self.raft.is_sure()
             && self.syncing.batches().all(|batch| batch.urgency < Urgency::Awaited)
-            && !self.has_log_reads()
+            && !self.backups.has_log_reads()
             // A large turn fills a batch by itself, so its copy in the tail would gain nothing.
             && bytes <= bytes_max / BATCH_PART
             && unsynced_bytes + bytes <= bytes_max
@@ -327,7 +344,70 @@ impl Node {
     /// Unsynced entries stay in memory.
     #[inline]
     fn unsynced_bytes_max(&self) -> usize {
-        UNSYNCED_BYTES_MAX.min(self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config)))
+        UNSYNCED_BYTES_MAX.min(self.capacity.log_in_memory_bytes(log_in_memory_bytes(self.config)))
+    }
+
+    #[inline]
+    pub(crate) fn tail_demand(&self) -> TailDemand {
+        if self.syncing.has_unsynced() || !self.raft.is_sure() {
+            return TailDemand::Unchanged;
+        }
+        let idle_ticks = u128::from(self.now_ticks - self.syncing.skipped_at_ticks);
+        match self.sync_policy() {
+            SyncPolicy::EverySecond => TailDemand::Files,
+            SyncPolicy::EverySecondInCluster
+                if self.config.tick.as_nanos() * idle_ticks < TAIL_IDLE.as_nanos() =>
+            {
+                TailDemand::Files
+            }
+            SyncPolicy::EverySecondInCluster | SyncPolicy::AlwaysForMembers => TailDemand::Idle,
+            SyncPolicy::Always | SyncPolicy::AlwaysOnFullDisk => TailDemand::Absent,
+        }
+    }
+
+    /// Whether acknowledged writes may have been lost before this process started.
+    #[inline]
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.raft.has_won_unsure() || (!self.raft.is_sure() && self.is_sole_member())
+    }
+}
+
+impl Node {
+    #[inline]
+    pub(crate) fn syncing(&self) -> &Syncing {
+        &self.syncing
+    }
+
+    #[inline]
+    pub(crate) fn syncing_mut(&mut self) -> &mut Syncing {
+        &mut self.syncing
+    }
+
+    #[inline(always)]
+    pub(crate) fn sync_rules(&self) -> SyncRules<'_> {
+        SyncRules {
+            syncing: &self.syncing,
+            raft: &self.raft,
+            config: &self.config,
+            capacity: &self.capacity,
+            backups: &self.backups,
+            now_ticks: self.now_ticks,
+            is_below_floor: self.is_below_floor(),
+            awaits_disk: self.service.awaits_disk,
+        }
+    }
+
+    /// The newest entry that outlasts a power cut of this node.
+    #[inline]
+    pub fn synced_index(&self) -> Index {
+        let durable = self.raft.log().durable_index();
+        self.syncing.batches().next().map_or(durable, |oldest| durable.min(oldest.first - 1))
+    }
+
+    /// Like [`Syncing::want_sync`], but a majority syncs too.
+    pub(crate) fn want_sync_of_all(&mut self) {
+        self.syncing.want_sync();
+        self.raft.want_barrier();
     }
 
     /// The turn may end without a sync, once the log has a tail.
@@ -343,7 +423,7 @@ impl Node {
     pub(crate) fn note_unsynced(&mut self, ready: &Ready, bytes: usize) {
         if let Some((entry, last)) = ready.entries.first().zip(ready.entries.last()) {
             self.raft.assert_may_stay_unsynced(entry.index, last.index);
-            let batch_bytes = self.unsynced_bytes_max() / BATCH_PART;
+            let batch_bytes = self.sync_rules().unsynced_bytes_max() / BATCH_PART;
             let empty =
                 Unsynced { first: entry.index, bytes: 0, since: None, urgency: Urgency::Young };
             let batch = self.syncing.waiting.get_or_insert(empty);
@@ -351,41 +431,6 @@ impl Node {
             if batch.bytes >= batch_bytes {
                 batch.urgency = batch.urgency.max(Urgency::Due);
             }
-        }
-    }
-
-    #[inline]
-    pub(crate) fn note_sync_begun(&mut self) {
-        assert!(self.syncing.in_flight.is_none(), "one batch is in flight at a time");
-        self.syncing.in_flight = self.syncing.waiting.take();
-    }
-
-    #[inline]
-    pub(crate) fn note_sync_ended(&mut self) {
-        self.syncing.in_flight = None;
-    }
-
-    /// A blocking sync has covered both batches.
-    pub(crate) fn note_synced(&mut self) {
-        self.syncing.in_flight = None;
-        self.syncing.waiting = None;
-    }
-
-    #[inline]
-    pub(crate) fn tail_demand(&self) -> TailDemand {
-        if self.has_unsynced() || !self.raft.is_sure() {
-            return TailDemand::Unchanged;
-        }
-        let idle_ticks = u128::from(self.now_ticks - self.syncing.skipped_at_ticks);
-        match self.sync_policy() {
-            SyncPolicy::EverySecond => TailDemand::Files,
-            SyncPolicy::EverySecondInCluster
-                if self.config.tick.as_nanos() * idle_ticks < TAIL_IDLE.as_nanos() =>
-            {
-                TailDemand::Files
-            }
-            SyncPolicy::EverySecondInCluster | SyncPolicy::AlwaysForMembers => TailDemand::Idle,
-            SyncPolicy::Always | SyncPolicy::AlwaysOnFullDisk => TailDemand::Absent,
         }
     }
 
@@ -409,12 +454,6 @@ impl Node {
             }
         }
     }
-
-    /// Whether acknowledged writes may have been lost before this process started.
-    #[inline]
-    pub(crate) fn may_have_lost_writes(&self) -> bool {
-        self.raft.has_won_unsure() || (!self.raft.is_sure() && self.is_sole_member())
-    }
 }
 
 /// What a server does with `appendfsync`, for simulators that have no server. Their models count
@@ -423,7 +462,7 @@ impl Node {
 impl Node {
     pub fn simulate_appendfsync(&mut self, is_everysec: bool) {
         self.raft.set_stretch_rules(StretchRules { after_loss: Payload::Noop, ..stretch_rules() });
-        self.set_appendfsync(if is_everysec {
+        self.syncing.set_appendfsync(if is_everysec {
             AppendFsync::EverySecond
         } else {
             AppendFsync::Always
@@ -431,7 +470,7 @@ impl Node {
     }
 
     pub fn simulate_second(&mut self) {
-        self.want_sync();
+        self.syncing.want_sync();
     }
 
     /// What a client in `WAITAOF` causes.
@@ -461,12 +500,13 @@ mod tests {
             node.tick();
             testing::turn(&mut node);
         }
-        node.set_appendfsync(AppendFsync::EverySecond);
+        node.syncing.set_appendfsync(AppendFsync::EverySecond);
         let put = Command::Write { request: None, op: WriteOp::Put { key: b"a", value: b"1" } };
         node.request(1, Request::Write { command: put.to_bytes().into() }, Routing::Redirect);
         let (ready, _) = node.begin_flush(Waits::default());
         assert!(
-            node.may_skip_sync(&ready, 100) && !node.may_skip_sync(&ready, UNSYNCED_BYTES_MAX + 1)
+            node.sync_rules().may_skip_sync(&ready, 100)
+                && !node.sync_rules().may_skip_sync(&ready, UNSYNCED_BYTES_MAX + 1)
         );
         node.note_unsynced(&ready, 100);
         node.note_persisted(ready);
@@ -482,27 +522,27 @@ mod tests {
         node.request(2, Request::Backup(piece), Routing::Redirect);
         let (ready, _) = node.begin_flush(Waits::default());
         assert!(node.answers.is_empty() && node.take_backup_reads().is_empty());
-        assert!(!node.may_skip_sync(&ready, 0));
-        node.note_sync_begun();
+        assert!(!node.sync_rules().may_skip_sync(&ready, 0));
+        node.syncing.note_sync_begun();
         assert!(node.take_backup_reads().is_empty());
-        node.note_sync_ended();
+        node.syncing.note_sync_ended();
         assert_eq!(node.take_backup_reads().len(), 1);
     }
 
     #[test]
     fn a_stalled_sync_holds_writes_soon_after_its_second() {
         let (mut node, start) = (unsynced(), Instant::now());
-        assert_eq!(node.time_syncs(start), Some(start + SYNC_DELAY));
-        assert!(!node.is_sync_due());
-        assert_eq!(node.time_syncs(start + SYNC_DELAY), None);
-        assert!(node.is_sync_due());
-        node.note_sync_begun();
+        assert_eq!(node.syncing.time_syncs(start), Some(start + SYNC_DELAY));
+        assert!(!node.syncing.is_sync_due());
+        assert_eq!(node.syncing.time_syncs(start + SYNC_DELAY), None);
+        assert!(node.syncing.is_sync_due());
+        node.syncing.note_sync_begun();
         let (ready, _) = node.begin_flush(Waits::default());
-        assert!(node.may_skip_sync(&ready, 0) && !node.is_sync_due());
-        node.time_syncs(start + UNSYNCED_TIME_MAX);
-        assert!(!node.may_skip_sync(&ready, 0));
-        node.note_sync_ended();
-        assert!(node.may_skip_sync(&ready, 0));
+        assert!(node.sync_rules().may_skip_sync(&ready, 0) && !node.syncing.is_sync_due());
+        node.syncing.time_syncs(start + UNSYNCED_TIME_MAX);
+        assert!(!node.sync_rules().may_skip_sync(&ready, 0));
+        node.syncing.note_sync_ended();
+        assert!(node.sync_rules().may_skip_sync(&ready, 0));
     }
 
     #[test]
@@ -512,6 +552,10 @@ mod tests {
         let change = MembershipChange::AddLearner { id: 2, name, address, replaces: None };
         node.raft.propose_change(&change).unwrap();
         let (ready, early) = node.begin_flush(Waits::default());
-        assert!(early.is_empty() && !ready.messages.is_empty() && !node.may_skip_sync(&ready, 0));
+        assert!(
+            early.is_empty()
+                && !ready.messages.is_empty()
+                && !node.sync_rules().may_skip_sync(&ready, 0)
+        );
     }
 }

@@ -45,7 +45,7 @@ impl Node {
             || !self.messages.is_empty()
             || !self.answers.is_empty()
             || self.has_backup_reads()
-            || self.has_sync_to_begin()
+            || self.sync_rules().has_sync_to_begin()
             || self.reads.has_searches()
             || self.has_index_work()
             || self.has_pipelines_to_advance()
@@ -68,8 +68,8 @@ impl Node {
             self.evict_cache();
             self.serve_listed_pops();
         }
-        self.raft.want_stretch(self.own_sync_policy() == SyncPolicy::EverySecond);
-        self.raft.set_has_unsynced(self.has_unsynced());
+        self.raft.want_stretch(self.sync_rules().own_sync_policy() == SyncPolicy::EverySecond);
+        self.raft.set_has_unsynced(self.syncing.has_unsynced());
         let mut ready = if self.raft.is_persisting() {
             self.raft.take_early(waits)
         } else {
@@ -108,7 +108,7 @@ impl Node {
                     | Notice::LogEnd(_)
                     | Notice::WantsBarrier
             );
-            if self.peers.contains(to) && (!is_of_stretch || self.has_sync_setting()) {
+            if self.peers.contains(to) && (!is_of_stretch || self.syncing.has_sync_setting()) {
                 messages.push((to, NodeMessage::Notice { term, notice }));
             }
         }

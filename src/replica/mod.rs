@@ -349,7 +349,10 @@ impl<D: Disk> Replica<D> {
         if let Some(divergence) = self.node.divergence() {
             outgoing.doubt();
             // The next flush waits for the disk first.
-            if self.outstanding.is_none() && !self.wal.is_syncing() && !self.node.has_unsynced() {
+            if self.outstanding.is_none()
+                && !self.wal.is_syncing()
+                && !self.node.syncing().has_unsynced()
+            {
                 let TurnOutput { messages, answers } = self.start_over(divergence)?;
                 outgoing.messages.extend(messages);
                 outgoing.answers.extend(answers);
@@ -401,7 +404,7 @@ impl<D: Disk> Replica<D> {
         self.take_snapshot(ticks)?;
         self.tidy(ticks)?;
         // Zeros make syncs faster, which is worth a second write only if clients wait for them.
-        let wants_zeros = self.node.own_sync_policy() != SyncPolicy::EverySecond;
+        let wants_zeros = self.node.sync_rules().own_sync_policy() != SyncPolicy::EverySecond;
         if ticks > 0 {
             self.purge(wants_zeros)?;
         }

@@ -55,7 +55,7 @@ impl<D: Disk> Replica<D> {
         };
         assert!(self.outstanding.as_ref().is_none_or(is_awaited), "a Ready waits for no sync");
         assert_eq!(
-            self.node.unsynced_batches(),
+            self.node.syncing().unsynced_batches(),
             self.wal.checked_tail_batches(),
             "unsynced batches"
         );
@@ -68,23 +68,23 @@ impl<D: Disk> Replica<D> {
             let synced = self.wal.sync();
             // A full disk may take the batch in flight, and refuse the next one.
             if !self.wal.is_syncing() {
-                self.node.note_sync_ended();
+                self.node.syncing_mut().note_sync_ended();
             }
             synced?;
-            self.node.note_synced();
+            self.node.syncing_mut().note_synced();
             return Ok(true);
         }
         self.poll_sync()?;
         let is_in_tail = self.write_tail()?;
         if !self.wal.is_syncing()
             && self.wal.has_batch()
-            && (!is_in_tail || self.node.is_sync_due())
+            && (!is_in_tail || self.node.syncing().is_sync_due())
         {
             self.wal.begin_sync()?;
             self.syncs_begun += 1;
-            self.node.note_sync_begun();
+            self.node.syncing_mut().note_sync_begun();
             if self.wal.poll_sync()? {
-                self.node.note_sync_ended();
+                self.node.syncing_mut().note_sync_ended();
             }
         }
         Ok(is_in_tail || !(self.wal.is_syncing() || self.wal.has_batch()))
@@ -93,7 +93,7 @@ impl<D: Disk> Replica<D> {
     #[inline]
     fn poll_sync(&mut self) -> Result<(), WalError> {
         if self.wal.is_syncing() && self.wal.poll_sync()? {
-            self.node.note_sync_ended();
+            self.node.syncing_mut().note_sync_ended();
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl<D: Disk> Replica<D> {
         let Outstanding { ready, bytes, stage } =
             self.outstanding.as_mut().expect("a turn has one");
         if std::mem::replace(stage, PersistStage::Syncing) != PersistStage::New
-            || !self.node.may_skip_sync(ready, *bytes)
+            || !self.node.sync_rules().may_skip_sync(ready, *bytes)
         {
             return Ok(false);
         }
@@ -120,7 +120,7 @@ impl<D: Disk> Replica<D> {
     /// A node with an idle tail, or with none, is sure at its next start.
     #[inline]
     pub(super) fn keep_tail(&mut self) -> Result<(), WalError> {
-        match self.node.tail_demand() {
+        match self.node.sync_rules().tail_demand() {
             TailDemand::Unchanged => Ok(()),
             TailDemand::Files => self.wal.prepare_tail(true),
             TailDemand::Idle => {

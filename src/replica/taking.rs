@@ -134,7 +134,7 @@ impl<D: Disk> Replica<D> {
             self.wal.seal_snapshot(SnapshotKind::Own)?;
             stage = TakingStage::Sealed;
         } else if stage == TakingStage::AwaitsLog {
-            self.node.want_sync();
+            self.node.syncing_mut().want_sync();
         }
         self.taking = Some(Taking { position, stage });
         let Some(file) = self.wal.poll_snapshot(SnapshotKind::Own, false)? else { return Ok(()) };
@@ -154,7 +154,7 @@ impl<D: Disk> Replica<D> {
     /// from the snapshot, so there it is enough that the tail has no acknowledged entry beyond it.
     fn may_name_snapshot(&self, position: Position) -> bool {
         let covers_tail =
-            !self.node.has_unsynced() || position.index == self.node.machine().applied();
+            !self.node.syncing().has_unsynced() || position.index == self.node.machine().applied();
         position.index <= self.node.synced_index() || (self.is_refused() && covers_tail)
     }
 

@@ -557,7 +557,10 @@ impl<D: Disk> Server<D> {
         }
         self.pacing.flushed(self.replica.node(), self.replica.waits(), begun, now);
         self.drop_not_sent();
-        self.handlers.etcd.sync_gate.set_closed(self.replica.node().may_show_unsynced());
+        self.handlers
+            .etcd
+            .sync_gate
+            .set_closed(self.replica.node().sync_rules().may_show_unsynced());
         self.answer_all(outgoing.answers, now);
         self.peers.follow(&mut self.net, self.replica.node(), now);
         self.records.flushed(now - begun, self.replica.written(), now);

@@ -42,7 +42,10 @@ impl<D: Disk> Server<D> {
     /// Call this once, when the node has its settings.
     #[cold]
     pub(super) fn begin_syncing(&mut self) {
-        self.replica.inputs().set_appendfsync(self.handlers.redis.node_settings.appendfsync);
+        self.replica
+            .inputs()
+            .syncing_mut()
+            .set_appendfsync(self.handlers.redis.node_settings.appendfsync);
     }
 
     /// Call this before a flush.
@@ -51,11 +54,11 @@ impl<D: Disk> Server<D> {
         let node = self.replica.inputs();
         // The stronger promise covers the writes of this turn already, and the weaker one does not.
         if self.handlers.redis.node_settings.appendfsync == AppendFsync::Always {
-            node.set_appendfsync(AppendFsync::Always);
+            node.syncing_mut().set_appendfsync(AppendFsync::Always);
         }
-        node.time_syncs(now);
+        node.syncing_mut().time_syncs(now);
         if self.handlers.etcd.sync_gate.has_waiting() {
-            node.await_sync();
+            node.syncing_mut().await_sync();
         }
     }
 
@@ -63,18 +66,20 @@ impl<D: Disk> Server<D> {
     #[inline]
     pub(super) fn follow_sync(&mut self, begun: Instant, now: Instant) {
         let (node, timer) = (self.replica.inputs(), &mut self.sync_timer);
-        node.set_appendfsync(self.handlers.redis.node_settings.appendfsync);
-        if node.may_have_lost_writes() && !std::mem::replace(&mut timer.has_logged_loss, true) {
+        node.syncing_mut().set_appendfsync(self.handlers.redis.node_settings.appendfsync);
+        if node.sync_rules().may_have_lost_writes()
+            && !std::mem::replace(&mut timer.has_logged_loss, true)
+        {
             warn!(
                 "the last process of each voter did not stop cleanly. No write is lost unless the \
                  machines or volumes of all voters have failed: then the writes of about the last \
                  second may be. Revisions jump ahead, so that none repeats"
             );
         }
-        if node.sync_policy() != timer.logged && node.has_caught_up_once() {
-            timer.log_change(node.sync_policy(), now);
+        if node.sync_rules().sync_policy() != timer.logged && node.has_caught_up_once() {
+            timer.log_change(node.sync_rules().sync_policy(), now);
         }
-        timer.due = node.time_syncs(begun);
+        timer.due = node.syncing_mut().time_syncs(begun);
         // Clients in `WAITAOF` need not wait for the next tick.
         if self.handlers.redis.saves.has_log_waiters()
             && std::mem::replace(&mut timer.served_index, node.synced_index())

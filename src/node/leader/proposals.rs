@@ -136,7 +136,8 @@ impl Node {
         // A peer finds an untraced write in the log by its bytes, so that one gets no date.
         let takes_date =
             matches!(caller, Caller::Peer { .. }) || matches!(origin, Origin::Client { .. });
-        let date_ms = if takes_date { self.date_for(command, stamp.now_ms) } else { None };
+        let date_ms =
+            if takes_date { self.archiving.date_for(command, stamp.now_ms) } else { None };
         let envelope = match *caller {
             Caller::Peer { node, id, reply, .. } => Envelope { node, id, reply, command },
             _ if date_ms.is_some() => Envelope::anonymous(command),

@@ -215,6 +215,16 @@ pub(crate) fn check_data_fit(
     ))
 }
 
+impl growth::Capacity {
+    /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
+    /// resized.
+    pub(super) fn bounds_of_read(&self) -> Bounds {
+        let Some(memory) = &self.memory else { return Bounds::MAX };
+        let bytes = memory.free_bytes() / 2;
+        Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
+    }
+}
+
 impl Node {
     pub(crate) fn set_memory(&mut self, usage: MemoryUsage) {
         let MemoryUsage { limit_bytes, resident_bytes, .. } = usage;
@@ -443,14 +453,6 @@ impl Node {
     /// The bounds within which every node will apply a write of the script that runs now.
     pub(crate) fn bounds_of_script_write(&self) -> Bounds {
         Bounds::allowance(Stamp::MEASURED_BYTES)
-    }
-
-    /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
-    /// resized.
-    pub(super) fn bounds_of_read(&self) -> Bounds {
-        let Some(memory) = &self.capacity.memory else { return Bounds::MAX };
-        let bytes = memory.free_bytes() / 2;
-        Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
     }
 
     /// The longest answer to a typed read. A client that reads in pages gets short ones.

@@ -44,7 +44,7 @@ impl Node {
         (db, invocation): (Db, Invocation<'_>),
         seed: u64,
     ) -> Wanted {
-        let mut bounds = self.bounds_of_read();
+        let mut bounds = self.capacity.bounds_of_read();
         // The longest value waits for memory if that is taken now, instead of being refused.
         let longest = self.config.limits.value_bytes_max as usize + SHORT_REPLY_BYTES;
         bounds.reply_bytes = bounds.reply_bytes.max(longest);

@@ -400,7 +400,7 @@ impl Node {
                 && let Some(range) = op.listed_range()
                 && !self.is_hidden_by_load(&request)
             {
-                let bytes_max = bytes_max.min(self.bounds_of_read().reply_bytes);
+                let bytes_max = bytes_max.min(self.capacity.bounds_of_read().reply_bytes);
                 let listing = self.machine.begin_listing(range, bytes_max);
                 let unfinished = self.list((origin, self.machine.applied(), listing), FIRST_STEPS);
                 self.reads.listings.extend(unfinished);

@@ -50,7 +50,7 @@ impl Node {
         if !self.has_state() || self.machine.is_applying() {
             return None;
         }
-        let (moment, bounds) = ((self.now_ms(), self.next_id()), self.bounds_of_read());
+        let (moment, bounds) = ((self.now_ms(), self.next_id()), self.capacity.bounds_of_read());
         let execute = |store: &Store| {
             let keyspace = &mut ReadOnly(Some(store));
             let mut run = Run::new((db, &invocation), moment, keyspace, bounds);

@@ -386,9 +386,9 @@ impl View<'_> {
         let mut section = self.save_fields();
         section.extend(fields(&[
             ("aof_current_size", &storage.log_bytes),
-            ("appendfsync_in_force", &node.sync_policy().name()),
-            ("appendfsync_allowed", &node.own_sync_policy().name()),
-            ("durability", &node.sync_policy().promise()),
+            ("appendfsync_in_force", &node.sync_rules().sync_policy().name()),
+            ("appendfsync_allowed", &node.sync_rules().own_sync_policy().name()),
+            ("durability", &node.sync_rules().sync_policy().promise()),
             ("raft_log_synced_index", &node.synced_index()),
             ("raft_log_bytes", &storage.log_bytes),
             ("raft_log_segments", &storage.segments),

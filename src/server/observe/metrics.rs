@@ -40,14 +40,14 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
         let expires_at = certificates.expires_at().as_secs();
         out.gauge("raftkv_certificate_expires_timestamp_seconds", help, expires_at);
     }
-    if let complete_ms @ 1.. = view.node.archive_complete_ms() {
+    if let complete_ms @ 1.. = view.node.archive().complete_ms() {
         let help =
             "The time up to which `cltraft archive` has stored every write, since the Unix epoch.";
         let complete = Decimal::seconds(std::time::Duration::from_millis(complete_ms));
         out.gauge("raftkv_archive_complete_timestamp_seconds", help, complete);
     }
     let help = "Times that `cltraft archive` has asked for an entry that was gone.";
-    out.counter("raftkv_archive_gaps_total", help, view.node.archive_gaps());
+    out.counter("raftkv_archive_gaps_total", help, view.node.archive().gaps());
     let help = "Lines of the log that standard error did not take.";
     out.counter("raftkv_log_lines_dropped_total", help, logging::stderr().dropped());
     if let Some(bytes) = memory::resident_bytes() {
@@ -218,9 +218,17 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_log_bytes", "Size of the log on disk.", storage.log_bytes);
     out.gauge("raftkv_log_segments", "Files of the log.", storage.segments);
     let help = "Whether writes are acknowledged before their sync, as with appendfsync everysec.";
-    out.gauge("raftkv_commits_from_memory", help, u8::from(view.node.commits_from_memory()));
+    out.gauge(
+        "raftkv_commits_from_memory",
+        help,
+        u8::from(view.node.sync_rules().commits_from_memory()),
+    );
     let help = "Whether this node has become the leader after all voters may have lost writes.";
-    out.gauge("raftkv_unclean_start", help, u8::from(view.node.may_have_lost_writes()));
+    out.gauge(
+        "raftkv_unclean_start",
+        help,
+        u8::from(view.node.sync_rules().may_have_lost_writes()),
+    );
     out.gauge("raftkv_snapshots", "Snapshots on disk.", storage.snapshots);
     let newest = storage.newest_snapshot;
     let index = newest.map_or(0, |file| file.position.index);

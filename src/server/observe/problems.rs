@@ -309,7 +309,7 @@ impl View<'_> {
 
     /// It is no node's problem, so `cltraft status` shows it once, however many nodes report it.
     fn stopped_archive(&self) -> Option<Problem> {
-        let lasts_ms = self.node.now_ms().saturating_sub(self.node.archive_stopped_ms()?);
+        let lasts_ms = self.node.now_ms().saturating_sub(self.node.archive().stopped_ms()?);
         let lasts = Duration::from_millis(lasts_ms);
         let what = format!(
             "has stopped, and lacks at least the writes of the last {}. The log of `cltraft archive` \

@@ -156,7 +156,7 @@ impl View<'_> {
 
     /// What becomes of a single node's data without its machine.
     fn survival(&self) -> &'static str {
-        if self.node.is_archived() {
+        if self.node.archive().is_archived() {
             "Its data would survive this machine if their archive is on another one."
         } else {
             "Its data would not survive the loss of this machine: it has no other node and no archive."

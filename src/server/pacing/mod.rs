@@ -39,7 +39,7 @@ impl Pacing {
         self.writes.received(node.raft(), arrived);
         node.overlap_read_rounds(self.reads.overlaps(now));
         node.gather_reads(self.reads.gathers(node.read_rounds(), now));
-        if node.sync_policy() == SyncPolicy::EverySecond {
+        if node.sync_rules().sync_policy() == SyncPolicy::EverySecond {
             return self.writes.wait_for_nothing();
         }
         let gathers = self.writes.gathers(node.raft(), node.tally().reads, now);

@@ -166,7 +166,7 @@ impl RedisHandler {
         let Handlers { redis, counts, access, .. } = &mut *context.shared;
         redis.configure_node(settings, access, counts);
         let is_always = |it: &Setting| matches!(it, Setting::AppendFsync(AppendFsync::Always));
-        if settings.iter().any(is_always) && context.node.has_unsynced() {
+        if settings.iter().any(is_always) && context.node.syncing().has_unsynced() {
             return self.say_ok_after_sync(context);
         }
         context.say_ok(self)

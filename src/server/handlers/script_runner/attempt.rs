@@ -119,7 +119,7 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn syncs_commits(&self) -> bool {
-        self.node.syncs_commits()
+        self.node.sync_rules().syncs_commits()
     }
 
     fn sure_replicas(&self) -> u32 {

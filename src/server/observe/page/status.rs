@@ -126,7 +126,7 @@ fn with_log(object: Object, view: &View<'_>) -> Object {
         .with("first", log.before().index + 1)
         .with("last", log.last().index)
         .with("durable", node.synced_index())
-        .with("durability", node.sync_policy().promise())
+        .with("durability", node.sync_rules().sync_policy().promise())
         .with("commit", raft.commit_index())
         .with("applied", node.machine().applied())
         .with("bytes", storage.log_bytes)

@@ -103,7 +103,7 @@ impl RunningSave {
             return Err(io::Error::other("a restore or an import has begun, so keys would lack"));
         }
         if node.synced_index() < wanted_index {
-            node.want_sync();
+            node.syncing_mut().want_sync();
         }
         Ok(RunningSave {
             kinds,

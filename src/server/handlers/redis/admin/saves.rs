@@ -171,7 +171,7 @@ impl Awaited {
                 None => return None,
             },
             Awaited::EarlierWrites(index)
-                if node.may_show_unsynced() && node.synced_index() < index =>
+                if node.sync_rules().may_show_unsynced() && node.synced_index() < index =>
             {
                 return None;
             }
@@ -231,7 +231,7 @@ impl RedisHandler {
     ) -> Step {
         // A sync takes all that is held, also the pops and scripts that others have run for this client.
         let (node, applied) = (&context.node, context.node.machine().applied());
-        let is_held = node.has_unsynced() || node.raft().awaits_barrier(applied);
+        let is_held = node.syncing().has_unsynced() || node.raft().awaits_barrier(applied);
         let index = self.written.max(self.written_earlier).max(if is_held { applied } else { 0 });
         let until = timeout.and_then(|timeout| context.now.checked_add(timeout));
         let entry = AwaitedEntry { index, needed, until };
@@ -246,7 +246,7 @@ impl RedisHandler {
 
     /// As in Redis, the reply to `CONFIG SET appendfsync always` follows the sync of earlier writes.
     pub(crate) fn say_ok_after_sync(&mut self, context: &mut Context<'_>) -> Step {
-        context.node.want_sync();
+        context.node.syncing_mut().want_sync();
         let index = context.node.raft().log().durable_index();
         self.wait_for(context, Awaited::EarlierWrites(index))
     }
