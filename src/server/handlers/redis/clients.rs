@@ -51,7 +51,7 @@ pub struct ClientInfo {
     pub skips_own_writes: bool,
     pub replies: Replies,
     /// `CLIENT CACHING` was said for the next command.
-    caching_differs: bool,
+    pub(super) caching_differs: bool,
 }
 
 /// Displayed in lower case, as `CLIENT LIST` shows it: `client|list`.
@@ -124,15 +124,6 @@ impl ClientInfo {
             library_version: std::mem::take(&mut self.library_version),
             ..ClientInfo::new(self.id, self.remote, self.since)
         };
-    }
-
-    /// Whether it has changed nothing about how its reads are executed and answered.
-    pub fn is_plain(&self) -> bool {
-        self.db == 0 && !self.read_only && self.caching.is_none() && self.gets_all_replies()
-    }
-
-    pub fn gets_all_replies(&self) -> bool {
-        self.replies == Replies::On
     }
 
     /// The memory of its names.

@@ -6,6 +6,7 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
+use super::ordinary::RunOf;
 use super::pending::{AnswerContext, Pending};
 use crate::host;
 use crate::kv::collections::Type;
@@ -169,14 +170,11 @@ fn plain_value<'a>(
 impl RedisHandler {
     /// Whether a `GET` of this connection is only a read of the present state, and a reply.
     fn reads_plainly(&mut self, context: &Context<'_>) -> bool {
-        let (node, info) = (&*context.node, &mut self.info);
-        info.is_plain()
-            && info.login.is_unrestricted(node.users())
+        let node = &*context.node;
+        self.is_ordinary(RunOf::Reads)
+            && self.info.login.is_unrestricted(node.users())
             && node.reads_at_once(self.sequence.last_write())
             && !self.sequence.must_wait(RequestKind::Read, node.term_in_charge())
-            && !self.collected.is_queueing()
-            && self.context().is_none()
-            && !self.consumer.has_held_pops()
             && !context.shared.redis.oversight.sees_reads()
             && !context.shared.redis.slow_log.is_slow(Duration::ZERO)
     }
@@ -245,7 +243,6 @@ impl RedisHandler {
         bytes: usize,
     ) -> bool {
         call.row.name == MGET.name
-            && self.unbundled.is_none()
             && leading_mget(&context.unread[bytes..], &mut [&[][..]; RUN_WORDS_MAX]).is_some()
             && self.reads_plainly(context)
             && self.take_mget_run(context, call)

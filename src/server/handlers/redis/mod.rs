@@ -17,6 +17,7 @@ pub mod held_pops;
 mod indexes;
 mod key_events;
 mod order;
+mod ordinary;
 pub mod pending;
 mod redirects;
 mod replica_reads;

@@ -8,6 +8,7 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::commands::Words;
+use super::ordinary::RunOf;
 use super::pending::{Pending, put_answer};
 use crate::kv::redis::signature::Flag;
 use crate::kv::{Answer, Request};
@@ -44,17 +45,12 @@ impl RedisHandler {
     /// Whether a write of this connection is only a proposal, and a reply.
     fn writes_plainly(&mut self, context: &Context<'_>) -> bool {
         let (node, redis) = (&*context.node, &context.shared.redis);
-        self.info.gets_all_replies()
-            && !self.info.read_only
+        self.is_ordinary(RunOf::Writes)
             && self.info.login.is_unrestricted(node.users())
-            && self.context().is_none()
-            && !self.collected.is_queueing()
-            && self.unbundled.is_none()
-            && self.held_since.is_none()
             && node.service() == Service::Serving
             && !node.machine().is_following()
             && redis.successor.is_none()
-            && !self.has_commands_noted(context)
+            && !redis.held_pops.may_have_patterns(node)
             && !redis.oversight.is_active()
     }
 
@@ -223,9 +219,7 @@ impl Handlers {
         let (conn, row, took) =
             (first.conn, first.command?, now.saturating_duration_since(first.arrived));
         let Some(Handler::Redis(client)) = all.get_mut(&conn) else { return None };
-        if client.info.skips_own_writes
-            || !client.subscriptions.is_empty()
-            || client.consumer.is_cut_off
+        if !client.is_ordinary(RunOf::Replies)
             || redis.slow_log.is_slow(took)
             || node.has_abandoned()
         {
