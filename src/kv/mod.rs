@@ -31,9 +31,8 @@
 //!
 //! # Two forms of an operation
 //!
-//! [`WriteOp`], [`TimedOp`] and [`TransactionStep`] are released, both as bytes and as Rust types, so
-//! they cannot change. Use them to build, encode and decode an operation. To look at one, use the flat
-//! form of `entry/op.rs`.
+//! [`WriteOp`], [`TimedOp`] and [`TransactionStep`] mirror the bytes of the log. Use them to build,
+//! encode and decode an operation. To look at one, use the flat form of `entry/op.rs`.
 //!
 //! # What is deliberately missing
 //!

@@ -2,7 +2,7 @@
 //! read its replies, and exits. So a client that resends what is unanswered repeats no write.
 //!
 //! The node is a member until it exits: a voter without a connection can make one, and it votes. A stop
-//! without clients takes one turn. Clients can prolong it through the [`Step`]s, but not beyond them.
+//! without clients takes one turn. Clients can prolong it through the [`StopStep`]s, but not beyond them.
 
 use super::Server;
 use super::handlers::{Handler, Handlers};
@@ -15,7 +15,7 @@ use log::info;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The longest time of each [`Step`]. With four of them, a stop takes less than the promised 3 s.
+/// The longest time of each [`StopStep`]. With four of them, a stop takes less than the promised 3 s.
 const STEP_TIME: Duration = Duration::from_millis(700);
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
@@ -56,7 +56,7 @@ enum Phase {
 
 /// What a node that closes its clients still waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum StopStep {
     /// That a client pauses. One that has just connected is served too.
     Pause,
     /// That all that a client has sent is read. A shared connection never pauses.
@@ -68,10 +68,10 @@ enum Step {
     Receipt,
 }
 
-impl Step {
+impl StopStep {
     /// `None`: the time is over.
-    fn after(passed: Duration) -> Option<Step> {
-        let steps = [Step::Pause, Step::EndOfInput, Step::Answers, Step::Receipt];
+    fn after(passed: Duration) -> Option<StopStep> {
+        let steps = [StopStep::Pause, StopStep::EndOfInput, StopStep::Answers, StopStep::Receipt];
         steps.get((passed.as_millis() / STEP_TIME.as_millis()) as usize).copied()
     }
 }
@@ -190,12 +190,12 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections whose time has come. Returns whether nothing is left to wait for.
     fn drain(&mut self, began: Instant, now: Instant) -> bool {
-        let Some(step) = Step::after(now.saturating_duration_since(began)) else { return true };
+        let Some(step) = StopStep::after(now.saturating_duration_since(began)) else { return true };
         let known = &mut self.stopping.as_mut().expect("the node stops").clients;
         known.extend(self.handlers.redis_clients().map(|(conn, _)| conn));
         let clients: Vec<ConnId> = known.iter().copied().collect();
-        self.handlers.redis.is_closed |= step > Step::Pause;
-        if step == Step::Receipt {
+        self.handlers.redis.is_closed |= step > StopStep::Pause;
+        if step == StopStep::Receipt {
             self.give_up_redis_requests();
         }
         let are_closed = self.close_redis_clients(&clients, step);
@@ -204,12 +204,12 @@ impl<D: Disk> Server<D> {
             (self.replica.node(), &self.handlers);
         // A call that crosses GOAWAY is sent again only if its client reads that before a reset.
         let awaits_etcd =
-            step == Step::Pause && all.iter().any(|(_, it)| matches!(it, Handler::Etcd(_)));
+            step == StopStep::Pause && all.iter().any(|(_, it)| matches!(it, Handler::Etcd(_)));
         let is_settled = redis.held_pops.are_settled(node)
             && redis.blocking.are_pops_settled()
             && etcd.has_left_all_queues();
         // What cannot be settled is left to the next leader, as after a crash.
-        let is_cut_off = node.raft().leader().is_none() && step > Step::Pause;
+        let is_cut_off = node.raft().leader().is_none() && step > StopStep::Pause;
         let is_idle = requests.len() == 0 && !node.raft().is_handing_over();
         // An idle client notices the end only with its next command.
         let may_read =
@@ -221,7 +221,7 @@ impl<D: Disk> Server<D> {
     /// Stops reading from each client that is between two commands, and closes its connection once it
     /// has its replies. Subscribers stay until nobody can publish here any more. Returns whether all are
     /// closed.
-    fn close_redis_clients(&mut self, clients: &[ConnId], step: Step) -> bool {
+    fn close_redis_clients(&mut self, clients: &[ConnId], step: StopStep) -> bool {
         let mut may_publish = self.handlers.redis.pubsub().has_work();
         for conn in clients {
             let is_between_commands = self.await_gap(*conn, step);
@@ -239,7 +239,7 @@ impl<D: Disk> Server<D> {
             let awaits_exit = files.is_some_and(|it| it.awaiting_stop.contains(&conn));
             let Some(handler) = self.handlers.all.get_mut(&conn) else { continue };
             if let Handler::Redis(client) = handler
-                && (!may_publish || step == Step::Receipt)
+                && (!may_publish || step == StopStep::Receipt)
             {
                 client.stop_listening();
             }
@@ -256,7 +256,7 @@ impl<D: Disk> Server<D> {
     ///
     /// Libraries resend a pipeline whole, and nothing on the wire marks its end. But there a client
     /// waits for its replies, so it gets the last ones only when it has fallen silent.
-    fn await_gap(&mut self, conn: ConnId, step: Step) -> bool {
+    fn await_gap(&mut self, conn: ConnId, step: StopStep) -> bool {
         let Some(Handler::Redis(client)) = self.handlers.all.get(&conn) else { return false };
         // Messages to a subscriber say nothing about what it sends next.
         let silence = if client.listens() {
@@ -264,17 +264,17 @@ impl<D: Disk> Server<D> {
         } else {
             self.net.idle_time(conn)
         };
-        let goes_on = step == Step::Pause
+        let goes_on = step == StopStep::Pause
             && (client.collected.is_queueing()
                 || self.handlers.redis.held_pops.awaits_pop(&client.consumer));
         let is_in_pipeline =
-            step < Step::Answers && self.net.has_sent_bulk_within(conn, PIPELINE_GAP);
+            step < StopStep::Answers && self.net.has_sent_bulk_within(conn, PIPELINE_GAP);
         self.net.delay_last_replies(conn, is_in_pipeline && !goes_on);
         let has_more = goes_on || is_in_pipeline || self.net.has_unread(conn);
         match step {
-            Step::Pause => !has_more && silence >= QUIET_TIME,
-            Step::EndOfInput => !has_more,
-            Step::Answers | Step::Receipt => true,
+            StopStep::Pause => !has_more && silence >= QUIET_TIME,
+            StopStep::EndOfInput => !has_more,
+            StopStep::Answers | StopStep::Receipt => true,
         }
     }
 

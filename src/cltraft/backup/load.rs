@@ -128,7 +128,7 @@ pub(in crate::cltraft) fn write_all(
         });
         drop(sender);
         let joined = writers.into_iter().map(|it| it.join().expect("writers do not panic"));
-        // A writer's error is the reason for that of `fill`.
+        // `fill` fails when a writer has failed, so the writer's error comes first.
         joined.collect::<Result<(), String>>().and(filled)
     })
 }

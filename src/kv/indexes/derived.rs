@@ -14,10 +14,10 @@ use super::IndexBudget;
 use super::content::state_of;
 use super::definitions::{Definitions, SavedIndex};
 use crate::kv::collections::Collection;
-use crate::kv::search::{Index, Remains};
+use crate::kv::search::{Remains, SearchIndex};
 use crate::kv::table::{Table, Watch};
 use crate::kv::{KeyRecord, Store};
-use crate::raft::Index as Revision;
+use crate::raft::Index;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
@@ -54,7 +54,7 @@ pub(super) struct Derived {
 
 pub(super) struct LiveIndex {
     saved: SavedIndex,
-    pub index: Index,
+    pub index: SearchIndex,
     /// In order, and none begins with another.
     pub prefixes: Vec<Vec<u8>>,
     build: Option<Build>,
@@ -62,7 +62,7 @@ pub(super) struct LiveIndex {
 
 struct Build {
     /// Keys with later revisions have become stale, so the build passes them.
-    revision: Revision,
+    revision: Index,
     /// The lowest key that the build has not passed.
     next: Vec<u8>,
     passed_keys: usize,
@@ -96,7 +96,7 @@ fn count_under(table: &Table, prefixes: &[Vec<u8>]) -> usize {
 
 impl LiveIndex {
     /// `None`: this version cannot read the definition.
-    fn new(saved: &SavedIndex, table: &Table, revision: Revision) -> Option<Self> {
+    fn new(saved: &SavedIndex, table: &Table, revision: Index) -> Option<Self> {
         let definition = saved.parse().ok()?;
         let mut prefixes = definition.prefixes.clone();
         prefixes.sort_unstable();
@@ -104,7 +104,7 @@ impl LiveIndex {
         let all_keys = count_under(table, &prefixes);
         let build =
             Some(Build { revision, next: Vec::new(), passed_keys: 0, all_keys, key_bytes: None });
-        let index = Index::new(Rc::new(definition));
+        let index = SearchIndex::new(Rc::new(definition));
         Some(LiveIndex { saved: saved.clone(), index, prefixes, build })
     }
 
@@ -229,7 +229,7 @@ impl Derived {
         &mut self,
         definitions: &Definitions,
         store: &mut Store,
-        revision: Revision,
+        revision: Index,
         budget: IndexBudget,
     ) {
         if !self.follows(store) {
@@ -258,7 +258,7 @@ impl Derived {
         place: usize,
         key_bytes: Option<usize>,
         table: &Table,
-        revision: Revision,
+        revision: Index,
     ) {
         let empty = LiveIndex::new(&self.live[place].saved, table, revision);
         let mut empty = empty.expect("its definition was read before");
@@ -270,7 +270,7 @@ impl Derived {
     }
 
     /// Drops the indexes that have lost their definition or their table, and begins the missing ones.
-    fn follow(&mut self, all: &Definitions, store: &mut Store, revision: Revision, mut work: u64) {
+    fn follow(&mut self, all: &Definitions, store: &mut Store, revision: Index, mut work: u64) {
         let has_table = store.collections.has_watch(&self.watch);
         if !has_table {
             self.watch = Rc::default();

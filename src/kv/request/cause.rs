@@ -1,6 +1,6 @@
 //! Why a request has failed, where its code does not say enough.
 //!
-//! [`Failure`] and its codes are released, and a node of any release may have made one. So a cause
+//! The codes of a [`Failure`] are part of the wire protocol, and clients know no others. So a cause
 //! travels as the beginning of the message, and only [`Cause::find`] knows those texts.
 
 use crate::kv::redis::WOULD_WRITE;

@@ -123,7 +123,7 @@ impl Reposting {
     }
 }
 
-pub(crate) struct Index {
+pub(crate) struct SearchIndex {
     pub(super) current: Snapshot,
     /// The free slots below `next_number`.
     free_numbers: Vec<u32>,
@@ -162,9 +162,9 @@ impl Snapshot {
     }
 }
 
-impl Index {
+impl SearchIndex {
     /// The definition must come from [`Definition::parse`].
-    pub fn new(definition: Rc<Definition>) -> Index {
+    pub fn new(definition: Rc<Definition>) -> SearchIndex {
         let locator = |identifier: &Vec<u8>| {
             Locator::new(definition.key_type, identifier).expect("parsing has checked the paths")
         };
@@ -173,7 +173,7 @@ impl Index {
         let field_failures = vec![Failures::default(); definition.fields.len()];
         let field_numbers = definition.fields.iter().map(|it| it.name.clone()).zip(0..).collect();
         let schema = Rc::new(Schema { definition, locators, score_locator, field_numbers });
-        Index {
+        SearchIndex {
             current: Snapshot {
                 schema,
                 documents: Documents::default(),
@@ -212,7 +212,7 @@ impl Index {
         self.current.heap_bytes() + free_bytes + update_bytes
     }
 
-    /// Begins to follow a change of a key, which [`Index::resume`] completes. Without a state, the key
+    /// Begins to follow a change of a key, which [`SearchIndex::resume`] completes. Without a state, the key
     /// is gone or has another type.
     pub fn begin_update(&mut self, key: &[u8], state: Option<KeyState>) {
         assert!(self.is_idle(), "an index updates one key at a time");
@@ -331,7 +331,7 @@ impl Remains {
     }
 }
 
-impl fmt::Debug for Index {
+impl fmt::Debug for SearchIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Index(\"{}\", {} keys)", self.definition().name.escape_ascii(), self.len())
     }

@@ -2,7 +2,7 @@
 //! Figures that clients expect, and that this index does not keep, are 0.
 
 use super::definition::{Algorithm, ELEMENT_TYPES, Field, FieldKind, KEY_TYPES, METRICS, name_in};
-use super::index::{Failures, Index};
+use super::index::{Failures, SearchIndex};
 use super::reply::put_double;
 use crate::util::resp::{Version, put_array, put_bulk, put_integer, put_map, put_simple};
 
@@ -108,7 +108,7 @@ fn errors(failures: &Failures) -> Pairs<'_> {
     ]
 }
 
-impl Index {
+impl SearchIndex {
     /// `percent_indexed` is from 0 to 1, like Redis's figure of that name.
     pub fn info(&self, version: Version, percent_indexed: f64) -> Vec<u8> {
         let definition = self.definition();

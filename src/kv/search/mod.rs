@@ -1,7 +1,7 @@
 //! Indexes of hashes and JSON documents, and `FT.SEARCH`. This module knows no store: it reads keys
 //! through `source.rs`.
 //!
-//! Only a [`Definition`] is replicated. An [`Index`] is derived from the keys, so how words are split
+//! Only a [`Definition`] is replicated. An [`SearchIndex`] is derived from the keys, so how words are split
 //! and ranked is no part of the log's format. An index has two copy-on-write structures:
 //!
 //! - `documents.rs` has a *record* for each key, with its words, tags, numbers and vectors.
@@ -50,7 +50,7 @@ mod vectors;
 pub(crate) use definition::{
     Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Metric, VectorField,
 };
-pub(crate) use index::{Index, Remains};
+pub(crate) use index::{Remains, SearchIndex};
 pub(crate) use run::Search;
 pub use sandbox::replay_searches;
 pub(crate) use source::{Content, KeyState, Keys};

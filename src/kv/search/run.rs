@@ -1,6 +1,6 @@
 //! A search from its arguments to its reply.
 
-use super::index::{Index, Remains, Snapshot};
+use super::index::{Remains, SearchIndex, Snapshot};
 use super::meter::Task;
 use super::options::Plan;
 use super::ranking::rank;
@@ -23,7 +23,7 @@ impl Search {
     /// `words` follow the index's name. The search sees the index as it is now, whatever happens to it
     /// later.
     pub fn begin(
-        index: &Index,
+        index: &SearchIndex,
         words: &[&[u8]],
         version: Version,
         reply_bytes_max: usize,

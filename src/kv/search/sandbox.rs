@@ -1,6 +1,6 @@
 //! An index over keys of its own, without a store. The fuzzer and the tests enter here.
 
-use super::{Content, Definition, Index, KeyState, KeyType, Keys, Search};
+use super::{Content, Definition, KeyState, KeyType, Keys, Search, SearchIndex};
 use crate::kv::json::{Unpaced, compact, finish};
 use crate::util::resp::{Version, error_reply};
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ impl Keys for PlainKeys {
 }
 
 pub(super) struct Sandbox {
-    pub index: Index,
+    pub index: SearchIndex,
     pub keys: PlainKeys,
     pub slice_work: u64,
     /// How many slices all work has taken.
@@ -57,7 +57,7 @@ impl Sandbox {
         let canonical = definition.words();
         let canonical: Vec<&[u8]> = canonical.iter().map(Vec::as_slice).collect();
         assert_eq!(Definition::parse(&canonical).as_ref(), Ok(&definition));
-        let index = Index::new(Rc::new(definition));
+        let index = SearchIndex::new(Rc::new(definition));
         Ok(Sandbox { index, keys: PlainKeys::default(), slice_work, slices: 0, writes: 0 })
     }
 

@@ -79,7 +79,7 @@ const WORDS: [(&str, Rule<'static>); 13] = [
     ("reset", Rule::Reset),
     // Nothing here has to be sanitized.
     ("sanitize-payload", Rule::Nothing),
-    // The released enum cannot have a variant for it, so `User::apply_word` looks at the word.
+    // It concerns the user and not one set of rules, so `User::apply_word` looks at the word.
     (CLEAR_SELECTORS, Rule::Nothing),
 ];
 

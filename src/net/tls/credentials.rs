@@ -177,7 +177,7 @@ pub(super) fn server_name(name: &str) -> Result<ServerName<'static>, String> {
         .map_err(|_| format!("no certificate can be for the name {name:?}"))
 }
 
-/// The usual errors, as somebody would say them who looks at the files.
+/// Explains the usual errors by what is wrong with the certificate files.
 pub(super) fn in_words(error: rustls::Error) -> String {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, InvalidPurpose, InvalidPurposeContext,

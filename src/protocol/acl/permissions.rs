@@ -9,7 +9,7 @@ use crate::protocol::redis::table::{CATEGORIES, Call, Categories, Flag, Row, row
 pub(super) const BACKUP: Subject =
     Subject { name: "backup", categories: Categories::of("@admin @slow @dangerous") };
 
-/// The released [`Denial`] cannot have a variant for a database. No command's name has a space.
+/// Between nodes, a denied database travels as a command. No command's name has a space.
 const DATABASE_PREFIX: &str = "database ";
 
 /// Why a user may not do something.

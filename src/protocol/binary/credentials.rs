@@ -50,8 +50,7 @@ impl ProcessKey {
     }
 }
 
-/// The key at the end of a `Hello` or a `Welcome`. `encode` writes the fields before it, whose released
-/// types cannot have another one.
+/// The key at the end of a `Hello` or a `Welcome`. `encode` writes the fields before it.
 pub(crate) fn appended_key(payload: &[u8], encode: impl FnOnce(&mut Vec<u8>)) -> Option<PublicKey> {
     let mut before = Vec::new();
     encode(&mut before);

@@ -54,8 +54,8 @@ pub enum CommandQuery {
     Count,
     /// The names that match, if there is a pattern.
     List(Option<Vec<u8>>),
-    /// The keys of a command.
-    Keys(Vec<Vec<u8>>),
+    /// The keys of a command, or names of commands.
+    Strings(Vec<Vec<u8>>),
     Info(Vec<Option<&'static str>>),
     Docs(Vec<&'static str>),
 }
@@ -93,15 +93,14 @@ fn list(args: &mut Args<'_>) -> Parsed {
         return Err(syntax_error());
     };
     let value = value.to_ascii_lowercase();
-    // `Keys` is any list of strings, and the released enum cannot have another variant for one.
     query(match &*Keyword::new(filter) {
         b"pattern" => CommandQuery::List(Some(value)),
         b"aclcat" => {
             let names = names_in(&String::from_utf8_lossy(&value));
-            CommandQuery::Keys(names.into_iter().map(String::into_bytes).collect())
+            CommandQuery::Strings(names.into_iter().map(String::into_bytes).collect())
         }
         b"module" if value == b"rejson" => CommandQuery::List(Some(b"json.*".to_vec())),
-        b"module" => CommandQuery::Keys(Vec::new()),
+        b"module" => CommandQuery::Strings(Vec::new()),
         _ => return Err(syntax_error()),
     })
 }
@@ -120,7 +119,7 @@ fn call_with_keys<'a>(words: &'a [&'a [u8]]) -> Result<Call<'a>, String> {
 
 fn getkeys(args: &mut Args<'_>) -> Parsed {
     let call = call_with_keys(args.rest())?;
-    query(CommandQuery::Keys(call.keys().map(<[u8]>::to_vec).collect()))
+    query(CommandQuery::Strings(call.keys().map(<[u8]>::to_vec).collect()))
 }
 
 impl CommandQuery {
@@ -136,7 +135,7 @@ impl CommandQuery {
                 put_array(out, names.len());
                 names.iter().for_each(|name| put_bulk(out, name.as_bytes()));
             }
-            CommandQuery::Keys(keys) => {
+            CommandQuery::Strings(keys) => {
                 put_array(out, keys.len());
                 keys.iter().for_each(|key| put_bulk(out, key));
             }

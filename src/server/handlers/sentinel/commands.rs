@@ -74,7 +74,7 @@ impl SentinelClient {
             AllowedCommands::SUBSCRIBED.check_row(row)?;
         }
         let (version, out) = (self.info.version, &mut reply.bytes);
-        // This port has more subcommands than the row, whose answers are released.
+        // This port has more subcommands than the row.
         if row.name == "sentinel" {
             return super::queries::answer(context, &words[1..], version, out);
         }
@@ -215,7 +215,7 @@ fn put_commands(query: CommandQuery, call: &Call<'_>, version: Version, out: &mu
             let rows = rows.flat_map(|row| [row].into_iter().chain(row.subcommands));
             let matches = |name: &&[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, name));
             let names = rows.map(|row| row.name.as_bytes()).filter(matches);
-            CommandQuery::Keys(names.map(<[u8]>::to_vec).collect())
+            CommandQuery::Strings(names.map(<[u8]>::to_vec).collect())
         }
         CommandQuery::Info(_) if call.args.is_empty() => {
             CommandQuery::Info(COMMANDS.map(Some).into())
@@ -228,9 +228,9 @@ fn put_commands(query: CommandQuery, call: &Call<'_>, version: Version, out: &mu
             names.retain(|name| is_own(name.as_bytes()));
             CommandQuery::Docs(names)
         }
-        CommandQuery::Keys(mut names) => {
+        CommandQuery::Strings(mut names) => {
             names.retain(|name| is_own(name));
-            CommandQuery::Keys(names)
+            CommandQuery::Strings(names)
         }
     };
     own.put_reply(out, version);

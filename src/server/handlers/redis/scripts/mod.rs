@@ -67,7 +67,7 @@ fn resolve_function(context: &Context<'_>, hash: &str) -> Result<Rc<Script>, Str
     }
 }
 
-/// Without the text.
+/// The call as the leader gets it. It names the script by its hash, and leaves out the script's text.
 pub fn eval_of<'a>(db: Db, script: &'a Script, call: &'a ScriptCall) -> Eval<'a> {
     let keys = call.keys.iter().map(|key| &**key).collect();
     let arguments = call.arguments.iter().map(Vec::as_slice).collect();
