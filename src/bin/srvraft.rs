@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use log::{Log, Metadata, Record};
-use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, Tuning, UsageError};
+use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, UsageError};
 use raftkv::kubernetes::{Api, leave_if_scaled_down};
 use raftkv::logging::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
     let read = environment::check(std::env::vars_os())
         .map_err(UsageError)
         .and_then(|()| config::read_command_line(std::env::args_os(), &variable));
-    let (invocation, mut tuning) = match read {
+    let invocation = match read {
         Ok(read) => read,
         Err(error) => return refuse_usage(&error),
     };
@@ -62,8 +62,8 @@ fn main() -> ExitCode {
                 Err(why) => format!("{set}-{ordinal} stays a member: {}\n", clean(&why)),
             })
         }
-        Invocation::Run(config) => match tuning.process().enter() {
-            Ok(true) => match run(*config, &mut tuning) {
+        Invocation::Run(config) => match config.redis.process.enter() {
+            Ok(true) => match run(*config) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
                     log::error!("{error}");
@@ -227,13 +227,13 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
     Ok(Folder { identity, replica, opened, syncs })
 }
 
-fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
+fn run(mut config: Config) -> Result<(), ServerError> {
     start_logger(&config);
     if let Err(error) = process_title::replace(&[&config.name, &config.listen.to_string()]) {
         log::warn!("ps shows the command line, so give passwords in a file or a variable: {error}");
     }
     limit_store(&mut config).map_err(ServerError::Memory)?;
-    tuning.fit_disk(&mut config).map_err(ServerError::Files)?;
+    config.fit_disk().map_err(ServerError::Files)?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for what in config::unknown_variables(variables) {
         log::warn!("{what}");
@@ -241,7 +241,7 @@ fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     if let Some(warning) = config.unreachable_warning() {
         log::warn!("{warning}");
     }
-    raftkv::takeover::run(&config, tuning).map_err(ServerError::Files)?;
+    raftkv::takeover::run(&config).map_err(ServerError::Files)?;
     recover_if_asked(&config);
     let folder = open_when_there_is_room(&config).map_err(|error| match error {
         WalError::Corrupt { .. } if config.members.len() == 1 => ServerError::Files(format!(
@@ -261,15 +261,16 @@ fn run(mut config: Config, tuning: &mut Tuning) -> Result<(), ServerError> {
     for note in &opened.notes {
         log::warn!("{note}");
     }
+    let process = config.redis.process.clone();
     // The process ends with the server. To free a million keys first would only take time.
-    let mut server = ManuallyDrop::new(Server::tuned(config, tuning, identity, replica, syncs)?);
+    let mut server = ManuallyDrop::new(Server::start(config, identity, replica, syncs)?);
     if let Some(damage) = opened.damaged {
         log::error!("{damage}; this node does not vote until the leader has sent it again");
     }
     // Only now is it sure that no other process runs this node, and owns the file.
-    tuning.process().write_pid_file();
+    process.write_pid_file();
     let result = server.run();
-    tuning.process().remove_pid_file();
+    process.remove_pid_file();
     result
 }
 

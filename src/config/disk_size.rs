@@ -6,7 +6,7 @@
 //!
 //! The whole size counts, and not what is free, so that a node has the same sizes at each start.
 
-use super::{Config, Tuning};
+use super::Config;
 use crate::kv::EvictionPolicy;
 use std::path::Path;
 
@@ -35,12 +35,12 @@ pub(crate) fn segment_bytes_in(directory: &Path) -> u64 {
     SEGMENT_BYTES_MAX.min(1 << (disk_bytes / SEGMENT_PART).ilog2())
 }
 
-impl Tuning {
+impl Config {
     fn saves_redis_files(&self) -> bool {
-        let given = |name| self.redis_settings.iter().find(|it| it.0 == name).map(|it| &it.1);
+        let given = |name| self.redis.settings.iter().find(|it| it.0 == name).map(|it| &it.1);
         let has_points = given("save").is_none_or(|it| it.contains(|c: char| c.is_ascii_digit()));
         let appends = given("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
-        self.has_redis_defaults && (has_points || appends)
+        self.redis.has_its_defaults && (has_points || appends)
     }
 
     /// Shrinks the defaults of the log, and sets the size from which a cache evicts for its disk.
@@ -49,10 +49,10 @@ impl Tuning {
     ///
     /// The disk is too small for any data.
     #[cold]
-    pub fn fit_disk(&mut self, config: &mut Config) -> Result<(), String> {
-        let Some(bytes) = disk_bytes(&config.data_dir) else { return Ok(()) };
-        let disk = format!("the disk of {} has {} MiB", config.data_dir.display(), bytes / MIB);
-        if !self.has_segment_bytes {
+    pub fn fit_disk(&mut self) -> Result<(), String> {
+        let Some(bytes) = disk_bytes(&self.data_dir) else { return Ok(()) };
+        let disk = format!("the disk of {} has {} MiB", self.data_dir.display(), bytes / MIB);
+        if !self.given.contains("segment-bytes") {
             if bytes < DISK_BYTES_MIN {
                 return Err(format!(
                     "{disk}, but a node needs {} MiB, and four times its data: it writes a log \
@@ -60,18 +60,18 @@ impl Tuning {
                     DISK_BYTES_MIN / MIB
                 ));
             }
-            config.segment_bytes = segment_bytes_in(&config.data_dir);
+            self.segment_bytes = segment_bytes_in(&self.data_dir);
         }
         let part = |part| usize::try_from(bytes / part).unwrap_or(usize::MAX);
-        if !self.has_snapshot_log_bytes {
-            config.snapshot_log_bytes = config.snapshot_log_bytes.min(part(SNAPSHOT_LOG_PART));
+        if !self.given.contains("snapshot-log-bytes") {
+            self.snapshot_log_bytes = self.snapshot_log_bytes.min(part(SNAPSHOT_LOG_PART));
         }
         let times = if self.saves_redis_files() { SAVED_CACHE_PART } else { CACHE_PART };
         let cache_bytes = part(times);
         self.disk_cache_bytes = Some(cache_bytes);
-        let evicts =
-            self.eviction_policy != EvictionPolicy::NoEviction || !self.evictable.is_empty();
-        if evicts && config.store_bytes_max.is_some_and(|max| max > cache_bytes) {
+        let evicts = self.redis.eviction_policy != EvictionPolicy::NoEviction
+            || !self.redis.evictable.is_empty();
+        if evicts && self.store_bytes_max.is_some_and(|max| max > cache_bytes) {
             let cache_mib = cache_bytes as u64 / MIB;
             log::warn!(
                 "{disk}, so eviction begins at {cache_mib} MiB if every key may be evicted: a cache \

@@ -11,6 +11,7 @@ mod flags;
 mod habits;
 mod help;
 mod leave;
+mod logins;
 mod members;
 mod memory_limit;
 mod parse;
@@ -19,9 +20,9 @@ mod ports;
 mod process;
 mod recover;
 mod redis;
+mod redis_config;
 mod single;
 mod tls;
-mod tuning;
 mod typed;
 mod unknown;
 mod users;
@@ -30,6 +31,7 @@ pub(crate) use disk_size::segment_bytes_in;
 pub(crate) use flags::{FLAGS, Flag};
 pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;
+pub use logins::LoginConfig;
 pub use members::{InitialMember, split_name};
 pub use parse::{parse_duration, parse_host_port, parse_size};
 pub(crate) use password::Password;
@@ -37,9 +39,9 @@ pub(crate) use ports::{BindAddress, RedisPorts};
 pub use process::ProcessSettings;
 pub use recover::RecoverRequest;
 pub(crate) use redis::DATA_SUBDIRECTORY;
+pub use redis_config::RedisConfig;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
-pub use tuning::Tuning;
 pub(crate) use users::DeclaredUser;
 
 use crate::kv::{HistoryLimits, Limits};
@@ -49,7 +51,7 @@ use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
 use flags::Raw;
 use members::NodePlace;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -138,6 +140,19 @@ pub struct Config {
     pub client_pipeline_max: usize,
     pub resolv_conf: PathBuf,
     pub hosts: PathBuf,
+    pub logins: LoginConfig,
+    pub redis: RedisConfig,
+    pub(crate) stop_delay: Duration,
+    pub(crate) undo_time: Duration,
+    /// The value of `--lease-reads`, which may name nodes.
+    pub(crate) lease_reads_by_node: by_node::ByNode<by_node::LeaseReads>,
+    pub(crate) leader_priority: by_node::ByNode<u8>,
+    /// The domain in which nodes find each other by their names, if there is no `--peers`.
+    pub(crate) subdomain: Option<String>,
+    /// The size from which a cache evicts, so that its log and snapshots fit on the disk.
+    pub(crate) disk_cache_bytes: Option<usize>,
+    /// The flags that were given. The others have defaults, which may still be fitted to the machine.
+    pub given: BTreeSet<&'static str>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -153,19 +168,16 @@ pub enum Invocation {
 #[derive(Debug, PartialEq, Eq)]
 pub struct UsageError(pub String);
 
-/// Reads a whole command line, which begins with the program's name. Unlike [`Config::from_args`] with
-/// [`Tuning::from_args`], it reads a configuration file only once, so that may be a pipe.
+/// Reads a whole command line, which begins with the program's name.
 pub fn read_command_line(
     mut args: impl Iterator<Item = OsString>,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<(Invocation, Tuning), UsageError> {
+) -> Result<Invocation, UsageError> {
     let program = args.next().unwrap_or_default();
     let is_redis =
         ["redis-server", "valkey-server"].iter().any(|it| Path::new(&program).ends_with(it));
     let dialect = if is_redis { Dialect::RedisServer } else { Dialect::Node };
-    let mut tuning = Tuning::default();
-    let invocation = read_invocation(args.collect(), dialect, env, Some(&mut tuning))?;
-    Ok((invocation, tuning))
+    read_invocation(args.collect(), dialect, env)
 }
 
 #[cold]
@@ -173,7 +185,6 @@ fn read_invocation(
     args: Vec<OsString>,
     dialect: Dialect,
     env: &dyn Fn(&str) -> Option<String>,
-    tuning: Option<&mut Tuning>,
 ) -> Result<Invocation, UsageError> {
     match args.split_first() {
         Some((first, rest)) if first == recover::COMMAND => {
@@ -193,12 +204,8 @@ fn read_invocation(
         )));
     }
     let name = name_of(words, env, "the node's name, such as raft-0")?;
-    if let Some(tuning) = tuning {
-        *tuning = Tuning::check(&raw, env)?;
-    }
     let given = raw.given.clone();
-    raw.check(name, env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty()))
-        .map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
+    raw.check(name, env).map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
 }
 
 /// The values of a node, with the defaults that depend on other values.
@@ -233,7 +240,7 @@ impl Config {
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,
     ) -> Result<Invocation, UsageError> {
-        read_invocation(args.into_iter().collect(), Dialect::Node, &env, None)
+        read_invocation(args.into_iter().collect(), Dialect::Node, &env)
     }
 
     /// Whether a client with this address is on the node's machine.
@@ -302,31 +309,44 @@ impl Raw {
         Ok(limits)
     }
 
+    fn place<'a>(&self, subdomain: Option<&'a str>, listen: SocketAddr) -> NodePlace<'a> {
+        let (peers, advertise) = (self.peers.clone(), self.advertise.clone());
+        NodePlace { peers, replicas: self.replicas, subdomain, advertise, listen }
+    }
+
+    /// A command line may give only the parts. The total limit still holds.
+    fn part_of_buffers(&self, wanted: Option<usize>) -> usize {
+        wanted.unwrap_or(self.buffers_bytes_max / 4).min(self.buffers_bytes_max / 2)
+    }
+
+    fn long_history_bytes(&self) -> usize {
+        match self.given.contains("history-bytes") {
+            true => self.history_bytes,
+            false => HistoryLimits::default().long,
+        }
+    }
+
     #[cold]
-    fn check(self, name: String, subdomain: Option<String>) -> Result<Config, UsageError> {
-        let (_, id) = split_name(&name).map_err(UsageError)?;
-        let limits = self.check_sizes()?;
-        let tls = TlsConfig::check(&self)?;
+    fn check(
+        self,
+        name: String,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Config, UsageError> {
+        let (logins, redis) = (LoginConfig::check(&self)?, RedisConfig::check(&self, env)?);
+        let (_, number) = split_name(&name).map_err(UsageError)?;
+        let (limits, tls) = (self.check_sizes()?, TlsConfig::check(&self)?);
         let listen = self.listen.expect("the flag has a default");
-        let place = NodePlace {
-            peers: self.peers,
-            replicas: self.replicas,
-            subdomain: subdomain.as_deref(),
-            advertise: self.advertise,
-            listen,
-        };
-        let (members, advertise) = place.of(&name, self.learner)?;
-        // Older command lines only give the parts. They still work, and the total limit holds.
-        let part = |wanted: Option<usize>| {
-            wanted.unwrap_or(self.buffers_bytes_max / 4).min(self.buffers_bytes_max / 2)
-        };
-        let unread_bytes_max = part(self.unread_bytes_max);
-        let unserved_bytes_max = part(self.unserved_bytes_max);
+        let subdomain = env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty());
+        let (members, advertise) =
+            self.place(subdomain.as_deref(), listen).of(&name, self.learner)?;
         Ok(Config {
+            long_history_bytes_max: self.long_history_bytes(),
+            unread_bytes_max: self.part_of_buffers(self.unread_bytes_max),
+            unserved_bytes_max: self.part_of_buffers(self.unserved_bytes_max),
             data_dir: self.data_dir.unwrap_or_else(|| PathBuf::from("data").join(&name)),
             lease_reads: self.lease_reads.of(&name) >= Some(by_node::LeaseReads::On),
             name,
-            number: id,
+            number,
             cluster: self.cluster,
             cluster_secret_file: self.cluster_secret_file,
             cluster_secret_optional: self.cluster_secret_optional,
@@ -351,10 +371,6 @@ impl Raw {
             limits,
             store_bytes_max: self.store_bytes_max,
             history_bytes_max: self.history_bytes,
-            long_history_bytes_max: match self.given.contains("history-bytes") {
-                true => self.history_bytes,
-                false => HistoryLimits::default().long,
-            },
             history_time: self.history_time,
             notify_keyspace_events: self.notify_keyspace_events,
             memory_limit: self.memory_limit,
@@ -366,11 +382,18 @@ impl Raw {
             client_idle_timeout: self.client_idle_timeout,
             client_outbox_bytes_max: self.client_outbox_bytes_max,
             buffers_bytes_max: self.buffers_bytes_max,
-            unread_bytes_max,
-            unserved_bytes_max,
             client_pipeline_max: self.client_pipeline_max,
             resolv_conf: self.resolv_conf,
             hosts: self.hosts,
+            logins,
+            redis,
+            stop_delay: self.stop_delay,
+            undo_time: self.undo_time,
+            lease_reads_by_node: self.lease_reads,
+            leader_priority: self.leader_priority,
+            subdomain: subdomain.filter(|_| self.peers.is_none()),
+            disk_cache_bytes: None,
+            given: self.given,
         })
     }
 }

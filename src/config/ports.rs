@@ -4,9 +4,9 @@
 //! `--listen` is then its main port, and `port` one more for Redis clients.
 
 use super::flags::Raw;
+use super::logins::passwords_of_flags;
 use super::parse::parse_known_listen;
 use super::redis::{RedisValues, parse_file_mode};
-use super::tuning::passwords_of_flags;
 use super::{Password, UsageError, tls};
 use crate::net::tls::TlsPort;
 use crate::net::{ResolverConfig, UnixSocket, resolve_blocking};

@@ -2,7 +2,7 @@
 //! loopback address.
 
 use super::flags::Raw;
-use super::{Config, NAME_VARIABLE, PORT, Tuning};
+use super::{Config, NAME_VARIABLE, PORT};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The name of the first member of any cluster, so that the node can grow into one.
@@ -43,8 +43,9 @@ fn on_this_machine(address: SocketAddr) -> SocketAddr {
 
 impl Config {
     /// Whether the node listens on every address, and has taken loopback for its own.
-    pub(crate) fn is_address_guessed(&self, tuning: &Tuning) -> bool {
-        !tuning.has_address
+    pub(crate) fn is_address_guessed(&self) -> bool {
+        !self.given.contains("advertise")
+            && !self.given.contains("peers")
             && self.listen.ip().is_unspecified()
             && self.advertise.parse() == Ok(on_this_machine(self.listen))
     }

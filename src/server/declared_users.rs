@@ -6,7 +6,7 @@
 
 use super::Server;
 use super::service::presume_passwords;
-use crate::config::{DeclaredUser, Tuning};
+use crate::config::{Config, DeclaredUser};
 use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
 use crate::net::ConnId;
 use crate::protocol::acl::is_administrator;
@@ -43,17 +43,20 @@ fn rules_from_scratch(user: &User) -> Vec<u8> {
 }
 
 /// The rules that `default` would have in a new cluster.
-fn rules_of_requirepass(tuning: &Tuning) -> Vec<u8> {
+fn rules_of_requirepass(config: &Config) -> Vec<u8> {
     let mut users = Users::default();
-    presume_passwords(&mut users, &tuning.passwords.iter().map(|it| it.hash).collect::<Vec<_>>());
+    presume_passwords(
+        &mut users,
+        &config.logins.passwords.iter().map(|it| it.hash).collect::<Vec<_>>(),
+    );
     rules_from_scratch(users.get(DEFAULT_USER).expect("that user always exists"))
 }
 
 /// Redis would be open with such settings, so the operator does not expect `NOAUTH`.
-pub(super) fn warn_of_kept_login(tuning: &Tuning, logged: &Users) {
-    if tuning.has_redis_defaults
-        && tuning.passwords.is_empty()
-        && tuning.users.iter().all(|user| user.name != DEFAULT_USER)
+pub(super) fn warn_of_kept_login(config: &Config, logged: &Users) {
+    if config.redis.has_its_defaults
+        && config.logins.passwords.is_empty()
+        && config.logins.users.iter().all(|user| user.name != DEFAULT_USER)
         && logged.get(DEFAULT_USER).is_some_and(|it| !it.is_on() || !it.needs_no_password())
     {
         warn!(
@@ -80,8 +83,8 @@ impl DeclaredUsers {
     /// `None`: neither this start nor the last has declared any. `is_alone`: the node is the only
     /// member, so no other settings can be newer than its own.
     #[cold]
-    pub(super) fn open(tuning: &Tuning, data_dir: &Path, is_alone: bool) -> Option<Self> {
-        let users = &tuning.users;
+    pub(super) fn open(config: &Config, data_dir: &Path, is_alone: bool) -> Option<Self> {
+        let users = &config.logins.users;
         let record = data_dir.join(DECLARED_USERS_FILE);
         let (mut pending, mut names) = (Vec::new(), String::new());
         for DeclaredUser { name, user } in users {
@@ -97,11 +100,11 @@ impl DeclaredUsers {
             }
             let line = format!("{name}\n");
             all_names += &line;
-            if is_default && tuning.passwords.is_empty() {
+            if is_default && config.logins.passwords.is_empty() {
                 // A lost line must not open the store, so the rules stay until there is a password.
                 names += &line;
             } else {
-                let rules = is_default.then(|| rules_of_requirepass(tuning));
+                let rules = is_default.then(|| rules_of_requirepass(config));
                 pending.push(WantedUser { name: name.to_owned(), rules, proposed_at: None });
             }
         }

@@ -50,8 +50,8 @@ mod stopping;
 mod surveys;
 mod syncing;
 
+use crate::config::Config;
 use crate::config::by_node::LeaseReads;
-use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{Answer, DEFAULT_USER};
 use crate::net::notify::notify;
@@ -125,11 +125,11 @@ pub struct Server<D: Disk> {
     tls_port: Option<(TlsPort, WatchedFiles)>,
     terminal: Terminal,
     stopping: Option<Stopping>,
-    stop_delay: Duration,
     departure: LeaveStage,
 }
 
 impl<D: Disk> Server<D> {
+    /// A server with only its own ports, and without the checks of [`Server::start`].
     pub fn new(
         config: Config,
         identity: Identity,
@@ -137,24 +137,26 @@ impl<D: Disk> Server<D> {
         syncs: Syncs,
         now: Instant,
     ) -> Result<Self, ServerError> {
-        Self::open(config, false, identity, replica, syncs, now)
+        let mut server = Self::open(config, false, identity, replica, syncs, now)?;
+        server.configure();
+        Ok(server)
     }
 
-    /// [`Server::new`] and [`Server::tune`] in one step, in which the tuning also concerns the sockets.
-    /// A single node logs how to connect to it.
-    pub fn tuned(
+    /// What `srvraft` runs. It also opens Redis's ports, and a single node logs how to connect to it.
+    pub fn start(
         config: Config,
-        tuning: &Tuning,
         identity: Identity,
         mut replica: Replica<D>,
         syncs: Syncs,
     ) -> Result<Self, ServerError> {
         sole_member::check_data(&config, &mut replica)?;
-        let wants_page = config.http.is_some();
+        let (wants_page, is_http_optional) =
+            (config.http.is_some(), !config.given.contains("http"));
+        let ports = config.redis.ports.clone();
         let mut server =
-            Self::open(config, !tuning.has_http, identity, replica, syncs, host::now())?;
-        server.open_redis_ports(&tuning.redis_ports, host::now()).map_err(ServerError::Listen)?;
-        server.tune(tuning);
+            Self::open(config, is_http_optional, identity, replica, syncs, host::now())?;
+        server.open_redis_ports(&ports, host::now()).map_err(ServerError::Listen)?;
+        server.configure();
         server.check_choice_at_start()?;
         let page = server.config.http.or(wants_page.then_some(server.config.listen));
         for line in server.config.how_to_connect_with(page) {
@@ -227,37 +229,37 @@ impl<D: Disk> Server<D> {
             tls_port: None,
             terminal: Terminal::of_this_process(),
             stopping: None,
-            stop_delay: Tuning::default().stop_delay,
             departure: LeaveStage::at_start(is_leaving, now),
         })
     }
 
-    pub fn tune(&mut self, tuning: &Tuning) {
-        self.handlers.script_runner.limit_time(tuning.script_timeout);
-        self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
-        self.replica.inputs().limit_cache_to_disk(tuning.disk_cache_bytes);
-        self.records.ready_lines = ReadyLines::of(tuning);
-        self.stop_delay = tuning.stop_delay;
-        self.tune_by_name(tuning);
-        self.replica.keep_for_undo(tuning.undo_time);
-        self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
-        self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
-        self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
-        self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
-        self.handlers.redis.node_settings.is_protected = tuning.is_protected;
-        self.protection = Protection::new(tuning);
-        let (ports, main) = (&tuning.redis_ports, self.net.local_addr().port());
-        self.handlers.is_main_port_of_redis = tuning.has_redis_defaults && ports.has_port(main);
-        self.handlers.redis.saves.files = files_to_save(&self.config, tuning).map(|files| {
+    fn configure(&mut self) {
+        self.replica
+            .inputs()
+            .allow_eviction(self.config.redis.evictable.clone(), self.config.redis.eviction_policy);
+        self.replica.inputs().limit_cache_to_disk(self.config.disk_cache_bytes);
+        self.records.ready_lines = ReadyLines::of(&self.config);
+        self.configure_by_name();
+        self.replica.keep_for_undo(self.config.undo_time);
+        self.handlers.redis.held_pops.configure(self.config.redis.protected_queues.clone());
+        self.handlers.redis.is_cluster_mode = self.config.redis.is_cluster_mode;
+        self.handlers.redis.has_direct_messages = self.config.redis.has_direct_messages;
+        self.handlers.is_address_guessed = self.config.is_address_guessed();
+        self.handlers.redis.node_settings.is_protected = self.config.logins.is_protected;
+        self.protection = Protection::new(&self.config);
+        let (ports, main) = (&self.config.redis.ports, self.net.local_addr().port());
+        self.handlers.is_main_port_of_redis =
+            self.config.redis.has_its_defaults && ports.has_port(main);
+        self.handlers.redis.saves.files = files_to_save(&self.config).map(|files| {
             let data_dir = self.config.data_dir.clone();
             Box::new(FileSaves::new(files, data_dir, host::now()))
         });
-        self.handlers.configure_at_start(tuning);
+        self.handlers.configure_at_start(&self.config);
         handlers::redis::settings::warn_of_high_maxmemory(self.replica.node(), &self.config);
         self.begin_syncing();
         self.replica.inputs().set_lfu_settings(self.handlers.redis.node_settings.lfu);
         let is_alone = self.replica.node().raft().membership().members.len() == 1;
-        self.declared_users = DeclaredUsers::open(tuning, &self.config.data_dir, is_alone);
+        self.declared_users = DeclaredUsers::open(&self.config, &self.config.data_dir, is_alone);
         let logged = self.replica.logged_users();
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
@@ -265,28 +267,30 @@ impl<D: Disk> Server<D> {
         let all_passwords = logged.as_ref().and_then(|it| it.all_passwords.clone());
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let files = [PASSWORDS_FILE, TRIED_PASSWORD_FILE].map(|it| self.config.data_dir.join(it));
-        access.require_password(tuning, files, all_passwords, node, now);
+        access.require_password(&self.config, files, all_passwords, node, now);
         // The settings of a survivor still name its peers, and may be as outdated as theirs.
         let of_single = logged.as_ref().filter(|_| is_alone && self.config.members.len() == 1);
         access.restore_password(of_single.and_then(|it| it.users.get(DEFAULT_USER)), now);
         self.start_writes.ends_overrides = of_single.is_some_and(|it| it.has_settings);
         if let Some(logged) = logged.as_ref().filter(|_| !access.ends_login()) {
-            declared_users::warn_of_kept_login(tuning, &logged.users);
+            declared_users::warn_of_kept_login(&self.config, &logged.users);
         }
         self.presume_users(logged.as_ref());
-        self.peers.set_required_passwords(&tuning.passwords, self.awaits_logins());
-        self.peers.set_join_passwords(&tuning.join_passwords);
-        self.peers.set_subdomain(tuning.subdomain.clone());
+        self.peers.set_required_passwords(&self.config.logins.passwords, self.awaits_logins());
+        self.peers.set_join_passwords(&self.config.logins.join_passwords);
+        self.peers.set_subdomain(self.config.subdomain.clone());
         self.protect_peers(now);
         self.peers.follow(&mut self.net, self.replica.node(), now);
     }
 
     /// Follows the flags whose values may name nodes.
-    fn tune_by_name(&mut self, tuning: &Tuning) {
+    fn configure_by_name(&mut self) {
         let (own, node) = (&self.config.name, self.replica.inputs());
-        self.priorities.own = tuning.leader_priority.of(own).unwrap_or(DEFAULT_PRIORITY);
-        node.share_read_leases(tuning.lease_reads.of(own) == Some(LeaseReads::All));
-        for name in tuning.leader_priority.names().chain(tuning.lease_reads.names()) {
+        self.priorities.own = self.config.leader_priority.of(own).unwrap_or(DEFAULT_PRIORITY);
+        node.share_read_leases(self.config.lease_reads_by_node.of(own) == Some(LeaseReads::All));
+        for name in
+            self.config.leader_priority.names().chain(self.config.lease_reads_by_node.names())
+        {
             let is_initial = node.config().initial.values().any(|it| it == name);
             if name != own && !is_initial && node.raft().membership().named(name).is_none() {
                 warn!(

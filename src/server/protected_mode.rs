@@ -2,7 +2,7 @@
 //! hosts, and an operator's choice before it closes a cluster that an earlier release left open.
 
 use super::{Server, ServerError};
-use crate::config::Tuning;
+use crate::config::Config;
 use crate::kv::{FeatureLevel, LEVEL_13};
 use crate::net::{ConnId, HostLookup};
 use crate::wal::Disk;
@@ -29,10 +29,10 @@ pub(super) struct Protection {
 }
 
 impl Protection {
-    pub fn new(tuning: &Tuning) -> Self {
+    pub fn new(config: &Config) -> Self {
         Protection {
-            trusted_hosts: tuning.trusted_hosts.clone(),
-            may_surprise: tuning.was_open_by_default,
+            trusted_hosts: config.logins.trusted_hosts.clone(),
+            may_surprise: config.logins.was_open_by_default,
             ..Protection::default()
         }
     }

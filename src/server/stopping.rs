@@ -94,11 +94,12 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().share_read_leases(false);
         self.replica.inputs().avoid_leadership();
         let why = signal_name(signal);
-        if self.stop_delay.is_zero() {
+        if self.config.stop_delay.is_zero() {
             return self.withdraw_and_stop(why, now);
         }
-        info!("{} is unready, and stops in {:?}: {why}", self.config.name, self.stop_delay);
-        self.stopping = Some(Stopping::new(why, Phase::Unready { until: now + self.stop_delay }));
+        info!("{} is unready, and stops in {:?}: {why}", self.config.name, self.config.stop_delay);
+        self.stopping =
+            Some(Stopping::new(why, Phase::Unready { until: now + self.config.stop_delay }));
     }
 
     fn withdraw_and_stop(&mut self, why: String, now: Instant) {

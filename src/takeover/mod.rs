@@ -27,7 +27,7 @@ pub(crate) use saving::{COMMENT_START, FileKinds, FileSave, comment_on_base};
 pub(crate) use sent_file::{SentFile, UnlistedFiles};
 pub(crate) use syncs::Syncs;
 
-use crate::config::{Config, Tuning};
+use crate::config::Config;
 use crate::wal::{Disk, FileDisk, holds_snapshot};
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
 use rustix::process::{Pid, WaitOptions, waitpid};
@@ -46,8 +46,8 @@ pub(crate) const EXIT_REFUSED: u8 = 3;
 ///
 /// The node would serve other data than Redis's files have.
 #[cold]
-pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
-    let files = RedisFiles::of(config, tuning);
+pub fn run(config: &Config) -> Result<(), String> {
+    let files = RedisFiles::of(config);
     other_stores::check(&files.dir, &config.data_dir)?;
     let Some(found) = files.any_existing() else { return Ok(()) };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
@@ -71,10 +71,10 @@ pub fn run(config: &Config, tuning: &Tuning) -> Result<(), String> {
 
 /// The files that backup jobs expect to be current. `None`: the node has replaced no Redis.
 #[cold]
-pub(crate) fn files_to_save(config: &Config, tuning: &Tuning) -> Option<RedisFiles> {
-    let files = RedisFiles::of(config, tuning);
+pub(crate) fn files_to_save(config: &Config) -> Option<RedisFiles> {
+    let files = RedisFiles::of(config);
     let has_taken_over = || config.data_dir.join(RECEIPT_FILE).exists();
-    (tuning.has_redis_defaults || (has_taken_over() && files.any_existing().is_some()))
+    (config.redis.has_its_defaults || (has_taken_over() && files.any_existing().is_some()))
         .then_some(files)
 }
 

@@ -1,6 +1,6 @@
 //! Where a Redis with this node's settings keeps its data.
 
-use crate::config::{Config, Tuning};
+use crate::config::Config;
 use std::path::PathBuf;
 
 /// Each field is Redis's setting of that name.
@@ -14,8 +14,8 @@ pub(crate) struct RedisFiles {
 }
 
 impl RedisFiles {
-    pub fn of(config: &Config, tuning: &Tuning) -> Self {
-        let given = |name| tuning.redis_settings.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
+    pub fn of(config: &Config) -> Self {
+        let given = |name| config.redis.settings.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
         let text = |name, default| given(name).filter(|it| !it.is_empty()).unwrap_or(default);
         RedisFiles {
             dir: given("dir").map_or(config.data_dir.clone(), PathBuf::from),

@@ -97,7 +97,12 @@ fn flags_of_redis_mean_what_their_counterparts_mean() {
         ("--bind -::1 * raft-0 --peers raft-0=h:7", "raft-0 --peers raft-0=h:7"),
         ("--lease-reads true --auto-members No", "--lease-reads on --auto-members off"),
     ] {
-        assert_eq!(config(theirs, &[]), config(ours, &[]), "{theirs}");
+        let (mut theirs_config, ours) = (config(theirs, &[]), config(ours, &[]));
+        // These parts also record which names were used.
+        theirs_config.given = ours.given.clone();
+        theirs_config.redis = ours.redis.clone();
+        theirs_config.logins = ours.logins.clone();
+        assert_eq!(theirs_config, ours, "{theirs}");
     }
     assert_eq!(config("", &[("RAFTKV_PORT", "tcp://10.0.0.1:6000")]), config("", &[]));
 }

@@ -1,7 +1,7 @@
 //! Redis says on standard output that it is ready, once for each kind of listener. Test containers wait
 //! there for its words, some of them also for the asterisk or the kind.
 
-use crate::config::Tuning;
+use crate::config::Config;
 use crate::logging;
 use crate::util::stamp::{unix_ms, utc};
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,14 +13,15 @@ pub struct ReadyLines {
 }
 
 impl ReadyLines {
-    pub fn of(tuning: &Tuning) -> Self {
-        let ports = &tuning.redis_ports;
+    pub fn of(config: &Config) -> Self {
+        let ports = &config.redis.ports;
         let kinds = [
             ports.plain.map(|_| "tcp"),
             ports.unix.as_ref().map(|_| "unix"),
             ports.tls.as_ref().map(|_| "tls"),
         ];
-        let listeners = kinds.into_iter().flatten().filter(|_| tuning.has_redis_defaults).collect();
+        let listeners =
+            kinds.into_iter().flatten().filter(|_| config.redis.has_its_defaults).collect();
         ReadyLines { listeners }
     }
 

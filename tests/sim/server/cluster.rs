@@ -9,7 +9,7 @@ use super::tcp::{CLIENTS, PORT, Tcp, address};
 use crate::disk::SimDisk;
 use crate::trace::Trace;
 use crate::world::{MS, Micros, SECOND};
-use raftkv::config::{Config, Invocation, Tuning, cluster_id};
+use raftkv::config::{Config, Invocation, cluster_id};
 use raftkv::host::{self, simulation};
 use raftkv::node::{NodeConfig, SNAPSHOT_PIECE_BYTES};
 use raftkv::raft::node_id;
@@ -340,9 +340,7 @@ fn open(args: &[OsString], disk: SimDisk) -> Result<SimServer, ServerError> {
     let wal = WalConfig { segment_bytes: config.segment_bytes, salt_seed: identity.incarnation };
     let (replica, _) =
         Replica::open_within(node, disk, wal, history_limits(&config)).map_err(ServerError::Wal)?;
-    let mut server = Server::new(*config, identity, replica, syncs, host::now())?;
-    server.tune(&Tuning::from_args(args.to_vec(), |_| None).expect("valid flags"));
-    Ok(server)
+    Server::new(*config, identity, replica, syncs, host::now())
 }
 
 #[test]

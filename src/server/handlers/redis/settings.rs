@@ -4,7 +4,7 @@
 
 use super::pending::Pending;
 use super::{FileSaves, RedisHandler, RedisState};
-use crate::config::{Config, Tuning};
+use crate::config::Config;
 use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, Override, Request, SettingChange, Settings};
 use crate::node::{
@@ -98,19 +98,19 @@ fn warn_if_partly_obeyed(name: &str, value: &str) {
 impl Handlers {
     /// Takes Redis's settings from the command line and the configuration file, which are valid.
     #[cold]
-    pub(crate) fn configure_at_start(&mut self, tuning: &Tuning) {
-        for warning in &tuning.warnings {
+    pub(crate) fn configure_at_start(&mut self, config: &Config) {
+        for warning in &config.redis.warnings {
             warn!("{warning}");
         }
-        self.redis.node_settings.disabled_commands = tuning.disabled_commands.clone();
-        let given = &tuning.redis_settings;
+        self.redis.node_settings.disabled_commands = config.redis.disabled_commands.clone();
+        let given = &config.redis.settings;
         for (name, value) in REDIS_DEFAULTS {
-            if tuning.has_redis_defaults && given.iter().all(|it| it.0 != name) {
+            if config.redis.has_its_defaults && given.iter().all(|it| it.0 != name) {
                 self.redis.node_settings.shown.push((name, value.to_owned()));
             }
         }
         let mut settings = Vec::new();
-        if tuning.has_redis_defaults {
+        if config.redis.has_its_defaults {
             settings.push(Setting::SavePoints(FileSaves::DEFAULT_POINTS.to_vec()));
         }
         for (name, value) in given {

@@ -25,7 +25,7 @@ mod replay;
 mod transaction;
 mod turn;
 
-use crate::config::{Config, Tuning};
+use crate::config::Config;
 use crate::host;
 use crate::kv::{
     Answer, Cause, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store,
@@ -161,13 +161,9 @@ impl ScriptRunner {
             tick: config.tick(),
             heartbeat: config.heartbeat,
             excused: Duration::ZERO,
-            time_max: Tuning::default().script_timeout,
+            time_max: config.redis.script_timeout,
             question: None,
         }
-    }
-
-    pub fn limit_time(&mut self, time_max: Duration) {
-        self.time_max = time_max;
     }
 
     /// `--script-timeout`, unless `CONFIG SET` has allowed more.

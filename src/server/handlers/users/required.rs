@@ -9,7 +9,7 @@
 use super::Login;
 use super::password_history::PasswordHistory;
 use super::tried_password::{TriedPassword, passwords_of};
-use crate::config::{Password, Tuning};
+use crate::config::{Config, Password};
 use crate::kv::{Answer, DEFAULT_USER, PasswordHash, User};
 use crate::net::ConnId;
 use crate::node::{Node, Routing, Service, Standing};
@@ -109,7 +109,7 @@ impl Access {
     /// `logged`: all passwords that the cluster has had, if the log still tells.
     pub fn require_password(
         &mut self,
-        tuning: &Tuning,
+        config: &Config,
         [history, tried]: [PathBuf; 2],
         logged: Option<BTreeSet<PasswordHash>>,
         node: &Node,
@@ -117,7 +117,7 @@ impl Access {
     ) {
         let has_data = !matches!(node.standing(), Standing::Empty | Standing::Contacted);
         // A pipe can be read only once.
-        let path = tuning.password_file.clone().filter(|path| path.is_file());
+        let path = config.logins.password_file.clone().filter(|path| path.is_file());
         let mut file = path.map(|path| WatchedFiles::open(vec![path], now));
         if let Some(file) = &mut file {
             // The file may have changed while the node read its log.
@@ -126,16 +126,21 @@ impl Access {
         let required = self.required.insert(RequiredPassword {
             passwords: Vec::new(),
             file,
-            history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords), logged),
+            history: PasswordHistory::open(
+                history,
+                has_data,
+                &hashes(&config.logins.passwords),
+                logged,
+            ),
             tried: TriedPassword::open(tried),
             restored: None,
             users_version: 0,
             stage: Stage::Settled,
-            is_declared: tuning.users.iter().any(|user| user.name == DEFAULT_USER),
+            is_declared: config.logins.users.iter().any(|user| user.name == DEFAULT_USER),
             awaited_attempts: 0,
         });
-        required.begin(tuning.passwords.clone(), now);
-        let setting = hashes(&tuning.passwords);
+        required.begin(config.logins.passwords.clone(), now);
+        let setting = hashes(&config.logins.passwords);
         if !setting.is_empty() && required.history.has_changed(&setting) {
             required.awaited_attempts = START_ATTEMPTS_MAX;
         }

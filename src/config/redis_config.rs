@@ -1,0 +1,49 @@
+//! How a node behaves as a Redis, from its flags and from Redis's own settings.
+
+use super::flags::Raw;
+use super::{ProcessSettings, RedisPorts, UsageError};
+use crate::kv::{Evictable, EvictionPolicy, Protected};
+use crate::protocol::redis::DisabledCommands;
+use std::time::Duration;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RedisConfig {
+    pub(crate) ports: RedisPorts,
+    pub(crate) script_timeout: Duration,
+    pub(crate) evictable: Evictable,
+    pub(crate) eviction_policy: EvictionPolicy,
+    pub(crate) protected_queues: Vec<Protected>,
+    pub(crate) is_cluster_mode: bool,
+    pub(crate) has_direct_messages: bool,
+    pub(crate) disabled_commands: DisabledCommands,
+    /// What is doubtful about Redis's settings.
+    pub(crate) warnings: Vec<String>,
+    /// Whether a setting that is not given has Redis's default.
+    pub(crate) has_its_defaults: bool,
+    /// Those of Redis's settings that no flag holds, by name.
+    pub(crate) settings: Vec<(&'static str, String)>,
+    pub process: ProcessSettings,
+}
+
+impl RedisConfig {
+    #[cold]
+    pub(super) fn check(
+        raw: &Raw,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, UsageError> {
+        Ok(RedisConfig {
+            ports: RedisPorts::check(raw)?,
+            script_timeout: raw.script_timeout,
+            evictable: raw.evictable.clone(),
+            eviction_policy: raw.eviction_policy,
+            protected_queues: raw.protect_queues.clone(),
+            is_cluster_mode: raw.is_cluster_mode,
+            has_direct_messages: raw.has_direct_messages,
+            disabled_commands: raw.redis.disabled_commands.clone(),
+            warnings: raw.redis.warnings.clone(),
+            has_its_defaults: raw.redis.has_its_defaults,
+            settings: raw.redis.given.clone(),
+            process: ProcessSettings::of(&raw.redis, env),
+        })
+    }
+}
