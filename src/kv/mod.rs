@@ -65,6 +65,7 @@ pub(crate) use bulk_load::{
     LoadedLease, OnExisting, Record, SKIPPED_REVISIONS,
 };
 pub(crate) use bulk_load::{following, intents, undo};
+pub use collections::Type;
 pub(crate) use costs::limits::Counts;
 pub use costs::limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use costs::script_growth::ScriptGrowth;

@@ -27,7 +27,8 @@ mod totals;
 
 pub(super) use block_tree::BlockRemains;
 pub(crate) use bytes::Bytes;
-pub(crate) use collection::{Collection, ElementLengths, Layout, Pair, Type};
+pub use collection::Type;
+pub(crate) use collection::{Collection, ElementLengths, Layout, Pair};
 pub(crate) use fields::SMALL_FIELDS_MAX;
 pub(super) use leaf::{allocation_bytes, shared_bytes};
 pub(super) use saved::{CollectionLoader, CollectionSaver};

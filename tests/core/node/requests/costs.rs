@@ -270,7 +270,14 @@ fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
     let mut node = leader_at_newest_level();
     node.limit_store(Some(2));
     assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
-    assert!(refusal(&mut node, put(b"v")).is_some_and(|it| it.is_store_full()));
+    assert_eq!(refusal(&mut node, put(b"v")), None);
+    assert!(node.has_requests_at_closed_gate());
+    commit(&mut node);
+    let answers = turn(&mut node).answers;
+    assert!(
+        matches!(&answers[..], [(77, Answer::Failed(it))] if it.is_store_full()),
+        "{answers:?}"
+    );
 }
 
 /// The caller sets that much memory aside.

@@ -129,10 +129,13 @@ fn a_full_store_refuses_growth_and_accepts_everything_else() {
     }
     assert_eq!(node.no_growth(), None);
     assert_eq!(refusal(&mut node, put(b"d", &[0; 880])), None, "the last one may go beyond it");
-    // Writes that are not committed yet count, too.
-    let failure = refusal(&mut node, put(b"e", b"")).expect("it is full with what is under way");
-    assert!(failure.is_store_full() && !failure.code.outcome_is_unknown(), "{failure:?}");
+    // Writes that are not committed yet count, too. The next one waits until they are applied.
+    assert_eq!(refusal(&mut node, put(b"e", b"")), None);
+    assert!(node.has_requests_at_closed_gate());
     commit(&mut node);
+    let answers = turn(&mut node).answers;
+    let [(77, Answer::Failed(failure))] = &answers[..] else { panic!("{answers:?}") };
+    assert!(failure.is_store_full() && !failure.code.outcome_is_unknown(), "{failure:?}");
     assert_eq!(node.no_growth(), Some(NoGrowth::Store));
     for refused in [
         put(b"e", b""),

@@ -119,11 +119,7 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
                 let request = Request::Write { command };
                 if rule == format!(">{short}") {
                     let short_for = Some("me".to_owned());
-                    Action::Local(Local::SetPassword(PasswordChange {
-                        request,
-                        short_for,
-                        keeps_login: false,
-                    }))
+                    Action::Local(Local::SetPassword(PasswordChange { request, short_for }))
                 } else {
                     Action::Store { request, format: Shape::Plain.into() }
                 }

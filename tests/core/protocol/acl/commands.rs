@@ -100,7 +100,8 @@ fn a_command_has_the_categories_of_redis() {
 
 #[test]
 fn every_command_is_in_a_category() {
-    let all: BTreeSet<String> = CATEGORIES.into_iter().flat_map(names_in).collect();
+    let all: BTreeSet<String> =
+        CATEGORIES.into_iter().chain(["search"]).flat_map(names_in).collect();
     names().for_each(|name| assert!(all.contains(name), "{name}"));
 }
 

@@ -1,6 +1,7 @@
 //! What the arguments of commands mean.
 
 use super::*;
+use raftkv::kv::Type;
 
 fn increment(delta: i64) -> Action {
     write(WriteOp::Increment { key: b"n", delta })
@@ -115,6 +116,7 @@ fn patterns_and_options_make_a_range() {
         ..all.clone()
     };
     let scan = |cursor, range: Range| Action::Scan { cursor, range, only: None };
+    let of_type = |only, range: Range| Action::Scan { cursor: 0, range, only: Some(only) };
     let plain = |range: Range| ask(Request::Read(ReadOp::Range(range)), Shape::Plain);
     let every = Range { keys_max: u32::MAX, partial: false, ..all.clone() };
     let valued = Range { with_values: true, ..every.clone() };
@@ -126,8 +128,8 @@ fn patterns_and_options_make_a_range() {
             scan(7, Range { keys_max: 20, ..fitting("a:", "a;", "a:*") }),
         ),
         ("SCAN 0 MATCH a[b]", scan(0, fitting("a", "b", "a[b]"))),
-        ("SCAN 0 TYPE string", scan(0, all.clone())),
-        ("SCAN 0 TYPE hash", scan(0, Range { end: Some(shared("")), ..all.clone() })),
+        ("SCAN 0 TYPE string", of_type(Type::String, all.clone())),
+        ("SCAN 0 TYPE hash", of_type(Type::Hash, Range { end: Some(shared("")), ..all.clone() })),
         ("KEYS *", plain(every.clone())),
         (
             "RANGE a b",

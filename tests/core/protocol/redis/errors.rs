@@ -157,7 +157,7 @@ fn some_commands_have_errors_of_their_own() {
         ("SETRANGE k -1 x", "ERR offset is out of range"),
         ("EXPIRE a x SOON", "ERR Unsupported option SOON"),
         ("FUNCTION FLUSH x", "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
-        ("SELECT 1", "ERR DB index is out of range"),
+        ("SELECT -1", "ERR DB index is out of range"),
         ("HELLO 4", "NOPROTO unsupported protocol version"),
         ("HELLO x", "ERR Protocol version is not an integer or out of range"),
         ("HELLO 3 FOO", "ERR Syntax error in HELLO option 'FOO'"),
