@@ -211,8 +211,8 @@ impl ArchiveKeeper<'_> {
         Answer::Backup { part: BackupPart::Piece(bytes.into()), index, leader }
     }
 
-    /// At the leader. `None`: the entries have to be read from the disk. Only a leader that has caught up
-    /// answers, because an archiver takes an answer without entries for proof that it lacks none.
+    /// At the leader. `None`: the entries have to be read from the disk. Only a leader that has caught
+    /// up answers, because an archiver takes an answer without entries for proof that it lacks none.
     fn answer(&mut self, first: Index, report: u64) -> Option<Answer> {
         let later = |what: &str| Some(Answer::Failed(overloaded(what.to_owned())));
         if self.raft.log().term_at(self.machine.applied()) != Some(self.raft.term()) {

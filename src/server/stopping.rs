@@ -2,7 +2,8 @@
 //! read its replies, and exits. So a client that resends what is unanswered repeats no write.
 //!
 //! The node is a member until it exits: a voter without a connection can make one, and it votes. A stop
-//! without clients takes one turn. Clients can prolong it through the [`StopStep`]s, but not beyond them.
+//! without clients takes one turn. Clients can prolong it through the [`StopStep`]s, but not beyond
+//! them.
 
 use super::Server;
 use super::handlers::{Handler, Handlers};

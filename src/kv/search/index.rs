@@ -212,8 +212,8 @@ impl SearchIndex {
         self.current.heap_bytes() + free_bytes + update_bytes
     }
 
-    /// Begins to follow a change of a key, which [`SearchIndex::resume`] completes. Without a state, the key
-    /// is gone or has another type.
+    /// Begins to follow a change of a key, which [`SearchIndex::resume`] completes. Without a state,
+    /// the key is gone or has another type.
     pub fn begin_update(&mut self, key: &[u8], state: Option<KeyState>) {
         assert!(self.is_idle(), "an index updates one key at a time");
         let number = self.current.number_of(key);

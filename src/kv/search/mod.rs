@@ -1,8 +1,8 @@
 //! Indexes of hashes and JSON documents, and `FT.SEARCH`. This module knows no store: it reads keys
 //! through `source.rs`.
 //!
-//! Only a [`Definition`] is replicated. An [`SearchIndex`] is derived from the keys, so how words are split
-//! and ranked is no part of the log's format. An index has two copy-on-write structures:
+//! Only a [`Definition`] is replicated. An [`SearchIndex`] is derived from the keys, so how words are
+//! split and ranked is no part of the log's format. An index has two copy-on-write structures:
 //!
 //! - `documents.rs` has a *record* for each key, with its words, tags, numbers and vectors.
 //! - `postings.rs` leads from each of those values to the numbers of the documents that have it.

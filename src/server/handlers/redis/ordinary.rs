@@ -56,6 +56,21 @@ impl RedisHandler {
             unanswered: _,
             command: _,
         } = self;
+        info.is_ordinary(run)
+            && !collected.is_queueing()
+            && unbundled.is_none()
+            && self.context().is_none()
+            && match run {
+                RunOf::Reads => !consumer.has_held_pops(),
+                RunOf::Writes => held_since.is_none() && !consumer.has_held_pops(),
+                RunOf::Replies => subscriptions.is_empty() && !consumer.is_cut_off,
+            }
+    }
+}
+
+impl ClientInfo {
+    #[inline(always)]
+    fn is_ordinary(&self, run: RunOf) -> bool {
         let ClientInfo {
             replies,
             read_only,
@@ -79,19 +94,13 @@ impl RedisHandler {
             asks_sentinel: _,
             is_broadcast: _,
             caching_differs: _,
-        } = info;
-        let is_request_reply = *replies == Replies::On
+        } = self;
+        *replies == Replies::On
             && !read_only
-            && !collected.is_queueing()
-            && unbundled.is_none()
-            && self.context().is_none();
-        is_request_reply
             && match run {
-                RunOf::Reads => *db == 0 && caching.is_none() && !consumer.has_held_pops(),
-                RunOf::Writes => held_since.is_none() && !consumer.has_held_pops(),
-                RunOf::Replies => {
-                    !skips_own_writes && subscriptions.is_empty() && !consumer.is_cut_off
-                }
+                RunOf::Reads => *db == 0 && caching.is_none(),
+                RunOf::Writes => true,
+                RunOf::Replies => !skips_own_writes,
             }
     }
 }
