@@ -30,6 +30,7 @@ from releases import main_container, pods, variables
 CHART = chart.KUBERNETES / "redis-chart"
 PASSWORD = "a-password-of-sufficient-length"
 OPEN = {"auth": {"enabled": False}, "raftkv": {"protectedMode": False}}
+SKIP = {"takeover": {"skip": True}}
 OLD_CLAIM = "redis-data-shop-redis-master-0"
 RESOLVER = "/etc/resolv.conf"
 SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$6\r\ncolour\r\n$4\r\nblue\r\n"
@@ -51,7 +52,7 @@ data:
 def render(values, alias="redis", cluster=None, shared=None):
     """The objects of the release `shop`, by kind and name. `cluster`: the objects that Helm sees."""
     if cluster is None:
-        values = {"takeover": {"skip": True}, **values}
+        values = SKIP | values
     dependency = {"name": "raftkv-redis", "version": "*", "alias": alias}
     parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
     with tempfile.TemporaryDirectory() as directory, api(cluster) as flags:
@@ -471,6 +472,7 @@ class Values(unittest.TestCase):
             for name in sections:
                 section = section.setdefault(name, {})
             section[last] = value
+        values["takeover"] |= SKIP["takeover"]
         with self.assertRaises(RuntimeError) as failure:
             render(values)
         self.assertEqual(set(re.findall(r"(\S+) is refused", str(failure.exception))), set(refused))
@@ -494,7 +496,7 @@ class Values(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             subprocess.run(["helm", "package", CHART, "--destination", directory], check=True, capture_output=True)
             [package] = Path(directory).iterdir()
-            self.assertIn("StatefulSet", [thing["kind"] for thing in chart.template(package, {})])
+            self.assertIn("StatefulSet", [thing["kind"] for thing in chart.template(package, SKIP)])
 
 
 class Takeover(unittest.TestCase):
