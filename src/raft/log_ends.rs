@@ -36,7 +36,8 @@ impl Raft {
     #[inline]
     pub(super) fn report_log_end(&mut self) {
         let Some(candidate) = self.log_ends.asked_by.take() else { return };
-        if self.hears_a_leader() || !self.has_stretch_rules() {
+        // No message may have the term 0: its receiver would close the connection.
+        if self.hard_state.term == 0 || self.hears_a_leader() || !self.has_stretch_rules() {
             return;
         }
         // A damaged log may have lost the members too.
