@@ -142,14 +142,6 @@ pub(crate) fn is_denial(message: &str) -> bool {
     Cause::NoPermission.is_quoted_in(message)
 }
 
-/// Whether a server's message is about the login or its permissions.
-#[cfg(feature = "server")]
-pub(crate) fn is_about_access(message: &str) -> bool {
-    is_denial(message)
-        || Cause::NoLogin.is_quoted_in(message)
-        || Cause::WrongPassword.is_quoted_in(message)
-}
-
 /// Whether a leader has refused because the store is full.
 pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
     servers.iter().any(|server| Cause::StoreFull.is_quoted_in(&server.reason))

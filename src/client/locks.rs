@@ -8,9 +8,7 @@
 mod keeper;
 
 use super::{Client, ClientConfig, ClientError, ErrorCause, Place, StreamEvent};
-use crate::kv::{
-    Answer, Change, Expiry, Found, READ_KEYS_MAX, Range, ReadOp, Request, versions_not_counted,
-};
+use crate::kv::{Answer, Change, Expiry, Found, READ_KEYS_MAX, ReadOp, Request};
 use crate::protocol::etcd::queue::{self, QueuePosition};
 use crate::protocol::etcd::status_of;
 use crate::raft::Index;
@@ -107,8 +105,7 @@ pub struct Candidate {
 pub(crate) struct LockHolder {
     pub token: Index,
     pub value: Vec<u8>,
-    /// Its key, if writing to that does not move it in the queue.
-    pub key: Option<Vec<u8>>,
+    pub key: Vec<u8>,
 }
 
 impl Lock {
@@ -232,23 +229,14 @@ impl Lock {
 
 impl Client {
     /// The `RangeResponse` to a request about a queue, and the index of the state that it describes.
-    /// `None`: the cluster is below the level at which keys have creation revisions.
-    fn read_queue(&mut self, range: Vec<u8>) -> Result<Option<(Vec<u8>, Index)>, ClientError> {
-        match self.read(Request::Read(ReadOp::Etcd(range.into()))) {
-            Ok(Answer::Found { found: Found::Etcd(found), index, .. }) => match found {
-                Ok(response) => Ok(Some((response, index))),
-                Err(error) => {
-                    let message = status_of(error).message.into_owned();
-                    Err(self.give_up(ErrorCause::Rejected(message), false))
-                }
-            },
-            Ok(other) => Err(self.nonsense(&other, false)),
-            Err(error) => match error.why() {
-                ErrorCause::Rejected(why) if why.ends_with(&versions_not_counted().message) => {
-                    Ok(None)
-                }
-                _ => Err(error),
-            },
+    fn read_queue(&mut self, range: Vec<u8>) -> Result<(Vec<u8>, Index), ClientError> {
+        match self.read(Request::Read(ReadOp::Etcd(range.into())))? {
+            Answer::Found { found: Found::Etcd(Ok(response)), index, .. } => Ok((response, index)),
+            Answer::Found { found: Found::Etcd(Err(error)), .. } => {
+                let message = status_of(error).message.into_owned();
+                Err(self.give_up(ErrorCause::Rejected(message), false))
+            }
+            other => Err(self.nonsense(&other, false)),
         }
     }
 
@@ -259,13 +247,9 @@ impl Client {
         key: &[u8],
         token: Index,
     ) -> Result<(QueuePosition, Index), ClientError> {
-        if let Some((response, index)) = self.read_queue(queue::up_to(name, token))? {
-            let found = queue::entries(&response).map(|entry| (entry.key, entry.created));
-            return Ok((queue::position((key, token), found), index));
-        }
-        let (all, index) = self.candidates(name)?;
-        let found = all.iter().rev().filter(|one| one.token <= token);
-        Ok((queue::position((key, token), found.map(|one| (&one.key[..], one.token))), index))
+        let (response, index) = self.read_queue(queue::up_to(name, token))?;
+        let found = queue::entries(&response).map(|entry| (entry.key, entry.created));
+        Ok((queue::position((key, token), found), index))
     }
 
     /// Who holds this lock, and the index at which that was so.
@@ -273,19 +257,13 @@ impl Client {
         &mut self,
         name: &[u8],
     ) -> Result<(Option<LockHolder>, Index), ClientError> {
-        if let Some((response, index)) = self.read_queue(queue::holder(name))? {
-            let first = queue::entries(&response).next();
-            let first = first.map(|it| LockHolder {
-                token: it.created,
-                value: it.value.to_vec(),
-                key: Some(it.key.to_vec()),
-            });
-            return Ok((first, index));
-        }
-        let (all, index) = self.candidates(name)?;
-        let Some(first) = all.first() else { return Ok((None, index)) };
-        let value = self.get(&first.key)?.value;
-        Ok((value.map(|value| LockHolder { token: first.token, value, key: None }), index))
+        let (response, index) = self.read_queue(queue::holder(name))?;
+        let first = queue::entries(&response).next().map(|it| LockHolder {
+            token: it.created,
+            value: it.value.to_vec(),
+            key: it.key.to_vec(),
+        });
+        Ok((first, index))
     }
 
     /// All who want this lock, the holder first, and the index of the state in which it was so.
@@ -307,28 +285,11 @@ impl Client {
         start: &[u8],
         all: &mut Vec<Candidate>,
     ) -> Result<(Option<Vec<u8>>, Index), ClientError> {
-        if let Some((page, index)) = self.read_queue(queue::page(name, start, PAGE_KEYS.into()))? {
-            let found = queue::entries(&page);
-            all.extend(found.map(|it| Candidate { key: it.key.to_vec(), token: it.created }));
-            let last = queue::entries(&page).last().filter(|_| queue::has_more(&page));
-            return Ok((last.map(|last| [last.key, &[0]].concat()), index));
-        }
-        // Until the cluster counts versions, a key counts as created by its last change. Clients of etcd
-        // cannot take part then, and they see the same order once they can.
-        let page = self.range(Range {
-            start: start.into(),
-            end: Some(queue::end(name).into()),
-            reverse: false,
-            pattern: None,
-            with_values: false,
-            keys_max: PAGE_KEYS,
-            partial: true,
-        })?;
-        let keys: Vec<Vec<u8>> = page.pairs.into_iter().map(|(key, _)| key).collect();
-        let tokens = self.versions(&keys)?;
-        let found = keys.into_iter().zip(tokens).filter(|(_, token)| *token > 0);
-        all.extend(found.map(|(key, token)| Candidate { key, token }));
-        Ok((page.next, page.index))
+        let (page, index) = self.read_queue(queue::page(name, start, PAGE_KEYS.into()))?;
+        let found = queue::entries(&page);
+        all.extend(found.map(|it| Candidate { key: it.key.to_vec(), token: it.created }));
+        let last = queue::entries(&page).last().filter(|_| queue::has_more(&page));
+        Ok((last.map(|last| [last.key, &[0]].concat()), index))
     }
 
     /// The index of the last entry that changed each key; 0 if it does not exist.

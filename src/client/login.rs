@@ -4,7 +4,6 @@ use super::connection::{Lost, ServerConnection};
 use super::patience::Patience;
 use crate::kv::Answer;
 use crate::protocol::binary::client::{ReplyBody, RequestBody};
-use crate::protocol::binary::hello::USERS_VERSION;
 use std::time::Duration;
 
 /// A name and its password.
@@ -17,9 +16,6 @@ impl ServerConnection {
         timeout: Duration,
         patience: &mut Patience<'_>,
     ) -> Result<(), Lost> {
-        if self.welcome.version < USERS_VERSION {
-            return Err(Lost::new("has an older version, which knows no users"));
-        }
         let (user, password) = (user.clone(), password.clone().into_bytes());
         match self.ask(&RequestBody::LogIn { user, password }, timeout, patience) {
             Ok(ReplyBody::LoggedIn) => Ok(()),

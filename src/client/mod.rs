@@ -67,7 +67,7 @@ pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
 pub use error::{ClientError, ErrorCause, ServerReason, joined};
 #[cfg(feature = "server")]
-pub(crate) use error::{is_about_access, is_denial, is_store_full};
+pub(crate) use error::{is_denial, is_store_full};
 pub(crate) use load::Loaded;
 pub use locks::{Candidate, Lock, LockError, LockRequest};
 pub use login::UserPassword;

@@ -7,7 +7,6 @@ use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::commands::{CliCommand, Input, MemberCommand};
 use crate::cltraft::command_line::plans::Scan;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
-use crate::node::Feature;
 use crate::protocol::binary::frame::SKIP_BYTES_MAX;
 use crate::util::json::Object;
 use std::io::{self, ErrorKind, Read, Write};
@@ -262,11 +261,9 @@ fn change_members(
             (name.unwrap_or(format!("the node with number {leader}")), "leads")
         }
     };
-    // Nodes obey `appendfsync` from this level on, or once a member that syncs every write has gone.
-    let may_weaken = match request {
-        MemberRequest::Level { level } => Feature::MemoryCommits.is_in(*level),
-        _ => matches!(request, MemberRequest::Remove { .. }),
-    };
+    // Nodes obey `appendfsync` only after the raise of an old level, or once a member that syncs every
+    // write has gone.
+    let may_weaken = matches!(request, MemberRequest::Level { .. } | MemberRequest::Remove { .. });
     let fields = may_weaken.then(|| client.leader_status().ok()).flatten();
     let note = fields.and_then(|fields| members::weaker_promise(&fields));
     to.say(

@@ -203,7 +203,7 @@ fn follow(
     loop {
         let (holder, index) = client.holder(name)?;
         holder.iter().try_for_each(|holder| tell(holder.token, &holder.value))?;
-        let Some((token, key)) = holder.and_then(|holder| Some((holder.token, holder.key?))) else {
+        let Some((token, key)) = holder.map(|holder| (holder.token, holder.key)) else {
             client.wait_for_queue(&queue::prefix(name), index)?;
             continue;
         };

@@ -18,8 +18,8 @@ const DEFAULT_VALUE_BYTES: usize = 128 * 1024 * 1024;
 const DEFAULT_BUFFERS_BYTES: usize = 256 * 1024 * 1024;
 /// The default of `--client-outbox-bytes-max`.
 const DEFAULT_OUTBOX_BYTES: usize = 4 * MIB;
-/// The longest value that nodes below feature level 8 can receive and load.
-const LEVEL_7_VALUE_BYTES: u32 = 31 * 1024 * 1024;
+/// The longest value in etcd's API, whatever the flag says.
+const ETCD_VALUE_BYTES_MAX: u32 = 31 * 1024 * 1024;
 
 /// Bytes of the requests that all clients of this node may have in flight, with their expected
 /// answers. Beyond it requests wait unread. It bounds what one turn copies, and what one node asks
@@ -71,8 +71,7 @@ impl Config {
         (self.memory_limit.unwrap_or(usize::MAX) / 8).min(DEFAULT_VALUE_BYTES) as u32
     }
 
-    /// The limits of etcd's API, and of all requests below feature level 8: those of etcd, unless a
-    /// flag has set others.
+    /// The limits of etcd's API: those of etcd, unless a flag has set others.
     pub(crate) fn modest_limits(&self) -> Limits {
         let (Limits { key_bytes_max: key, value_bytes_max: value }, usual) =
             (self.limits, Limits::default());
@@ -80,7 +79,7 @@ impl Config {
             key_bytes_max: if key == DEFAULT_KEY_BYTES { usual.key_bytes_max } else { key },
             value_bytes_max: match value == self.default_value_bytes() {
                 true => usual.value_bytes_max,
-                false => value.min(LEVEL_7_VALUE_BYTES),
+                false => value.min(ETCD_VALUE_BYTES_MAX),
             },
         }
     }

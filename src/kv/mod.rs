@@ -88,6 +88,7 @@ pub use entry::level::{
 };
 pub(crate) use entry::opcode::Opcode;
 pub use entry::outcome::{Outcome, Refusal, StepOutcome};
+pub(crate) use entry::rules;
 pub(crate) use entry::stamp::Stamp;
 pub(crate) use entry::transaction::StepMark;
 pub use entry::transaction::{
@@ -145,7 +146,6 @@ pub use request::{
     USERS_HAVE_CHANGED,
 };
 pub use search::replay_searches;
-pub(crate) use snapshot::Downgrade;
 #[cfg(feature = "server")]
 pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};
 #[cfg(feature = "server")]

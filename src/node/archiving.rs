@@ -29,9 +29,6 @@ const DATE_INTERVAL_MS: u64 = 100;
 pub(crate) const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(45);
 /// In place of a report's time: an operator has ended the archive.
 pub(crate) const ARCHIVE_ENDED: u64 = u64::MAX;
-/// The server adds this bit to the report of an archiver of 0.5.0. Such an archiver causes no entry,
-/// because its release could not restore one.
-pub(crate) const OLDER_ARCHIVER: u64 = 1 << 63;
 
 #[derive(Debug, Default)]
 pub(super) struct Archiving {
@@ -51,7 +48,6 @@ pub(super) struct Archiving {
 struct ArchiveWatch {
     /// Earlier reports went to another leader.
     since_ms: u64,
-    may_log: bool,
 }
 
 impl Archiving {
@@ -140,16 +136,14 @@ impl ArchiveKeeper<'_> {
         if !self.has_applied_all() || (logged.is_none() && self.archiving.watch.is_none()) {
             return;
         }
-        let watch =
-            self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms, may_log: true });
+        let watch = self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms });
         // The time may have been set back.
         watch.since_ms = watch.since_ms.min(now_ms);
-        let may_log = watch.may_log || logged.is_some();
         // With half of the limit, an archive that is just at the limit causes no series of entries.
         let advances =
             now_ms.abs_diff(self.archiving.complete_ms) < ARCHIVE_LAG_MAX.as_millis() as u64 / 2;
         let value = self.status().stopped_ms().filter(|_| !advances).unwrap_or(0);
-        if may_log && logged != Some(value) {
+        if logged != Some(value) {
             self.propose(SettingChange::Set, value);
         }
     }
@@ -172,17 +166,15 @@ impl ArchiveKeeper<'_> {
         }
     }
 
-    fn note_report(&mut self, report: u64) {
-        let (complete_ms, now_ms) = (report & !OLDER_ARCHIVER, self.now_ms);
+    fn note_report(&mut self, complete_ms: u64) {
+        let now_ms = self.now_ms;
         if complete_ms == 0 {
             return;
         }
         // A later time is from before the cluster's time was set back.
         let times = [self.archiving.complete_ms, complete_ms].into_iter();
         self.archiving.complete_ms = times.filter(|ms| *ms <= now_ms).max().unwrap_or(now_ms);
-        let watch =
-            self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms, may_log: false });
-        watch.may_log |= report & OLDER_ARCHIVER == 0;
+        self.archiving.watch.get_or_insert(ArchiveWatch { since_ms: now_ms });
     }
 
     /// Returns whether the end is committed. Until then the client asks again.
@@ -283,7 +275,7 @@ impl Node {
         entries: &[Entry],
     ) {
         let answer = if entries.is_empty() {
-            self.archiving.gaps += u64::from(report & !OLDER_ARCHIVER != 0);
+            self.archiving.gaps += u64::from(report != 0);
             let (index, leader) = (self.machine.applied(), number(self.raft.id()));
             Answer::Backup { part: BackupPart::Begun, index, leader }
         } else {
@@ -353,16 +345,10 @@ mod tests {
     }
 
     #[test]
-    fn another_reader_is_no_archiver_and_an_older_archiver_causes_no_entry() {
+    fn another_reader_is_no_archiver() {
         let mut node = leader();
         report(&mut node, 0);
         pass_to(&mut node, BEGIN_MS + LATE_MS);
         assert_eq!(node.archive().stopped_ms(), None);
-        report(&mut node, (BEGIN_MS + LATE_MS) | OLDER_ARCHIVER);
-        pass_to(&mut node, BEGIN_MS + 2 * LATE_MS);
-        assert_eq!(
-            (node.archive().logged(), node.archive().stopped_ms()),
-            (None, Some(BEGIN_MS + LATE_MS))
-        );
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::kv::entry::op::Op;
 use crate::kv::{
-    BackupRequest, Command, EntryKind, Failure, FailureCode, FunctionsChange, LeaseRequest,
+    BackupRequest, Command, Counts, EntryKind, Failure, FailureCode, FunctionsChange, LeaseRequest,
     NEVER_MS, Needs, NeedsSum, Request, RequestId, STORE_IS_FULL, SettingChange,
 };
 use crate::node::answers::{failure, incomplete};
@@ -161,7 +161,7 @@ impl Node {
             Request::Backup(BackupRequest::Begin) => self.check_complete()?,
             _ => {}
         }
-        self.config.limits.check_with(request, self.counts())?;
+        self.config.limits.check_with(request, Counts::Unlimited)?;
         Ok(Checked { answer_bytes: self.answer_bytes(request), ..Checked::default() })
     }
 
@@ -245,7 +245,7 @@ impl Node {
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
         let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
         let (mut builds, mut running_bytes) = (false, 0);
-        let command = limits.decode_visiting(bytes, self.counts(), |step| {
+        let command = limits.decode_visiting(bytes, Counts::Unlimited, |step| {
             of_steps.add(step, store);
             if let Op::Command(command) = &step.op {
                 builds |= command.grows && command.builds_from_keys();

@@ -3,15 +3,12 @@
 //! accepts, so the smallest limit counts.
 
 use super::peers::Peers;
-use super::{Feature, Node, Peer};
+use super::{Node, Peer};
 use crate::kv::entry::op::Op;
-use crate::kv::{Command, Counts, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
+use crate::kv::{Command, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::put_u32;
 use crate::util::vec_map::VecMap;
-
-/// The default limit of a value in version 0.1.0, in bytes.
-const FIRST_VALUE_BYTES_MAX: u32 = 1024 * 1024;
 
 /// Limits of values from this length on follow from the memory of their nodes, so they may differ.
 const DERIVED_VALUE_BYTES_MIN: u32 = 12 * 1024 * 1024;
@@ -54,18 +51,10 @@ impl ClusterLimits {
             Some(format!("{what} of up to {own} bytes, and {name} takes {limit}"))
         };
         let Limits { key_bytes_max: keys, value_bytes_max: values } = self.limits;
-        // The defaults differ between releases, and follow from the memory. No operator has made a
-        // mistake then, and a rolling upgrade waits for a cluster without problems after each node.
-        let former = Limits::default();
-        let is_large = |bytes| bytes >= DERIVED_VALUE_BYTES_MIN;
-        let is_former = |bytes| [FIRST_VALUE_BYTES_MAX, former.value_bytes_max].contains(&bytes);
-        let are_defaults = is_large(values)
-            || (values == FIRST_VALUE_BYTES_MAX && own.value_bytes_max == former.value_bytes_max)
-            || (is_former(values) && is_large(own.value_bytes_max));
-        let keys = line("keys", &self.of_keys, keys, own.key_bytes_max)
-            .filter(|_| keys != former.key_bytes_max || !is_large(own.value_bytes_max));
-        let values = line("values", &self.of_values, values, own.value_bytes_max);
-        let values = values.filter(|_| !are_defaults);
+        let keys = line("keys", &self.of_keys, keys, own.key_bytes_max);
+        // The default follows from the memory. No operator has made a mistake if it differs.
+        let values = line("values", &self.of_values, values, own.value_bytes_max)
+            .filter(|_| values < DERIVED_VALUE_BYTES_MIN);
         let both: Vec<String> = keys.into_iter().chain(values).collect();
         (!both.is_empty()).then(|| {
             format!(
@@ -102,8 +91,6 @@ impl ClusterLimits {
 #[derive(Debug)]
 pub(super) struct AnnouncedLimits {
     own: Limits,
-    /// This node's limits below feature level 8 and from there on, if they depend on the level.
-    by_level: Option<[Limits; 2]>,
     others: VecMap<NodeId, Limits>,
     smallest: ClusterLimits,
 }
@@ -111,7 +98,7 @@ pub(super) struct AnnouncedLimits {
 impl AnnouncedLimits {
     pub fn new(own: Limits) -> Self {
         let smallest = ClusterLimits::alone(own);
-        AnnouncedLimits { own, by_level: None, others: VecMap::new(), smallest }
+        AnnouncedLimits { own, others: VecMap::new(), smallest }
     }
 
     /// What all members accept.
@@ -125,11 +112,6 @@ impl AnnouncedLimits {
         self.others.retain(|id, _| membership.contains(*id) || peers.contains(*id));
         match peer.limits {
             Some(limits) => drop(self.others.insert(peer.id, limits)),
-            // Version 0.1.0 announces none. If this node has its defaults, so has that one.
-            None if self.by_level.map_or(self.own, |[lower, _]| lower) == Limits::default() => {
-                let limits = Limits { value_bytes_max: FIRST_VALUE_BYTES_MAX, ..Limits::default() };
-                self.others.insert(peer.id, limits);
-            }
             None => drop(self.others.remove(&peer.id)),
         }
         self.update(membership);
@@ -145,19 +127,8 @@ impl AnnouncedLimits {
 }
 
 impl Node {
-    /// Sets the limits that hold until the members agree on feature level 8. Older nodes could not
-    /// receive or load what the configured ones allow.
-    pub(crate) fn limit_below_level_8(&mut self, limits: Limits) {
-        self.limits.by_level = Some([limits, self.config.limits]);
-        self.update_limits();
-    }
-
-    /// The members or their level may have changed.
+    /// The members may have changed.
     pub(super) fn update_limits(&mut self) {
-        if let Some(by_level) = self.limits.by_level {
-            self.limits.own = by_level[usize::from(self.allows_large_requests())];
-            self.config.limits = self.limits.own;
-        }
         self.limits.update(self.raft.membership());
     }
 
@@ -204,16 +175,5 @@ impl Node {
             return true;
         }
         false
-    }
-
-    /// Whether a request may have any number of steps and keys, and any amount of work.
-    #[inline]
-    pub(crate) fn allows_large_requests(&self) -> bool {
-        self.has(Feature::LargeRequests)
-    }
-
-    #[inline]
-    pub(crate) fn counts(&self) -> Counts {
-        if self.allows_large_requests() { Counts::Unlimited } else { Counts::Limited }
     }
 }

@@ -50,11 +50,6 @@ pub enum NodeMessage {
         index: Index,
         term: Term,
     },
-    /// A client has published a message at the sender. The receiver passes it on to its subscribers.
-    Published {
-        channel: Rc<[u8]>,
-        message: Rc<[u8]>,
-    },
     /// The state of the sender. Each node sends this to every connected node at regular intervals. A
     /// node that stays silent hangs.
     NodeStatus {

@@ -32,7 +32,6 @@ mod clock;
 mod cluster_time;
 mod divergence;
 mod expiry;
-mod features;
 mod in_order;
 mod leader;
 mod leases;
@@ -62,14 +61,13 @@ mod waiters;
 
 pub(crate) use answers::{incomplete, overloaded};
 #[cfg(feature = "server")]
-pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX, OLDER_ARCHIVER};
+pub(crate) use archiving::{ARCHIVE_ENDED, ARCHIVE_LAG_MAX};
 pub(crate) use archiving::{LOG_PIECE_BYTES, LOG_TERM};
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub(crate) use backups::{PAST_LOG_TERM, PAST_TERM_FLAG};
 pub(crate) use cluster_time::ClockReading;
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
-pub(crate) use features::Feature;
 pub(crate) use leader::queue::{LeaderQueue, RequestSource};
 pub(crate) use leader::release::{Builder, BuilderSize};
 pub(crate) use leader::scripts::{ScriptRequest, ScriptSite};
@@ -78,18 +76,17 @@ pub(crate) use level::BELOW_FLOOR;
 pub use limits::ClusterLimits;
 pub(crate) use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use members::{Applicant, Standing};
-pub(crate) use memory::cache::{CacheReport, CacheSettings, Configured};
 pub use memory::growth::{DiskSpace, NoGrowth};
 pub(crate) use memory::recency::LfuSettings;
 pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
-pub use peers::{Peer, STANDING_VERSION};
+pub use peers::Peer;
 pub use pipeline::{RequestKind, Sequence};
 pub(crate) use reads::BINARY_CLIENT;
 pub(crate) use service::{PresumedUntil, Service};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 pub use submission::request_bytes;
-pub(crate) use submission::{SCRIPT_STATE_BYTES, ScriptCall, Submission, write_bytes};
+pub(crate) use submission::{SCRIPT_STATE_BYTES, Submission, write_bytes};
 pub(crate) use syncing::{AppendFsync, SyncPolicy, TailDemand};
 pub(crate) use waiters::{ParkedCommand, WaitQueues, WaiterId};
 
@@ -486,8 +483,6 @@ impl Node {
                     self.compare_log(Position { index, term });
                 }
             }
-            // The node keeps nothing of it. The caller delivers it to the subscribers.
-            NodeMessage::Published { .. } => {}
             NodeMessage::NodeStatus { disk, http_port, stays_learner } => {
                 self.peers.set_status(from, PeerStatus { disk, http_port, stays_learner });
             }

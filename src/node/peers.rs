@@ -20,16 +20,6 @@ pub struct Peer {
     pub version: FeatureLevel,
 }
 
-/// From this version on, nodes tell each other when their standing changes, answer questions about it,
-/// and pass on what clients publish.
-pub const STANDING_VERSION: FeatureLevel = 3;
-
-impl Peer {
-    pub fn tells_standing(&self) -> bool {
-        self.version >= STANDING_VERSION
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Peers(VecMap<NodeId, Connection>);
 

@@ -1,6 +1,6 @@
 //! What a client can have a node do, and who waits for the answer.
 
-use super::{Feature, Routing, TermTag, Ticket};
+use super::{Routing, TermTag, Ticket};
 use crate::kv::{LeaseRequest, ReadOp, Request};
 use crate::raft::{Bytes, Index, NodeId};
 use std::rc::Rc;
@@ -8,16 +8,9 @@ use std::rc::Rc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Submission {
     Store(Request),
-    Script(ScriptCall),
-}
-
-/// The call of a script, or a transaction with scripts. Only its effects enter the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScriptCall {
-    /// See `protocol/binary/scripts.rs`.
-    pub bytes: Bytes,
-    /// What a leader must know to read them.
-    pub(crate) needs: Feature,
+    /// The call of a script, or a transaction with scripts (`protocol/binary/scripts.rs`). Only its
+    /// effects enter the log.
+    Script(Bytes),
 }
 
 impl From<Request> for Submission {
@@ -55,7 +48,7 @@ impl Submission {
     pub fn bytes(&self) -> usize {
         match self {
             Submission::Store(request) => request_bytes(request),
-            Submission::Script(call) => REQUEST_BYTES + call.bytes.len(),
+            Submission::Script(call) => REQUEST_BYTES + call.len(),
         }
     }
 }

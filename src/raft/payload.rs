@@ -54,18 +54,8 @@ pub fn read_payload(
 /// began before the members went back.
 const LEVEL_MARK: NodeId = 0xffff << 48;
 
-/// The members for a program that refuses any level above `level`. Their real level stays as a second
-/// mark, which that program takes for a removed node.
-pub(crate) fn hide_level_above(level: u16, membership: &Membership) -> Membership {
-    let mut shown = membership.clone();
-    if membership.level > level {
-        shown.removed.push_back(LEVEL_MARK | u64::from(membership.level));
-        shown.level = level;
-    }
-    shown
-}
-
-/// Moves the last mark from the removed members to the level. This also undoes [`hide_level_above`].
+/// Moves the last mark from the removed members to the level. A snapshot that an older `cltraft` took
+/// of a newer cluster has two marks, and the second call finds the real level.
 pub(crate) fn take_level_mark(membership: &mut Membership) {
     if let Some(last) = membership.removed.back()
         && let Ok(level @ 1..) = u16::try_from(last ^ LEVEL_MARK)

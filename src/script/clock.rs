@@ -127,8 +127,7 @@ impl Clock {
             );
         }
         format!(
-            "ERR {TOO_LONG}: it may run for {:?} (--script-timeout, from feature level 8 on); nothing \
-             was done",
+            "ERR {TOO_LONG}: it may run for {:?} (--script-timeout); nothing was done",
             self.time_max
         )
     }

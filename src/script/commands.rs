@@ -2,15 +2,13 @@
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
 use crate::kv::redis::{Db, Invocation, Keyspace, RedisOp};
-use crate::kv::{
-    Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
-};
+use crate::kv::{Command, Functions, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
 use crate::protocol::acl::{ACL_HELP, AclQuery};
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_lines, put_null, put_simple,
 };
 use crate::protocol::redis::{
-    self, Action, Admin, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
+    self, Action, Admin, Call, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
     put_synced,
 };
 
@@ -94,13 +92,7 @@ impl Commands<'_, '_> {
         if call.is_only_logged() && call.is_allowed_in_scripts() {
             return self.execute_logged(&call, version);
         }
-        let scope = Scope {
-            db: self.db,
-            version,
-            support: self.scratch.support(),
-            agreed_level: self.scratch.keys.agreed_level(),
-            is_queued: false,
-        };
+        let scope = Scope { db: self.db, version, is_queued: false };
         let action = call.action_in(scope, &self.scratch.setting.limits);
         if call.subcommand_error(&action).is_some() {
             let is_known = call.row.subcommands.is_empty();
@@ -122,10 +114,6 @@ impl Commands<'_, '_> {
                 self.ask(Request::Read(ReadOp::page(self.db, cursor, range, only)))?,
                 Shape::Plain.into(),
             ),
-            Action::Edit(edit) => {
-                call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
-                return self.edit(&edit);
-            }
             Action::Local(Local::Frequency(db, key)) => {
                 return self.ask_frequency(db, &key, version);
             }
@@ -196,23 +184,6 @@ impl Commands<'_, '_> {
             }
         };
         self.scratch.execute(&TransactionStep::Read(op), 0)
-    }
-
-    /// Below feature level 7: a command that reads first, and then writes what follows from that. Its
-    /// replies are the same in both versions of RESP.
-    fn edit(&mut self, edit: &redis::Edit) -> Result<Vec<u8>, String> {
-        let limits = &{ self.scratch.setting.limits };
-        let Request::Write { command } = edit.read(limits) else {
-            unreachable!("it reads in a transaction")
-        };
-        let Outcome::Transaction(Some(read)) = self.scratch.apply(&operation(&command)?.ops())
-        else {
-            unreachable!("it watches no key")
-        };
-        match edit.go_on(&read, limits)? {
-            Edited::Reply(reply) => Ok(reply),
-            Edited::Write { request, reply } => self.ask(request).map(|_| reply),
-        }
     }
 
     fn answer_locally(

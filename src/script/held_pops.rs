@@ -4,7 +4,7 @@
 
 use super::commands::Commands;
 use crate::kv::redis::{Invocation, RedisOp, Row, Writing, row_named};
-use crate::kv::{LEVEL_8, ReadOp, TransactionStep, parse_integer};
+use crate::kv::{ReadOp, TransactionStep, parse_integer};
 use crate::protocol::redis::Call;
 use crate::protocol::redis::resp::put_integer;
 
@@ -28,7 +28,7 @@ impl Commands<'_, '_> {
         self.scratch.hold = None;
         let words = &Invocation::encode_words("zpopmin", &[key, count.to_string().as_bytes()]);
         let pop = Invocation::new(const { row_named("zpopmin") }, words, 0);
-        let pop = Writing::Command(Invocation { holder: Some(holder), level: LEVEL_8, ..pop });
+        let pop = Writing::Command(pop.held_by(holder));
         self.scratch.execute(&RedisOp::to_write(self.db, pop).into(), words.len())?;
         let mut reply = Vec::new();
         put_integer(&mut reply, count);

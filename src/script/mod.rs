@@ -76,7 +76,7 @@ pub use unapplied::{Unapplied, WrittenItem};
 use crate::kv::redis::Db;
 use crate::kv::{Held, Limits, StepBuffer, Store};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{FUNCTION_PREFIX, Published, Support};
+use crate::protocol::redis::{FUNCTION_PREFIX, Published};
 use crate::raft::{Index, Term};
 use crate::util::vec_map::VecMap;
 use commands::Commands;
@@ -318,12 +318,11 @@ impl Scripts {
         let keys = &keys.iter().map(|key| &**key).collect::<Vec<_>>();
         let arguments = &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>();
         let arguments = Arguments { db: 0, keys, arguments, may_write, version };
-        let (seed, support) = (self.uses << 20 ^ now_ms, Support::Unused);
+        let seed = self.uses << 20 ^ now_ms;
         let setting = Setting {
             limits,
             now_ms,
             seed,
-            support,
             may_search: true,
             is_full: false,
             time: SCRIPT_TIME_MAX,

@@ -11,12 +11,12 @@ use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
-    Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, LEVEL_10, Limits,
-    Outcome, ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
+    ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
+use crate::protocol::redis::Published;
 use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{Published, Support};
 use crate::raft::Index;
 use std::rc::Rc;
 use std::time::Duration;
@@ -44,7 +44,6 @@ pub(crate) struct Setting {
     pub now_ms: u64,
     /// It should differ for each scratch.
     pub seed: u64,
-    pub support: Support,
     /// No write can come between the scripts and their entry.
     pub may_search: bool,
     /// The store has reached its limit.
@@ -241,11 +240,6 @@ impl<'a> Scratch<'a> {
         self.used = mark.used;
     }
 
-    /// Once the entry needs feature level 7, typed operations have no advantage.
-    pub(super) fn support(&self) -> Support {
-        if self.steps.steps().needs_collections() { Support::InUse } else { self.setting.support }
-    }
-
     /// As [`Store::watched_version`].
     pub fn version(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
         self.keys.see(db, key)?;
@@ -384,7 +378,7 @@ impl<'a> Scratch<'a> {
     #[cold]
     fn keeps_miss(&mut self, bytes: usize) -> bool {
         let bytes_max = MISSED_BYTES_MAX.min(self.setting.limits.command_bytes_max() / 16);
-        let keeps = self.keys.agreed_level() >= LEVEL_10 && self.used.written + bytes <= bytes_max;
+        let keeps = self.used.written + bytes <= bytes_max;
         self.used.missed_steps += usize::from(keeps);
         keeps
     }

@@ -427,15 +427,12 @@ impl<D: Disk> Server<D> {
         self.admission.forget(conn);
     }
 
-    /// A node that traces its requests repeats those that never left, once it knows why they did not.
+    /// The node repeats the requests that never left, once it knows why they did not.
     fn lose_peer(&mut self, peer: NodeId) {
         self.expect_pending_work(self.handlers.redis.pubsub().member_bytes());
         self.handlers.redis.pubsub_mut().forget_member(peer);
         self.lose_surveyable(peer);
         self.peers.held.forget(peer);
-        if !self.replica.node().traces_requests() {
-            self.drop_not_sent();
-        }
         self.replica.inputs().peer_unreachable(peer);
         self.drop_not_sent();
     }

@@ -4,7 +4,7 @@
 //! its priority, and the voters that it does not reach.
 
 use super::Server;
-use crate::node::{Feature, Service};
+use crate::node::Service;
 use crate::protocol::binary::message::Message;
 use crate::raft::{NodeId, Term};
 use crate::util::vec_map::VecMap;
@@ -93,9 +93,7 @@ impl<D: Disk> Server<D> {
         *reported_at = Some(now);
         let (Some(leader), None) = (node.raft().leader(), &self.stopping) else { return };
         let unreached = node.unreached_voters();
-        // An older leader would transfer without asking whom this node reaches.
-        let is_fit = self.service == Service::Serving
-            && (unreached.is_empty() || node.peer_has(leader, Feature::UnreachedVoters));
+        let is_fit = self.service == Service::Serving;
         let reports = [
             Some(Message::UnreachedVoters(unreached)),
             is_fit.then_some(Message::LeaderPriority(self.priorities.own)),

@@ -194,7 +194,6 @@ impl<D: Disk> Server<D> {
         let long_ticks_max = config.ticks(LONG_HISTORY_TIME);
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
-        replica.inputs().limit_below_level_8(config.modest_limits());
         replica.inputs().set_acl_check(crate::protocol::acl::readmit);
         replica.inputs().date_entries();
         if config.lease_reads {
@@ -680,7 +679,6 @@ impl<D: Disk> Server<D> {
             self.peers.send_cache_report(&mut self.net, report, host::now());
         }
         self.share_subscribers();
-        self.peers.share_setting(&mut self.net, self.handlers.redis.setting());
         self.peers.push(&mut self.net);
         self.admission.pushed(self.net.clients_unsent());
     }

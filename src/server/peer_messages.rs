@@ -2,12 +2,11 @@
 
 use super::Server;
 use super::admission::{Pause, Step};
-use super::handlers::redis::settings::adopt_cache_settings;
 use super::peers::handshake::take_frame;
 use crate::net::ConnId;
 use crate::node::NodeMessage;
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
-use crate::protocol::binary::message::{Durability, LoadedScript, Message, Publication};
+use crate::protocol::binary::message::{Durability, LoadedScript, Message};
 use crate::raft::{self, NodeId, Notice};
 use crate::wal::Disk;
 use std::time::Instant;
@@ -25,11 +24,10 @@ impl<D: Disk> Server<D> {
                 self.hold(from, it, bytes, now);
             }
             Message::Node(message) => self.step_peer_message(from, message, now)?,
-            Message::Cache(report) if self.peers.is_member(from) => {
-                adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);
-                self.replica.inputs().note_reported_reads(&report.reads);
+            Message::Cache(reads) if self.peers.is_member(from) => {
+                self.replica.inputs().note_reported_reads(&reads);
             }
-            Message::Cache(_) => {}
+            Message::Cache(_) | Message::Setting(_) => {}
             Message::Clock(message) => {
                 // Every connection begins with these, so they do not show that the peer has accepted it.
                 self.receive_clock(from, message, now);
@@ -63,12 +61,9 @@ impl<D: Disk> Server<D> {
                 self.receive_listener_event(from, listener, event)
             }
             Message::SentinelPort(port) => self.peers.note_sentinel_port(from, port),
-            Message::Setting(setting) => self.handlers.redis.adopt_setting(setting),
             Message::Subscribers(counts) => {
                 self.handlers.redis.pubsub_mut().note_elsewhere(from, counts)
             }
-            // Only older releases send it.
-            Message::SyncTime(_) => {}
             Message::UnreachedVoters(voters) => self.replica.inputs().note_unreached(from, &voters),
         }
         // A rejected message does not count, so a peer that repeats it does not fill the log.
@@ -85,10 +80,6 @@ impl<D: Disk> Server<D> {
 
     fn step_peer_message(&mut self, from: NodeId, message: NodeMessage, now: Instant) -> Step {
         match message {
-            NodeMessage::Published { channel, message } => {
-                let publication = Publication { after: 0, is_relayed: false, channel, message };
-                self.receive_publication(from, publication);
-            }
             // A later leader may have committed the removal without telling the node. Its next hello is
             // refused with the reason.
             NodeMessage::Raft(raft::Message::RequestPreVote { .. })

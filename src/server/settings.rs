@@ -22,7 +22,7 @@ impl<D: Disk> Server<D> {
             return;
         }
         let before = redis.logged_settings.without_archive();
-        redis.follow_logged(*node.machine().settings(), &self.config);
+        redis.logged_settings = *node.machine().settings();
         node.follow_cache_settings(self.config.store_bytes_max, self.config.memory_limit);
         node.spread_commit();
         if before == redis.logged_settings.without_archive() {

@@ -4,13 +4,13 @@
 //! has the next entry, the log goes on at the present, and a new snapshot makes that part usable.
 
 use super::catalog::{Catalog, bytes_of};
-use super::format::{Format, LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
+use super::format::{LogName, OBJECT_BYTES, StateName, entry_spans, read_entries};
 use super::keeper::Keeper;
 use super::lineage;
 use super::run::ClientSource;
 use super::states::{CopiedState, Size, copy_state};
 use super::target::{PutError, Stored};
-use crate::client::{Client, ClientError, ErrorCause, is_about_access};
+use crate::client::Client;
 use crate::cltraft::command_line::backups::ArchivePlan;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::complain;
@@ -53,12 +53,7 @@ pub(super) fn fetch(
     first: Index,
     complete_ms: u64,
 ) -> Result<Option<Fetched>, String> {
-    let piece = client.log_piece(first, complete_ms).map_err(|error| match &error {
-        ClientError::NotDone { why: ErrorCause::Rejected(why), .. } if !is_about_access(why) => {
-            format!("all nodes need version 0.5.0 or later ({why})")
-        }
-        _ => error.to_string(),
-    })?;
+    let piece = client.log_piece(first, complete_ms).map_err(|error| error.to_string())?;
     let Some(piece) = piece else { return Ok(None) };
     let mut reader = Reader::new(&piece.bytes);
     let cluster = reader.u64("cluster id").map_err(|it| it.to_string())?;
@@ -192,18 +187,11 @@ impl<'a> Archiver<'a> {
         let newest = match reach.and_then(|index| catalog.log_with(index)) {
             Some(log) => {
                 let object = keeper.target.get(&log.to_string())?;
-                keeper.set_format(Format::of(&object));
                 log.decode(&object).map_err(|why| {
                     format!("{why}; remove it, and the archiver fetches its entries again")
                 })?
             }
-            None => {
-                if let Some(state) = catalog.newest_state() {
-                    let first = catalog.parts_of(state)[0].name;
-                    keeper.set_format(Format::of(&keeper.target.get(&first.to_string())?));
-                }
-                Vec::new()
-            }
+            None => Vec::new(),
         };
         let (next, now) = (reach.map_or(0, |index| index + 1), Instant::now());
         let newest = newest.into_iter().find(|entry| entry.index + 1 == next);
@@ -418,7 +406,7 @@ impl<'a> Archiver<'a> {
         let Unstored { first, next, ref bytes, .. } = self.unstored;
         let Some(cluster) = self.cluster.filter(|_| first < next) else { return Ok(()) };
         let name = LogName { first, last: next - 1, time_ms: self.time_ms, cluster };
-        let object = name.encode(bytes, self.keeper.format());
+        let object = name.encode(bytes);
         self.keeper.put(&name.to_string(), &object)?;
         if let Some(base) = &mut self.base {
             base.log_size.plain_bytes += bytes.len() as u64;
@@ -496,7 +484,7 @@ impl<'a> Archiver<'a> {
             None => {
                 self.keeper.drop_unfinished()?;
                 let mut put = |name: &str, object: &[u8]| Ok(self.keeper.put(name, object)?);
-                copy_state(&mut self.client, cluster, &self.keeper, &mut put)?
+                copy_state(&mut self.client, cluster, &mut put)?
             }
         };
         let index = self.copied.insert(copied).last.state.index;
@@ -557,7 +545,7 @@ impl<'a> Archiver<'a> {
                 parts.push(Stored { name: name.to_owned(), bytes: object.len() as u64 });
                 Ok(keeper.put(name, object)?)
             };
-            let copied = copy_state(&mut Client::new(config), cluster, &keeper, &mut put);
+            let copied = copy_state(&mut Client::new(config), cluster, &mut put);
             copied.map(Some).inspect_err(|_| {
                 // The log needs the space. If this fails too, a later pruning removes the parts.
                 let _ = keeper.drop_parts(&parts);

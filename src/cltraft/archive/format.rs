@@ -1,6 +1,5 @@
 //! The objects of an archive. wire-protocol.md has their names and their bytes.
 
-use crate::kv::{FeatureLevel, LEVEL_10};
 use crate::raft::payload::read_payload;
 use crate::raft::{Bytes, Entry, Index};
 use crate::util::codec::{Malformed, Reader, put_u64};
@@ -14,34 +13,13 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const LOG_MAGIC: &[u8; 7] = b"raftkvL";
 const PART_MAGIC: &[u8; 7] = b"raftkvP";
+/// Releases up to 0.8.0 have written it below feature level 10.
 const PLAIN_VERSION: u8 = 1;
 const DEFLATED_VERSION: u8 = 2;
 /// Higher levels save little more, and would limit the rate of writes that one archiver can follow.
 const COMPRESSION: Compression = Compression::new(3);
 /// An object is closed at about this many bytes before compression. A longer entry goes whole.
 pub(super) const OBJECT_BYTES: usize = 8 << 20;
-
-/// The version in which objects are written. Until the feature level is raised, an operator may go back
-/// to the previous release, which has to read them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Format {
-    Plain,
-    Deflated,
-}
-
-impl Format {
-    pub fn at_level(level: FeatureLevel) -> Self {
-        if level >= LEVEL_10 { Format::Deflated } else { Format::Plain }
-    }
-
-    /// That of a piece of the log, or of the first part of a snapshot.
-    pub fn of(object: &[u8]) -> Self {
-        match object.strip_prefix(LOG_MAGIC).or(object.strip_prefix(PART_MAGIC)) {
-            Some([DEFLATED_VERSION, ..]) => Format::Deflated,
-            _ => Format::Plain,
-        }
-    }
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LogName {
@@ -137,19 +115,11 @@ impl Header {
         self.numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
     }
 
-    fn wrap(&self, contents: &[u8], format: Format) -> Vec<u8> {
-        let mut out = match format {
-            Format::Plain => {
-                [&self.magic[..], &[PLAIN_VERSION], &self.numbers(), contents].concat()
-            }
-            Format::Deflated => {
-                let mut out = [&self.magic[..], &[DEFLATED_VERSION], &self.numbers()].concat();
-                put_u64(&mut out, contents.len() as u64);
-                let deflated = DeflateEncoder::new(contents, COMPRESSION).read_to_end(&mut out);
-                deflated.expect("memory has no errors");
-                out
-            }
-        };
+    fn wrap(&self, contents: &[u8]) -> Vec<u8> {
+        let mut out = [&self.magic[..], &[DEFLATED_VERSION], &self.numbers()].concat();
+        put_u64(&mut out, contents.len() as u64);
+        let deflated = DeflateEncoder::new(contents, COMPRESSION).read_to_end(&mut out);
+        deflated.expect("memory has no errors");
         let checksum = xxh3_64(&out);
         put_u64(&mut out, checksum);
         out
@@ -189,11 +159,8 @@ impl PartName {
         !first_part.starts_with(PART_MAGIC)
     }
 
-    pub fn encode(&self, bytes: &[u8], format: Format) -> Vec<u8> {
-        match format {
-            Format::Plain => bytes.to_vec(),
-            Format::Deflated => self.header().wrap(bytes, format),
-        }
+    pub fn encode(&self, bytes: &[u8]) -> Vec<u8> {
+        self.header().wrap(bytes)
     }
 
     pub fn decode(&self, object: &[u8]) -> Result<Vec<u8>, String> {
@@ -212,8 +179,8 @@ impl LogName {
     }
 
     /// `entries` are encoded as the leader sends them.
-    pub fn encode(&self, entries: &[u8], format: Format) -> Vec<u8> {
-        self.header().wrap(entries, format)
+    pub fn encode(&self, entries: &[u8]) -> Vec<u8> {
+        self.header().wrap(entries)
     }
 
     pub fn decode(&self, object: &[u8]) -> Result<Vec<Entry>, String> {
@@ -262,7 +229,7 @@ mod tests {
     fn every_changed_or_missing_byte_of_a_piece_and_every_other_name_is_noticed() {
         let name = LogName { first: 7, last: 8, time_ms: 1234, cluster: 0xabc };
         let entry = [&3_u64.to_be_bytes()[..], &[0, 0, 0, 3, 1, b'a', b'b']].concat();
-        let object = name.encode(&entry.repeat(2), Format::Deflated);
+        let object = name.encode(&entry.repeat(2));
         assert_eq!(name.decode(&object).unwrap().len(), 2);
         assert_eq!(ObjectName::parse(&name.to_string()), Some(ObjectName::Log(name)));
         for at in 0..object.len() {
@@ -278,7 +245,7 @@ mod tests {
     fn a_part_is_compressed_and_belongs_to_its_place_in_its_snapshot() {
         let state = StateName { index: 7, time_ms: 1234, cluster: 0xabc };
         let (name, bytes) = (PartName { state, number: 1, is_last: false }, b"job ".repeat(1000));
-        let object = name.encode(&bytes, Format::Deflated);
+        let object = name.encode(&bytes);
         assert!(object.len() < 200 && !PartName::is_bare(&object));
         assert!(PartName::is_bare(&crate::protocol::binary::backup::MAGIC[..]));
         assert_eq!(name.decode(&object), Ok(bytes));

@@ -4,7 +4,7 @@
 //! and its log at a time, the oldest first, and the newest snapshot always stays.
 
 use super::catalog::{Catalog, bytes_of};
-use super::format::{Format, LinkName, ObjectName, PartName, StateName};
+use super::format::{LinkName, ObjectName, PartName, StateName};
 use super::holdings::{Depth, Holdings};
 use super::target::{PutError, Stored, TEMPORARY, Target};
 use crate::cltraft::backup::history::shown;
@@ -29,8 +29,6 @@ pub(super) struct Keeper {
     cluster: AtomicU64,
     /// What was unfinished at the archiver's start. Later writes may be in flight, also another's.
     inherited: OnceLock<Vec<String>>,
-    /// That of the newest snapshot, whose feature level has chosen it. The log follows it.
-    format: Mutex<Format>,
 }
 
 /// Objects to remove. An interruption leaves no gap, because the last part of a snapshot goes first.
@@ -124,7 +122,6 @@ impl Keeper {
             removing: Mutex::new(()),
             cluster: AtomicU64::new(0),
             inherited: OnceLock::new(),
-            format: Mutex::new(Format::Plain),
         }
     }
 
@@ -133,14 +130,6 @@ impl Keeper {
         let holdings = self.list()?;
         self.inherited.get_or_init(|| unfinished(&holdings).map(|it| it.name).collect());
         Ok(holdings)
-    }
-
-    pub fn format(&self) -> Format {
-        *self.format.lock().expect("no holder panics")
-    }
-
-    pub fn set_format(&self, format: Format) {
-        *self.format.lock().expect("no holder panics") = format;
     }
 
     pub fn note_cluster(&self, cluster: u64) {

@@ -34,10 +34,7 @@ fn read_members(
 }
 
 /// `backup` need not go on after the members. `part` names it in errors.
-pub(super) fn members_of_backup(
-    backup: &mut dyn Read,
-    part: PartName,
-) -> Result<Membership, String> {
+fn members_of_backup(backup: &mut dyn Read, part: PartName) -> Result<Membership, String> {
     let bad = |bad| format!("the snapshot that ends in {part} {bad}");
     let mut reader = BackupReader::begin(backup).map_err(bad)?;
     read_members(|_| Ok(reader.next_piece().map_err(bad)?.unwrap_or_default()))

@@ -2,10 +2,8 @@
 //! meanwhile.
 
 use super::follow::fetch;
-use super::format::{Format, OBJECT_BYTES, PartName, StateName};
+use super::format::{OBJECT_BYTES, PartName, StateName};
 use super::in_words;
-use super::keeper::Keeper;
-use super::lineage::members_of_backup;
 use crate::client::Client;
 use crate::cltraft::backup::take_from;
 use std::io::{self, Write};
@@ -16,9 +14,6 @@ pub(super) type Put<'a> = &'a mut dyn FnMut(&str, &[u8]) -> Result<(), String>;
 /// Cuts a backup into objects.
 struct PartWriter<'a> {
     put: Put<'a>,
-    keeper: &'a Keeper,
-    /// Whether the keeper has the format for this snapshot's feature level.
-    has_format: bool,
     next: PartName,
     buffer: Vec<u8>,
     stored_bytes: u64,
@@ -27,20 +22,13 @@ struct PartWriter<'a> {
 impl Write for PartWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() + bytes.len() > OBJECT_BYTES && !self.buffer.is_empty() {
-            let object = self.next.encode(&self.buffer, self.keeper.format());
+            let object = self.next.encode(&self.buffer);
             (self.put)(&self.next.to_string(), &object).map_err(io::Error::other)?;
             self.stored_bytes += object.len() as u64;
             self.buffer.clear();
             self.next.number += 1;
         }
         self.buffer.extend_from_slice(bytes);
-        // The members are in the first block of the snapshot.
-        if !self.has_format
-            && let Ok(members) = members_of_backup(&mut &self.buffer[..], self.next)
-        {
-            self.keeper.set_format(Format::at_level(members.level));
-            self.has_format = true;
-        }
         Ok(bytes.len())
     }
 
@@ -66,7 +54,6 @@ pub(super) struct CopiedState {
 pub(super) fn copy_state(
     client: &mut Client,
     cluster: u64,
-    keeper: &Keeper,
     put: Put<'_>,
 ) -> Result<CopiedState, String> {
     let source = client.begin_backup().map_err(|error| error.to_string())?;
@@ -74,13 +61,13 @@ pub(super) fn copy_state(
     let state = StateName { index: source.index, time_ms, cluster };
     let next = PartName { state, number: 0, is_last: false };
     let buffer = Vec::with_capacity(OBJECT_BYTES);
-    let mut parts = PartWriter { put, keeper, has_format: false, next, buffer, stored_bytes: 0 };
+    let mut parts = PartWriter { put, next, buffer, stored_bytes: 0 };
     let (_, summary) = take_from(client, &source, &mut parts, drop).map_err(in_words)?;
     if summary.cluster_id != cluster {
         return Err("the snapshot is that of another cluster".to_owned());
     }
     let last = PartName { is_last: true, ..parts.next };
-    let last_object = last.encode(&parts.buffer, keeper.format());
+    let last_object = last.encode(&parts.buffer);
     let stored_bytes = parts.stored_bytes + last_object.len() as u64;
     Ok(CopiedState { last, last_object, size: Size { plain_bytes: source.bytes, stored_bytes } })
 }

@@ -8,10 +8,10 @@ use super::super::members::Listed;
 use super::records::longest_record;
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
-use crate::kv::collections::{Collection, SLOT_BYTES};
+use crate::kv::collections::Collection;
 use crate::kv::{
-    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FeatureLevel, ITEM_BYTES, LEASES_MAX, LEVEL_8,
-    LEVEL_12, LeaseId, Limits, SavedKey,
+    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, ITEM_BYTES, LEASES_MAX, LeaseId,
+    Limits, SavedKey,
 };
 use std::collections::BTreeSet;
 
@@ -35,16 +35,14 @@ pub(super) struct MergePeaks {
     pub writing_bytes: u64,
 }
 
-/// What a string counts besides its key and value at a member up to 0.4.0.
-const UNPACKED_ITEM_BYTES: usize = 256;
+/// The most that the write of a key or an element adds to a store, besides their own bytes.
+const WRITE_OVERHEAD_BYTES: usize = 256;
 
 /// What some keys and leases take.
 #[derive(Default, Clone)]
 pub(in crate::cltraft) struct Footprint {
     /// As `--store-bytes-max` counts.
-    store_bytes: u64,
-    /// Like `store_bytes`, at a member up to 0.4.0.
-    unpacked_bytes: u64,
+    pub store_bytes: u64,
     snapshot_bytes: u64,
     /// The most that one key or element adds to `store_bytes`.
     largest_write: u64,
@@ -58,7 +56,6 @@ impl Footprint {
 
     pub fn add(&mut self, key: KeyFootprint) {
         self.store_bytes += key.store_bytes;
-        self.unpacked_bytes += key.unpacked_bytes;
         self.snapshot_bytes += key.snapshot_bytes;
         self.largest_write = self.largest_write.max(key.largest_write.into());
     }
@@ -68,8 +65,6 @@ impl Footprint {
 #[derive(Clone, Copy)]
 pub(in crate::cltraft) struct KeyFootprint {
     pub store_bytes: u64,
-    /// Like `store_bytes`, at a member up to 0.4.0.
-    unpacked_bytes: u64,
     snapshot_bytes: u64,
     largest_write: u32,
     pub is_string: bool,
@@ -88,12 +83,11 @@ impl KeyFootprint {
     }
 
     fn of_string(key: &[u8], value: &[u8]) -> Self {
-        let unpacked_bytes = (UNPACKED_ITEM_BYTES + key.len() + value.len()) as u64;
+        let largest_write = WRITE_OVERHEAD_BYTES + key.len() + value.len();
         KeyFootprint {
             store_bytes: (ITEM_BYTES + key.len() + value.len()) as u64,
-            unpacked_bytes,
             snapshot_bytes: (SAVED_KEY_BYTES + key.len() + value.len()) as u64,
-            largest_write: u32::try_from(unpacked_bytes).unwrap_or(u32::MAX),
+            largest_write: u32::try_from(largest_write).unwrap_or(u32::MAX),
             is_string: true,
         }
     }
@@ -103,11 +97,10 @@ impl KeyFootprint {
         for (name, value) in collection.iter(0..collection.len()) {
             let bytes = name.len() + value.len();
             snapshot_bytes += SAVED_ELEMENT_BYTES + bytes;
-            largest_write = largest_write.max(UNPACKED_ITEM_BYTES + key.len() + bytes);
+            largest_write = largest_write.max(WRITE_OVERHEAD_BYTES + key.len() + bytes);
         }
         KeyFootprint {
             store_bytes: (ITEM_BYTES + key.len() + collection.heap_bytes()) as u64,
-            unpacked_bytes: (SLOT_BYTES + key.len() + collection.loaded_bytes()) as u64,
             snapshot_bytes: snapshot_bytes as u64,
             largest_write: u32::try_from(largest_write).unwrap_or(u32::MAX),
             is_string: false,
@@ -156,11 +149,7 @@ pub(in crate::cltraft) struct Capacity {
     pub limits: Limits,
     leader: Status,
     store: Option<MemberLimit>,
-    /// Among the members older than 0.4.0, which do not let a load go beyond it.
-    strict_store: Option<MemberLimit>,
     disk: Option<MemberLimit>,
-    /// A member is 0.4.0 or older, and its keys take more memory.
-    is_unpacked: bool,
     /// The leader's rules for eviction, if it evicts while the data arrive.
     cache: Option<(Evictable, EvictionPolicy)>,
 }
@@ -179,6 +168,11 @@ impl Capacity {
             }
             fields => Status(fields?),
         };
+        // Release 0.8.0 serves at older levels too.
+        if !leader.0.is_empty() && leader.number("feature_level_agreed") < Some(FLOOR_LEVEL) {
+            let why = ErrorCause::Rejected(below_floor());
+            return Err(ClientError::NotDone { why, servers: Default::default() });
+        }
         let announced = client.leader_limits();
         let limits = Limits {
             key_bytes_max: leader.number("key_bytes_max").unwrap_or(announced.key_bytes_max),
@@ -193,27 +187,13 @@ impl Capacity {
         let all = |name| others.iter().chain([&leader]).filter_map(move |it| it.limit(name));
         let store = all("store_bytes_max").filter(|limit| limit.bytes > 0).min();
         let disk = all("disk_capacity_bytes").min();
-        let older =
-            others.iter().chain([&leader]).filter(|it| it.text("restore_unfinished").is_none());
-        let strict_store =
-            older.filter_map(|it| it.limit("store_bytes_max")).filter(|it| it.bytes > 0).min();
-        let is_unpacked =
-            others.iter().chain([&leader]).any(|it| it.text("used_memory_reclaimable").is_none());
-        Ok(Capacity { limits, leader, store, strict_store, disk, is_unpacked, cache: None })
+        Ok(Capacity { limits, leader, store, disk, cache: None })
     }
 
     /// Limits only the lengths of keys and values.
     pub fn with_limits(limits: Limits) -> Self {
         let leader = Status(Vec::new());
-        Capacity {
-            limits,
-            leader,
-            store: None,
-            strict_store: None,
-            disk: None,
-            is_unpacked: false,
-            cache: None,
-        }
+        Capacity { limits, leader, store: None, disk: None, cache: None }
     }
 
     /// For data that arrive outside a load. The leader then evicts its cache, as for any other writes.
@@ -221,8 +201,7 @@ impl Capacity {
         let rules = Evictable::parse(self.leader.text("evictable").unwrap_or("")).ok();
         let policy =
             self.leader.text("maxmemory_policy").and_then(|it| EvictionPolicy::parse(it).ok());
-        let evicts = self.feature_level() >= Some(LEVEL_8) && !self.may_be_incomplete();
-        Capacity { cache: rules.zip(policy).filter(|_| evicts), ..self }
+        Capacity { cache: rules.zip(policy).filter(|_| !self.may_be_incomplete()), ..self }
     }
 
     /// Like [`KeyFootprint::of`], but a key that gives way to others needs no space in the store.
@@ -232,24 +211,10 @@ impl Capacity {
             Some((rules, policy))
                 if rules.covers(*policy, saved.db as u8, &saved.key, saved.stay()) =>
             {
-                KeyFootprint { store_bytes: 0, unpacked_bytes: 0, ..key }
+                KeyFootprint { store_bytes: 0, ..key }
             }
             _ => key,
         }
-    }
-
-    /// The footprint of a key, with the `store_bytes` that this cluster counts.
-    pub(super) fn footprint_of(&self, saved: &SavedKey) -> KeyFootprint {
-        let key = self.lasting_footprint(saved);
-        KeyFootprint {
-            store_bytes: if self.is_unpacked { key.unpacked_bytes } else { key.store_bytes },
-            ..key
-        }
-    }
-
-    /// What the data take in this cluster, as `--store-bytes-max` counts.
-    pub fn store_bytes(&self, data: &Footprint) -> u64 {
-        if self.is_unpacked { data.unpacked_bytes } else { data.store_bytes }
     }
 
     /// The lowest limit of a member's store, if one is known.
@@ -257,13 +222,12 @@ impl Capacity {
         self.store.as_ref().map(|limit| limit.bytes)
     }
 
-    /// The level up to which the leader takes writes. After a lowering, `feature_level` stays higher
-    /// until the next snapshot, but a leader up to 0.7.0 shows nothing else.
-    pub fn feature_level(&self) -> Option<FeatureLevel> {
-        self.leader.number("feature_level_agreed").or_else(|| self.leader.number("feature_level"))
+    /// Whether the user may run `INFO`.
+    pub fn has_status(&self) -> bool {
+        !self.leader.0.is_empty()
     }
 
-    /// Whether the cluster may hold the rest of an interrupted load. An older leader does not say.
+    /// Whether the cluster may hold the rest of an interrupted load.
     pub fn may_be_incomplete(&self) -> bool {
         self.leader.text("restore_unfinished") != Some("0")
     }
@@ -272,10 +236,9 @@ impl Capacity {
     pub(super) fn fits_any_merge(&self, data: &Footprint) -> bool {
         let present = self.leader.number::<u64>("store_bytes").unwrap_or(0);
         let (store_bytes, snapshot_bytes) =
-            (self.store_bytes(data) + present, data.snapshot_bytes + present);
+            (data.store_bytes + present, data.snapshot_bytes + present);
         let peaks = MergePeaks { loading_bytes: store_bytes, writing_bytes: store_bytes };
-        let both =
-            Footprint { store_bytes, unpacked_bytes: store_bytes, snapshot_bytes, ..data.clone() };
+        let both = Footprint { store_bytes, snapshot_bytes, ..data.clone() };
         present == 0
             || data.snapshot_bytes == 0
             || self.check(&both).and(self.check_merge(peaks)).is_ok()
@@ -287,11 +250,11 @@ impl Capacity {
         self.check_load(peaks.writing_bytes, 0)
     }
 
-    /// Members from 0.4.0 on accept a store that is `beyond` their limit by so many bytes.
+    /// Members accept a store that is `beyond` their limit by so many bytes.
     fn check_load(&self, store_bytes: u64, beyond: u64) -> Result<(), String> {
-        let usual = self.store.iter().filter(|it| store_bytes.saturating_sub(beyond) >= it.bytes);
-        let strict = self.strict_store.iter().filter(|it| store_bytes >= it.bytes);
-        usual.chain(strict).next().map_or(Ok(()), |limit| Err(limit.store_exceeded(store_bytes)))
+        let exceeded =
+            self.store.as_ref().filter(|it| store_bytes.saturating_sub(beyond) >= it.bytes);
+        exceeded.map_or(Ok(()), |limit| Err(limit.store_exceeded(store_bytes)))
     }
 
     /// Adds the cluster's leases, which stay without `--replace`, if they can matter.
@@ -323,12 +286,6 @@ impl Capacity {
         let (bytes, limit) = (longest_record(it, &self.limits), self.limits.value_bytes_max);
         let why = match check_name(key, &self.limits) {
             Err(why) => why,
-            Ok(())
-                if it.document().is_some()
-                    && self.feature_level().is_some_and(|it| it < LEVEL_12) =>
-            {
-                "a JSON document needs feature level 12: run `cltraft member level 12`".to_owned()
-            }
             Ok(()) if bytes > self.limits.command_bytes_max() => {
                 format!("an element has about {bytes} bytes, and --value-bytes-max is {limit}")
             }
@@ -341,7 +298,7 @@ impl Capacity {
     pub fn check(&self, data: &Footprint) -> Result<(), String> {
         // The write that fills a store goes beyond its limit, and the backup of that store fits again.
         let beyond = data.largest_write.min(self.limits.command_bytes_max() as u64);
-        self.check_load(self.store_bytes(data), beyond)?;
+        self.check_load(data.store_bytes, beyond)?;
         let on_disk = COPIES_ON_DISK * data.snapshot_bytes;
         if let Some(MemberLimit { bytes, member }) =
             self.disk.as_ref().filter(|it| on_disk > it.bytes)
@@ -358,6 +315,13 @@ impl Capacity {
             leases => Err(format!("there would be {leases} leases, and the limit is {LEASES_MAX}")),
         }
     }
+}
+
+/// Why `cltraft` changes nothing in a cluster below the floor.
+pub(in crate::cltraft) fn below_floor() -> String {
+    format!(
+        "this needs feature level {FLOOR_LEVEL}: upgrade the nodes, or use the cltraft of their release"
+    )
 }
 
 pub(in crate::cltraft) fn key_in_words(db: usize, key: &[u8]) -> String {
@@ -395,9 +359,7 @@ mod tests {
             limits: Limits::default(),
             leader: Status(Vec::new()),
             store: None,
-            strict_store: None,
             disk,
-            is_unpacked: false,
             cache: None,
         };
         let mut data = Footprint::default();
@@ -412,28 +374,14 @@ mod tests {
     }
 
     #[test]
-    fn an_older_member_allows_no_write_beyond_its_limit() {
-        let limit = |member: &str| Some(MemberLimit { bytes: 3000, member: member.to_owned() });
-        let (limits, leader) = (Limits::default(), Status(Vec::new()));
-        let mut cluster = Capacity {
-            limits,
-            leader,
-            store: limit("raft-0"),
-            strict_store: None,
-            disk: None,
-            is_unpacked: false,
-            cache: None,
-        };
+    fn a_store_may_exceed_its_limit_by_one_write() {
+        let store = Some(MemberLimit { bytes: 3000, member: "raft-0".to_owned() });
+        let cluster = Capacity { store, ..Capacity::with_limits(Limits::default()) };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2000]);
         data.add_string(b"b", &[0; 2000]);
         assert_eq!(cluster.check(&data), Ok(()));
-        let mut small_keys = Footprint::default();
-        (0..20).for_each(|key| small_keys.add_string(&[key], b"v"));
-        assert_eq!(cluster.check(&small_keys), Ok(()));
-        cluster.is_unpacked = true;
-        assert!(cluster.check(&small_keys).is_err());
-        cluster.strict_store = limit("raft-1");
-        assert!(cluster.check(&data).unwrap_err().contains("raft-1"));
+        data.add_string(b"c", &[0; 2000]);
+        assert!(cluster.check(&data).unwrap_err().contains("raft-0"));
     }
 }

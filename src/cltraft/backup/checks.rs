@@ -22,7 +22,7 @@ pub(super) fn check_fit(
     let (mut data, now_ms) = (Footprint::default(), unix_ms());
     let counted = backup.for_each_key(&mut |saved| {
         if lasts(&saved, now_ms) {
-            data.add(capacity.footprint_of(&saved));
+            data.add(capacity.lasting_footprint(&saved));
         }
         capacity.check_key(&saved)
     });
@@ -78,7 +78,7 @@ fn present_keys(
 ) -> Result<Vec<PresentKey>, CliError> {
     let mut present = Vec::new();
     take(client, io::sink(), |saved| {
-        let (footprint, stays) = (capacity.footprint_of(&saved), lasts(&saved, now_ms));
+        let (footprint, stays) = (capacity.lasting_footprint(&saved), lasts(&saved, now_ms));
         present.push(PresentKey { hash: hash_of(&saved), footprint, stays });
     })?;
     present.sort_unstable_by_key(|it| it.hash);
@@ -101,7 +101,7 @@ fn follow_merge(
             present[at].stays = false;
             present[at].footprint
         });
-        let new_bytes = capacity.footprint_of(&saved).store_bytes;
+        let new_bytes = capacity.lasting_footprint(&saved).store_bytes;
         if is_record(&saved) {
             peaks.loading_bytes = peaks.loading_bytes.max(bytes + new_bytes);
         }
@@ -118,13 +118,13 @@ fn follow_merge(
     Ok(peaks)
 }
 
-/// Before a restore as ordinary writes. Ending a lease that does not exist needs the same feature level
-/// as granting it, and has no effect.
+/// Before a restore as ordinary writes. Ending a lease that does not exist needs the same permission as
+/// granting it, and has no effect.
 pub(super) fn check_leases(client: &mut Client, leases: &Leases) -> Result<(), CliError> {
-    // Ids with the highest bit need a higher level.
-    let Some(highest) = leases.iter().map(|(id, _)| id).max() else { return Ok(()) };
-    let unused = highest ^ fastrand::u64(1..1 << 62);
-    let ended = client.end_lease(unused);
+    if leases.is_empty() {
+        return Ok(());
+    }
+    let ended = client.end_lease(fastrand::u64(1..1 << 62));
     ended
         .map(drop)
         .map_err(|error| nothing_done(format!("the backup has leases, and {}", error.why())))

@@ -8,7 +8,7 @@ fn change(functions: &Functions, policy: AddPolicy) -> FunctionsChange {
     FunctionsChange::Add(policy, functions.libraries().cloned().collect())
 }
 
-/// Adding no library needs the same permission and the same feature level, and has no effect.
+/// Adding no library needs the same permission, and has no effect.
 pub(super) fn check_functions(
     client: &mut Client,
     functions: &Functions,

@@ -6,7 +6,7 @@ use crate::cltraft::archive::{Archive, is_place};
 use crate::cltraft::command_line::backups::{Before, FileName};
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Envelope, FreeBudget, HistoryLimits, LEVEL_9, Loader, Machine, Outcome};
+use crate::kv::{Envelope, FreeBudget, HistoryLimits, Loader, Machine, Outcome, rules};
 use crate::raft::{Entry, Index, Position};
 use crate::util::stamp::{unix_ms, utc};
 use crate::wal::StoredHistory;
@@ -388,7 +388,8 @@ fn rebuild(
         let hint = whole.map_or(String::new(), |it| format!(": --before {} precedes that", it + 1));
         return Err(format!("the state before entry {end} {}{hint}", super::LACKS_KEYS));
     }
-    if matches!(before, Some(Before::Time(_))) && machine.membership().level < LEVEL_9 {
+    if matches!(before, Some(Before::Time(_))) && machine.membership().level < rules::DATED_ENTRIES
+    {
         complain(
             "below feature level 9 a plain SET has no time, so the state may include later ones",
         );

@@ -1,25 +1,11 @@
 //! Gives a cluster the definitions of search indexes, for a restore, an import and an undo.
 
-use super::super::commands::{CliError, nothing_done};
-use super::capacity::Capacity;
+use super::super::commands::CliError;
 use crate::client::Client;
-use crate::kv::{Definitions, IndexChange, LEVEL_12, SavedIndex};
+use crate::kv::{Definitions, IndexChange, SavedIndex};
 
 pub(in crate::cltraft) fn index_in_words(index: &SavedIndex) -> String {
     format!("the search index \"{:.200}\"", index.name().escape_ascii().to_string())
-}
-
-/// Fails if the cluster is known to lack the feature level.
-pub(in crate::cltraft) fn check_indexes(
-    capacity: &Capacity,
-    all: &Definitions,
-) -> Result<(), CliError> {
-    if all.is_empty() || capacity.feature_level().is_none_or(|level| level >= LEVEL_12) {
-        return Ok(());
-    }
-    Err(nothing_done(
-        "search indexes need feature level 12: run `cltraft member level 12`".to_owned(),
-    ))
 }
 
 /// An index replaces one of the same name, and stays built if the two are equal. Other indexes stay.

@@ -2,10 +2,10 @@
 //! this, and `kv/bulk_load/mod.rs` describes the entries.
 
 use super::super::Exit;
-use super::super::commands::{CliError, To, nothing_done};
+use super::super::commands::{CliError, To};
 use super::window::Window;
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded, is_about_access};
-use crate::kv::{Cause, ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
+use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use crate::util::json::Object;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -37,24 +37,16 @@ impl Loading {
         Loading { id: fastrand::u64(1..) }
     }
 
-    /// Revisions go on above `above`. From feature level 10 on, the cluster holds its clients until the
-    /// end. Returns false if the cluster has keys, and nothing was done.
+    /// Revisions go on above `above`. The cluster holds its clients until the end. Returns false if
+    /// the cluster has keys, and nothing was done.
     pub fn begin(
         self,
         client: &mut Client,
         above: Index,
         existing: ExistingKeys,
     ) -> Result<bool, ClientError> {
-        let mut begin = |is_exclusive| {
-            let step = LoadStep::Begin { above, existing, is_exclusive };
-            client.load(Load { id: self.id, step }.to_bytes())
-        };
-        // The cluster is too old, or else it gives its other reason again.
-        let begun = match begin(true) {
-            Err(ClientError::NotDone { why: ErrorCause::Rejected(_), .. }) => begin(false),
-            begun => begun,
-        };
-        Ok(begun? == Loaded::Accepted)
+        let step = LoadStep::Begin { above, existing, is_exclusive: true };
+        Ok(client.load(Load { id: self.id, step }.to_bytes())? == Loaded::Accepted)
     }
 
     /// `fill` sends all steps, and returns the newest revision of its source.
@@ -81,18 +73,7 @@ impl Loading {
 /// `cltraft restore --abort`
 pub(crate) fn abort(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
     let step = Load { id: fastrand::u64(1..), step: LoadStep::Abort };
-    let was_incomplete = match client.load(step.to_bytes()) {
-        Ok(loaded) => loaded != Loaded::Refused,
-        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. })
-            if !is_about_access(&why) && !Cause::ReadOnly.is_quoted_in(&why) =>
-        {
-            return Err(nothing_done(format!(
-                "--abort needs feature level 10 (cltraft member level 10): run the restore again, or \
-                 remove all keys ({why})"
-            )));
-        }
-        Err(error) => return Err(error.into()),
-    };
+    let was_incomplete = client.load(step.to_bytes())? != Loaded::Refused;
     let keys = client.digest().map_err(super::restore::perhaps_done)?.keys;
     let text = || match was_incomplete {
         true => format!(

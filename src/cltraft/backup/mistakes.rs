@@ -222,7 +222,7 @@ impl Search {
             let removed = Destruction { index, time_ms, what, group, ..Destruction::default() };
             Series { removed, last_ms: time_ms, first_revision: revision, adjoins_large }
         });
-        let bytes = |it: &Stored| key.1.len() + it.data.bytes(crate::kv::LEVEL_10);
+        let bytes = |it: &Stored| key.1.len() + it.data.bytes(crate::kv::FLOOR_LEVEL);
         series.last_ms = time_ms;
         series.removed.last_index = index;
         series.removed.keys += 1;

@@ -4,14 +4,14 @@ use super::capacity::Capacity;
 use super::checks::check_fit;
 use super::merge::{LeftOut, Merge};
 use super::name_of;
-use super::records::check_support;
+use super::records::check_permission;
 use super::source::VerifiedBackup;
 use crate::client::Client;
 use crate::cltraft::Exit;
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
 use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::kv::{LEVEL_9, Leases};
+use crate::kv::Leases;
 use crate::util::json::Object;
 use std::io::Write;
 
@@ -31,13 +31,8 @@ pub(super) fn restore(
     if keys == 0 {
         return Err(nothing_done(format!("{name} has no such keys")));
     }
-    check_support(client, "this restores a part of a backup")?;
+    check_permission(client)?;
     let capacity = Capacity::of(client)?.with_eviction();
-    if keeps && capacity.feature_level().is_some_and(|it| it < LEVEL_9) {
-        return Err(nothing_done(
-            "--keep-existing needs feature level 9 (cltraft member level 9)".into(),
-        ));
-    }
     let mut merge = Merge::new(&capacity, keeps);
     merge.survey(client, &mut backup)?;
     check_fit(client, &capacity, (&mut backup, &Leases::default()), OldKeys::Merge)?;

@@ -4,7 +4,7 @@ use super::super::commands::{CliError, nothing_done};
 use crate::client::Client;
 use crate::kv::{Protected, QueuesChange};
 
-/// Protecting no queue needs the same permission and the same feature level, and has no effect.
+/// Protecting no queue needs the same permission, and has no effect.
 pub(super) fn check_queues(client: &mut Client, queues: &[Protected]) -> Result<(), CliError> {
     if queues.is_empty() {
         return Ok(());

@@ -3,7 +3,7 @@
 
 use super::super::commands::CliError;
 use super::load::{Loading, SendStep};
-use crate::client::{Client, ClientError, ErrorCause, is_about_access};
+use crate::client::Client;
 use crate::kv::collections::{Collection, Pair};
 use crate::kv::redis::Db;
 use crate::kv::{
@@ -17,19 +17,10 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// bytes. So the values of small hashes are never cut.
 const PART_BYTES_MIN: usize = 32 * 1024;
 
-/// Fails, before anything has changed, if the cluster cannot take records. `need` says who needs them.
-pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), CliError> {
-    match client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes()) {
-        Ok(_) => Ok(()),
-        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. })
-            if !is_about_access(&why) =>
-        {
-            Err(CliError::Input(format!(
-                "{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"
-            )))
-        }
-        Err(error) => Err(CliError::Input(format!("{error}; nothing was done"))),
-    }
+/// Fails, before anything has changed, if the user may not send records.
+pub(in crate::cltraft) fn check_permission(client: &mut Client) -> Result<(), CliError> {
+    let closed = client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes());
+    closed.map(drop).map_err(|error| CliError::Input(format!("{error}; nothing was done")))
 }
 
 /// Only the strings of database 0 have revisions to keep, and other ways into a cluster.

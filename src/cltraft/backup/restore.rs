@@ -3,7 +3,7 @@
 //!
 //! Keys keep their revisions and versions, and the cluster holds its clients meanwhile
 //! ([`super::load`]). Keys become new writes instead if they are merged with the keys of a cluster, or
-//! if the cluster is too old for a load ([`super::merge`]). Collections and the keys of other databases
+//! if the user may not load ([`super::merge`]). Collections and the keys of other databases
 //! have no revisions to keep ([`super::records`]).
 //!
 //! It holds one key of the backup in memory at a time ([`super::source`]).
@@ -14,21 +14,20 @@ use super::super::{Exit, complain};
 use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases};
 use super::functions::{check_functions, restore_functions};
-use super::indexes::{check_indexes, restore_indexes};
+use super::indexes::restore_indexes;
 use super::load::{KeySink, Loading, SendStep, incomplete, raise_revision, write_all};
 use super::merge::{Merge, cluster_time_ms};
 use super::name_of;
 use super::queues::{check_queues, restore_queues};
-use super::records::{RecordSink, check_support, is_record};
+use super::records::{RecordSink, check_permission, is_record};
 use super::source::VerifiedBackup;
 use super::users::BackupUsers;
 use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
 use crate::kv::{
-    AddPolicy, Cause, Data, ExistingKeys, KeyStat, LEVEL_8, LEVEL_9, LEVEL_10, Lease, LeaseId,
-    Leases, Limits, LoadedKey, LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey,
-    SavedState,
+    AddPolicy, Cause, Data, ExistingKeys, KeyStat, Lease, LeaseId, Leases, Limits, LoadedKey,
+    LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -62,7 +61,7 @@ pub fn restore(
     let SavedState { keys, digests, ref users, ref leases, .. } = state;
     let mut before = client.digest()?.keys;
     if has_records {
-        check_support(client, "the backup has collections, or keys outside database 0")?;
+        check_permission(client)?;
     }
     let mut capacity = Capacity::of(client)?;
     let mut merge = Merge::new(&capacity, false);
@@ -84,20 +83,19 @@ pub fn restore(
         // Clients are still held, so they neither change the digest nor miss a function.
         let after = complete(client, &state, old);
         loading.finish(client, 0)?;
-        let was_held = capacity.feature_level() >= Some(LEVEL_10) && old != OldKeys::Merge;
-        (if was_held { Origin::OnlyBackup } else { Origin::UpTo(state.revision) }, after?)
+        (
+            if old != OldKeys::Merge { Origin::OnlyBackup } else { Origin::UpTo(state.revision) },
+            after?,
+        )
     } else {
         before = if old == OldKeys::Replace { 0 } else { before };
         prepare_writes(client, leases, old)?;
-        // Below level 8, a record would raise the level by itself. A user may lack the permission.
-        let takes_records = has_records
-            || (capacity.feature_level() >= Some(LEVEL_8) && check_support(client, "").is_ok());
+        let takes_records = has_records || check_permission(client).is_ok();
         let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
         merge.write(client, &mut backup, takes_records, again)?;
         (Origin::Entries(merge.indexes), complete(client, &state, old)?)
     };
-    // Only from level 9 on does the digest of the cluster cover the order of lists.
-    let digest = if after.digest == digests.old { after.digest } else { digests.at(LEVEL_9) };
+    let digest = digests.new;
     // This comes before the users of the backup, with which this one may lose its permissions.
     let verdict = match before {
         _ if after.digest == digest => Ok(Exit::Done),
@@ -127,7 +125,6 @@ fn check_completion(
     capacity: &Capacity,
 ) -> Result<(), CliError> {
     check_functions(client, &backup.functions, &capacity.limits)?;
-    check_indexes(capacity, &backup.definitions)?;
     check_queues(client, &backup.protected)
 }
 
@@ -232,8 +229,7 @@ fn begin(
             }
             check_leases(client, &backup.leases)?;
             complain(&format!(
-                "the keys get new revisions and versions, and fencing tokens may go back. Keeping them \
-                 needs feature level 6 (cltraft member level 6), and {why}"
+                "the keys get new revisions and versions, and fencing tokens may go back, because {why}"
             ));
         }
         Err(error) => return Err(error.into()),
@@ -338,9 +334,7 @@ fn explain(client: &mut Client, origin: &Origin, first_due_ms: u64) -> Result<Ex
         complain("the keys are not those of the backup: have clients written meanwhile?");
     }
     if !matches!(origin, Origin::OnlyBackup) {
-        complain(
-            "run it again with --merge or --replace; below feature level 10, stop the clients",
-        );
+        complain("run it again with --merge or --replace");
     }
     Ok(Exit::No)
 }

@@ -41,7 +41,7 @@ pub(super) struct BackupUsers<'a> {
 
 impl BackupUsers<'_> {
     /// Checks before the first change that the users can be restored, if they are going to be. Changing
-    /// a user who does not exist needs the same permission and feature level, and has no effect.
+    /// a user who does not exist needs the same permission, and has no effect.
     pub fn check(&self, client: &mut Client) -> Result<(), CliError> {
         let refusal =
             |it: ClientError| nothing_done(format!("the backup has users, and {}", it.why()));

@@ -13,7 +13,7 @@ mod tls;
 
 use super::backup::capacity::{Capacity, Footprint};
 use super::backup::load::{KeySink, Loading};
-use super::backup::records::check_support;
+use super::backup::records::check_permission;
 use super::commands::{CliError, To, nothing_done, unless_enough};
 use super::progress::ProgressLine;
 use super::{Exit, complain};
@@ -132,8 +132,7 @@ impl Target {
             target.uncopied_settings =
                 UncopiedSetting::all_of(&plan.source).map_err(nothing_done)?;
         } else {
-            // That check is a write, which may raise the feature level.
-            check_support(client, "Redis has collections and databases")?;
+            check_permission(client)?;
         }
         if plan.merge.is_some() {
             target.capacity = target.capacity.with_eviction();

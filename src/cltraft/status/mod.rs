@@ -86,19 +86,13 @@ impl<'a> StatusFields<'a> {
         self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(PEER)?, *value)))
     }
 
-    /// The problems that the server reports: the kind, the node that has it, and the text. Version 0.1.0
-    /// reports none.
+    /// The problems that the server reports: the kind, the node that has it, and the text.
     fn problems(&self) -> impl Iterator<Item = (&'a str, &'a str, &'a str)> {
         let problems = self.0.iter().filter(|(key, _)| key.starts_with(PROBLEM));
         problems.filter_map(|(_, value)| {
             let (kind, words) = value.split_once(": ")?;
             Some((kind, words.split_once(": ")?.0, words))
         })
-    }
-
-    /// Whether the server reports its problems.
-    fn tells_problems(&self) -> bool {
-        self.0.contains_key("log_time_ahead_milliseconds")
     }
 
     fn name(&self) -> &'a str {
@@ -217,17 +211,6 @@ pub fn warnings(reports: &[ServerReport]) -> Vec<String> {
     warnings.extend(different_clusters(&answered));
     warnings.extend(problems(&answered));
     warnings.extend(dead_members(reports, &answered));
-    for fields in answered.iter().filter(|fields| !fields.tells_problems()) {
-        let name = cell(fields.name());
-        if let Some(what) = fields.given("raft_waits_for") {
-            warnings.push(line(&format!("{name} waits {what}")));
-        }
-        let refused = fields.peers().filter(|(_, state)| is_refusal(state));
-        // A removed node is refused, and that is right.
-        for (peer, state) in refused.filter(|_| !fields.is_removed()) {
-            warnings.push(line(&format!("{name} about {peer}: {state}")));
-        }
-    }
     warnings
 }
 
@@ -263,7 +246,7 @@ fn problems(answered: &[StatusFields<'_>]) -> Vec<String> {
     warnings
 }
 
-/// Members without an answer that no other node reports. Version 0.1.0 reports none.
+/// Members without an answer that no other node reports.
 fn dead_members(reports: &[ServerReport], answered: &[StatusFields<'_>]) -> Vec<String> {
     let members = freshest(answered).into_iter().flat_map(StatusFields::members);
     let reason = |member: &Listed<'_>| {
@@ -276,11 +259,6 @@ fn dead_members(reports: &[ServerReport], answered: &[StatusFields<'_>]) -> Vec<
     };
     let dead = members.filter_map(|member| Some((member.name, reason(&member)?)));
     dead.map(|(name, reason)| line(&format!("{name} does not answer: {reason}"))).collect()
-}
-
-/// Whether one node refuses the other. "Refused by ADDRESS" only means that nobody listens there.
-fn is_refusal(state: &str) -> bool {
-    state.contains("refuses this node: ") || state.contains("is refused: ")
 }
 
 /// What may be right, but is worth knowing.

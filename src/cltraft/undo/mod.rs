@@ -20,6 +20,7 @@ mod source;
 mod spill;
 mod steps;
 
+use super::backup::capacity::below_floor;
 use super::backup::history::{self, History, shown};
 use super::backup::mistakes;
 use super::command_line::args::Output;
@@ -29,7 +30,7 @@ use super::command_line::undo::{HistoryPlan, UndoPlan, UndoRange};
 use super::commands::{CliError, To, nothing_done};
 use super::{Exit, complain};
 use crate::client::Client;
-use crate::kv::{HistoryLimits, LEVEL_10, Machine};
+use crate::kv::{FLOOR_LEVEL, HistoryLimits, Machine};
 use crate::raft::Index;
 use crate::util::json::Object;
 use damage::{Damage, Mistake};
@@ -96,11 +97,8 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         return Ok(if refuses { Exit::NotDone } else { exit });
     }
     replayed.check_writable().map_err(nothing_done)?;
-    if replayed.machine.membership().level < LEVEL_10 {
-        return Err(nothing_done(
-            "an undo needs feature level 10 (cltraft member level 10); a restore does not"
-                .to_owned(),
-        ));
+    if replayed.machine.membership().level < FLOOR_LEVEL {
+        return Err(nothing_done(below_floor()));
     }
     let shown = indexes.lines() + &report.table();
     complain(&format!("the plan for {}:\n{}", in_words(entries), shown.trim_end()));

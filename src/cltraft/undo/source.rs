@@ -1,7 +1,7 @@
 //! The past of a running cluster: the snapshots and the log that its nodes still have, or those of an
 //! archive or a data directory, and then the leader's log up to the present.
 
-use crate::client::{Client, ClientError, ErrorCause, is_about_access};
+use crate::client::Client;
 use crate::cltraft::archive::read_entries;
 use crate::cltraft::backup::history::History;
 use crate::cltraft::command_line::units::format_bytes;
@@ -85,14 +85,7 @@ impl ClusterHistory {
 
     fn ask(&mut self, server: Option<&str>, first: Index) -> Result<LogAnswer, String> {
         loop {
-            let bytes = self.client.past_log(server, first).map_err(|error| match &error {
-                ClientError::NotDone { why: ErrorCause::Rejected(why), .. }
-                    if !is_about_access(why) =>
-                {
-                    format!("all nodes need version 0.6.0 or later ({why})")
-                }
-                _ => error.to_string(),
-            })?;
+            let bytes = self.client.past_log(server, first).map_err(|error| error.to_string())?;
             let answer = LogAnswer::read(&bytes).map_err(|it| it.to_string())?;
             if server.is_none() {
                 (self.cluster, self.time_ms) = (answer.cluster, answer.time_ms);

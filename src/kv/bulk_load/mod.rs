@@ -37,6 +37,7 @@ use super::{
     COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LARGE_LEVEL, LEASES_MAX, LEVEL_9,
     LEVEL_10, Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
+use crate::kv::rules::{FOLLOWED_IMPORTS, YIELDING_RECORDS};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
 use following::{FollowState, FollowStep};
@@ -488,7 +489,7 @@ impl Loads {
 
     /// Whether the incomplete load may hold the only copy of a Redis, which no rerun brings back.
     fn may_be_only_copy(&self, store: &Store) -> bool {
-        self.has_following_tag() && store.agreed_level() >= LEVEL_9
+        self.has_following_tag() && store.agreed_level() >= FOLLOWED_IMPORTS
     }
 
     fn apply_step(&mut self, load: &Load<'_>, index: Index, store: &mut Store) -> Outcome {
@@ -602,7 +603,7 @@ impl Store {
             }
             Record::Begin(_) | Record::Element(..) | Record::More(_) => false,
         };
-        self.agreed_level() >= LEVEL_9
+        self.agreed_level() >= YIELDING_RECORDS
             && (sequence <= self.intake.sequence || !records.iter().any(exists))
     }
 

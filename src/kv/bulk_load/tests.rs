@@ -165,24 +165,6 @@ fn the_sessions_of_others_do_not_displace_that_of_an_idle_import() {
 }
 
 #[test]
-fn a_backup_for_an_older_client_has_the_keys_and_no_import() {
-    let (mut machine, session) = replica();
-    assert!(accepts(&mut machine, 7, LoadStep::Finish { above: 0 }));
-    assert!(may_put(&mut machine, Some(session)));
-    machine.begin_snapshot();
-    let (snapshot, _) = machine.snapshot_piece(usize::MAX);
-    for protocol in [VERSIONS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_9 - 1] {
-        let mut downgrade = crate::kv::Downgrade::new(protocol, snapshot.len() as u64);
-        let (mut older, mut loader) = (Vec::new(), Loader::default());
-        downgrade.feed(&snapshot, &mut older).expect("it can be converted");
-        assert_eq!(downgrade.outline().map(|it| it.bytes), Some(older.len() as u64));
-        loader.feed(&older).expect("a valid piece");
-        let loaded = loader.finish().expect("a whole snapshot");
-        assert_eq!((loaded.last_import(), loaded.store().total_keys()), (None, 1));
-    }
-}
-
-#[test]
 fn the_copy_of_an_older_import_can_be_kept() {
     let (mut machine, id) = (machine(), FOLLOWING_TAG << FOLLOWING_TAG_SHIFT);
     assert!(accepts(&mut machine, id, begin(100)));

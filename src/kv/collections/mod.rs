@@ -35,7 +35,8 @@ pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};
 pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, RETURNED_CONSUMER, Top};
 
-use super::{FeatureLevel, Key, LEVEL_9, Stay};
+use super::{FeatureLevel, Key, Stay};
+use crate::kv::rules::ORDERED_DIGEST;
 use crate::raft::Index;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -101,7 +102,7 @@ impl Digests {
     /// The digest among members that have agreed on this level.
     #[inline]
     pub fn at(self, level: FeatureLevel) -> u64 {
-        if level >= LEVEL_9 { self.new } else { self.old }
+        if level >= ORDERED_DIGEST { self.new } else { self.old }
     }
 }
 

@@ -43,8 +43,8 @@ const COMMAND_BYTES_MIN: usize = 72 * 1024;
 /// Bytes of a key and its value in an answer besides their own.
 const PAIR_BYTES: usize = 16;
 
-/// Whether a request may have any number of steps and keys. Nodes below feature level 8 apply such a
-/// request in one turn, or take quadratic time for it.
+/// Whether a request may have any number of steps and keys. Those of etcd's API and of the client
+/// library may not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Counts {
     Limited,

@@ -9,6 +9,7 @@ pub(super) mod level;
 pub(crate) mod op;
 pub(super) mod opcode;
 pub(super) mod outcome;
+pub(crate) mod rules;
 pub(super) mod stamp;
 pub(super) mod transaction;
 pub(super) mod unapplied_keys;

@@ -4,8 +4,9 @@
 //! the entry may build or reply, and every node stops at the same step if it needs more. Entries
 //! without an allowance have the fixed bounds of feature level 7.
 
+use crate::kv::FeatureLevel;
 use crate::kv::redis::Bounds;
-use crate::kv::{FeatureLevel, LEVEL_8, LEVEL_10};
+use crate::kv::rules::{MEASURED_STAMPS, STAMPED_ALLOWANCE};
 
 /// From feature level 8 on, the time has the lower bits of the stamp, and the allowance in MiB the rest.
 const TIME_BITS: u32 = 48;
@@ -26,7 +27,7 @@ impl Stamp {
     pub const ALLOWANCE_BYTES_MAX: usize = Stamp::MEASURED_BYTES - MIB;
 
     pub(in crate::kv) fn is_measured(self, agreed_level: FeatureLevel) -> bool {
-        agreed_level >= LEVEL_10 && self.allowance_bytes == Some(Stamp::MEASURED_BYTES)
+        agreed_level >= MEASURED_STAMPS && self.allowance_bytes == Some(Stamp::MEASURED_BYTES)
     }
 
     #[inline]
@@ -39,7 +40,7 @@ impl Stamp {
     #[inline]
     pub fn decode(stamp: u64, agreed_level: FeatureLevel) -> Self {
         match (stamp >> TIME_BITS) as usize {
-            mib @ 1.. if agreed_level >= LEVEL_8 => {
+            mib @ 1.. if agreed_level >= STAMPED_ALLOWANCE => {
                 Stamp { now_ms: stamp & ((1 << TIME_BITS) - 1), allowance_bytes: Some(mib * MIB) }
             }
             _ => Stamp { now_ms: stamp, allowance_bytes: None },

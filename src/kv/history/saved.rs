@@ -23,7 +23,8 @@ use super::History;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt};
 use super::record::{Effect, KeptChange, KeptItem, KeptValue, LONG_SHARED_BYTES_MIN};
 use super::retention::HistoryLimits;
-use crate::kv::{FeatureLevel, KeyStat, LEVEL_8, Stay, Store, Value};
+use crate::kv::rules::HISTORY_WITHOUT_VALUES;
+use crate::kv::{FeatureLevel, KeyStat, Stay, Store, Value};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use std::collections::BTreeMap;
@@ -72,7 +73,7 @@ impl HistorySaver {
             first: store.compact_revision(),
             newest: store.revision(),
             compacted: store.revisions().oldest,
-            may_omit_values: level >= LEVEL_8,
+            may_omit_values: level >= HISTORY_WITHOUT_VALUES,
             page: store.history().end().page,
             room: bytes_max,
             rope_bytes: 0,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::kv::redis::{Invocation, row_named};
 use crate::kv::search::Definition;
-use crate::kv::{Command, Downgrade, LEVEL_12, Loader, WriteOp};
+use crate::kv::{Command, LEVEL_12, Loader, WriteOp};
 use crate::raft::{Entry, Member, Membership, Payload};
 use crate::util::resp::Version;
 use std::rc::Rc;
@@ -209,7 +209,7 @@ fn a_flush_that_is_rolled_back_leaves_the_definitions_and_the_contents() {
 }
 
 #[test]
-fn definitions_count_in_the_digest_and_a_snapshot_is_not_converted_without_them() {
+fn definitions_count_in_the_digest_and_a_snapshot_has_them() {
     let machine = &mut new_machine();
     create(machine);
     let digest = machine.digest();
@@ -221,10 +221,8 @@ fn definitions_count_in_the_digest_and_a_snapshot_is_not_converted_without_them(
     assert_eq!(change(machine, &IndexChange::Drop(b"j".to_vec())), "-j: no such index");
     let emptied = IndexChange::DropEmptied { name: b"j".to_vec(), first_deletion: 7 };
     assert_eq!(change(machine, &emptied), "-j: no such index");
-    let (loaded, snapshot) = reloaded(machine);
+    let (loaded, _) = reloaded(machine);
     assert_eq!((loaded.digest(), loaded.definitions()), (digest, machine.definitions()));
-    let converted = Downgrade::new(11, snapshot.len() as u64).feed(&snapshot, &mut Vec::new());
-    assert_eq!(converted, Err("search indexes"));
     assert_eq!(change(machine, &IndexChange::Drop(b"i".to_vec())), "+OK");
     assert_eq!(machine.digest(), 0);
 }

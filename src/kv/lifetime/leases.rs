@@ -7,7 +7,8 @@
 
 use crate::kv::costs::units::OP_WORK;
 use crate::kv::entry::opcode::Opcode;
-use crate::kv::{LEVEL_10, Outcome, Refusal, Store};
+use crate::kv::rules::LEASE_IDS_OF_CLUSTER;
+use crate::kv::{Outcome, Refusal, Store};
 use crate::raft::{Index, Membership};
 use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 use std::collections::BTreeMap;
@@ -115,7 +116,7 @@ impl Leases {
         at: Index,
     ) -> LeaseChange<'a> {
         let LeaseChange::Grant { id: 0, ttl_ms } = change else { return change };
-        let first = if members.level >= LEVEL_10 {
+        let first = if members.level >= LEASE_IDS_OF_CLUSTER {
             members.cluster_id >> (u64::BITS - CLUSTER_ID_BITS)
         } else {
             0

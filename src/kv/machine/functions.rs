@@ -314,7 +314,7 @@ impl Functions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Downgrade, LEVEL_8, Loader, Machine};
+    use crate::kv::{LEVEL_8, Loader, Machine};
     use crate::raft::{Entry, Payload};
 
     fn library(name: &str, function: &str, code_bytes: usize) -> Rc<Library> {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_has_the_libraries_and_is_not_converted_without_them() {
+    fn a_snapshot_has_the_libraries() {
         let machine = &mut Machine::default();
         apply(machine, &FunctionsChange::Load { replaces: false, library: library("a", "f", 9) });
         assert_ne!(machine.digest(), 0);
@@ -371,7 +371,5 @@ mod tests {
         let loaded = loader.finish().unwrap();
         assert_eq!(loaded.functions(), machine.functions());
         assert_eq!((loaded.digest(), loaded.level()), (machine.digest(), LEVEL_8));
-        let converted = Downgrade::new(7, snapshot.len() as u64).feed(&snapshot, &mut Vec::new());
-        assert_eq!(converted, Err("functions"));
     }
 }

@@ -30,6 +30,11 @@ use super::{
     SettingChange, Settings, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use super::{EntryKind, Envelope};
+use crate::kv::rules::{
+    COMPACTED_SESSIONS, COUNTED_TRANSACTIONS, DELIVERIES, ETCD_PUT_SPARES_COLLECTIONS,
+    FOLLOWED_IMPORTS, FOLLOWING_SUSPENDS_EXPIRY, LOGGED_SETTINGS, NOTED_COPIES, ORDERED_DIGEST,
+    SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
+};
 use crate::raft::{Entry, Index, Membership, Payload, Position};
 use crate::util::codec::Malformed;
 use std::rc::Rc;
@@ -170,7 +175,7 @@ impl Machine {
     #[inline]
     fn end_entry(&mut self, index: Index) {
         // The digest of the older levels is asked for after each entry.
-        if self.membership.level < super::LEVEL_9 {
+        if self.membership.level < ORDERED_DIGEST {
             self.store.settle_hashes();
         }
         if self.store.is_flushed {
@@ -327,23 +332,23 @@ impl Machine {
 
     pub(crate) fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.set_agreed_level(membership.level);
-        if membership.level < super::LEVEL_9 {
+        if membership.level < NOTED_COPIES {
             self.queues.forget_copies();
         }
-        if membership.level < super::LEVEL_10 {
+        if membership.level < DELIVERIES {
             self.queues.drop_deliveries(membership.level);
         }
         self.queues.forget_if_unused(membership.level);
-        if membership.level < super::LEVEL_10 {
+        if membership.level < SETBACKS_AND_EXCLUSIVE_LOADS {
             self.loads.setback = None;
             self.loads.is_exclusive = false;
             self.store.set_exchanged_at(0);
         }
         // Older nodes could not read how the last import has ended.
-        if membership.level < super::LEVEL_9 && !self.is_following() {
+        if membership.level < FOLLOWED_IMPORTS && !self.is_following() {
             self.forget_import();
         }
-        if membership.level < super::LEVEL_10 {
+        if membership.level < LOGGED_SETTINGS {
             self.settings = Settings::default();
         }
         self.membership = membership;
@@ -407,7 +412,7 @@ impl Machine {
         let resumable = match command {
             // A transaction makes no collection, so this holds before its first slice or never.
             Command::Txn(txn)
-                if self.membership.level >= super::LEVEL_13
+                if self.membership.level >= ETCD_PUT_SPARES_COLLECTIONS
                     && txn.puts_compared_collection(&self.store) =>
             {
                 return Some(Executed { index, outcome: Outcome::wrong_type() });
@@ -455,7 +460,7 @@ impl Machine {
             }
             Command::Compact { revision } => {
                 let result = self.store.compact(revision);
-                if result.is_ok() && self.membership.level >= LEVEL_8 {
+                if result.is_ok() && self.membership.level >= COMPACTED_SESSIONS {
                     self.sessions
                         .forget_values(revision.saturating_sub(self.loads.revision_offset));
                 }
@@ -540,7 +545,7 @@ impl Machine {
                 let stamp = Stamp { now_ms: self.clock_ms, ..stamp };
                 return self.resume(index, Resumable::Redis(&ops, stamp, is_remembered), true);
             }
-            Ops::Transaction(_) if self.store.agreed_level() >= super::LEVEL_10 => {
+            Ops::Transaction(_) if self.store.agreed_level() >= COUNTED_TRANSACTIONS => {
                 let mut execution = Execution::of_entry(stamp, &self.store, is_remembered, None);
                 return execution.resume(&mut self.store, (&ops, at), u64::MAX);
             }
@@ -699,7 +704,7 @@ impl Machine {
 
     /// Whether a snapshot would have the history. Nodes below level 6 could not read it.
     pub(crate) fn saves_history(&self) -> bool {
-        self.history().is_long() && self.membership.level >= super::LARGE_LEVEL
+        self.history().is_long() && self.membership.level >= SAVED_HISTORY
     }
 
     /// The state is that of a snapshot, which has brought this history.
@@ -864,7 +869,8 @@ impl Machine {
     #[inline]
     pub(crate) fn is_expiry_suspended(&self) -> bool {
         self.is_following()
-            || (self.loads.has_following_tag() && self.store.agreed_level() >= super::LEVEL_8)
+            || (self.loads.has_following_tag()
+                && self.store.agreed_level() >= FOLLOWING_SUSPENDS_EXPIRY)
     }
 
     /// Whether the cluster is a read-only replica of a Redis (`bulk_load/following.rs`).

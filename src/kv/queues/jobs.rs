@@ -2,9 +2,10 @@
 //!
 //! From feature level 9 on, these names decide what entries do. So a change needs a new level.
 
+use crate::kv::FeatureLevel;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::{FeatureLevel, LEVEL_12};
+use crate::kv::rules::RQ_JOB_STATUS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const CELERY_TAG: &[u8] = b"\"delivery_tag\"";
@@ -75,7 +76,7 @@ pub(super) fn visit_recorded(
     let Some(key) = arguments.next() else { return };
     let mut visit = |recorder: Recorder, name: &[u8]| visit(recorder.id(db, name));
     match command.row.signature.name {
-        "hset" | "hmset" if level >= LEVEL_12 && contains(key, RQ_JOB) => {
+        "hset" | "hmset" if level >= RQ_JOB_STATUS && contains(key, RQ_JOB) => {
             let mut fields = std::iter::from_fn(|| Some((arguments.next()?, arguments.next()?)));
             if let Some(id) = after(key, RQ_JOB)
                 && fields.any(|(field, value)| field == b"status" && value == b"started")
@@ -85,11 +86,11 @@ pub(super) fn visit_recorded(
         }
         // The name of Celery's hash is a setting, and its tags are unique.
         "hset" => arguments.take(1).for_each(|tag| visit(Recorder::Celery, tag)),
-        "zadd" if level < LEVEL_12 && contains(key, RQ_EXECUTIONS) => {
+        "zadd" if level < RQ_JOB_STATUS && contains(key, RQ_EXECUTIONS) => {
             arguments.last().into_iter().flat_map(rq_ids).for_each(|id| visit(Recorder::Rq, id));
         }
         // RQ's cleanup of abandoned executions uses `ZREMRANGEBYSCORE`, and so takes back no copy.
-        "zrem" if level >= LEVEL_12 && contains(key, RQ_EXECUTIONS) => {
+        "zrem" if level >= RQ_JOB_STATUS && contains(key, RQ_EXECUTIONS) => {
             arguments.flat_map(rq_ids).for_each(|id| visit(Recorder::Rq, id));
         }
         "lpush" | "zadd" if contains(key, b"huey.redis.") => {

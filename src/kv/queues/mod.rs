@@ -30,7 +30,8 @@ pub(crate) use rules::{Confirmation, Protected};
 
 use super::entry::op::{Op, Ops, Report, Step};
 use super::redis::{Db, Invocation, row_named};
-use super::{EntryMoment, FeatureLevel, LEVEL_9, LEVEL_13, Outcome, Store, glob, parse_integer};
+use super::{EntryMoment, FeatureLevel, Outcome, Store, glob, parse_integer};
+use crate::kv::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, NOTED_COPIES, RECORDED_JOBS};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_array, put_integer};
@@ -125,12 +126,12 @@ impl Queues {
 
     /// Whether Celery's tasks are held in any list. Its queues have no names of their own.
     pub fn covers_celery(&self, level: FeatureLevel) -> bool {
-        level >= LEVEL_9 && self.patterns.contains_key(rules::CELERY_PRIORITIES)
+        level >= CELERY_IN_ANY_LIST && self.patterns.contains_key(rules::CELERY_PRIORITIES)
     }
 
     /// Whether the jobs of the known libraries are protected without a pattern.
     pub fn knows_jobs(level: FeatureLevel) -> bool {
-        level >= LEVEL_13
+        level >= KNOWN_JOBS
     }
 
     /// Whether a pop with a holder keeps these elements.
@@ -145,7 +146,7 @@ impl Queues {
     /// record nothing, for which there is the rule `delivered`.
     pub fn recorder_of(&self, hold: &HeldPop, level: FeatureLevel) -> Option<Recorder> {
         hold.recorder().filter(|recorder| match recorder {
-            _ if level < LEVEL_9 => false,
+            _ if level < RECORDED_JOBS => false,
             Recorder::Celery => self.rule_of(&hold.key) != Some(Confirmation::Delivered),
             Recorder::SidekiqWorker => false,
             Recorder::Rq | Recorder::SidekiqScheduler | Recorder::HueyScheduler => true,
@@ -236,7 +237,7 @@ impl Queues {
                     );
                 }
             }
-            Op::Command(command) if level >= LEVEL_9 && !reply.starts_with(b"-") => {
+            Op::Command(command) if level >= RECORDED_JOBS && !reply.starts_with(b"-") => {
                 self.note_records(step.db, &command, store, at);
             }
             // `GETDEL` removes only strings.
@@ -282,7 +283,7 @@ impl Queues {
         }
         let taken = HeldPop::of_reply((holder, index), (db, pop), reply);
         let Some(taken) = taken.filter(|taken| self.protects(taken, store)) else { return false };
-        for mut hold in if level >= LEVEL_9 { taken.into_parts() } else { vec![taken] } {
+        for mut hold in if level >= RECORDED_JOBS { taken.into_parts() } else { vec![taken] } {
             if !self.returns.is_empty() {
                 hold.returns = self.returns.remove(&hold.fingerprint()).unwrap_or(0);
             }
@@ -439,7 +440,7 @@ impl Queues {
                     self.returns.pop_first();
                 }
                 self.returns.insert(hold.fingerprint(), returns);
-                if store.agreed_level() >= LEVEL_9 {
+                if store.agreed_level() >= NOTED_COPIES {
                     self.note_copy(&hold);
                 }
             } else if !hold.push_to(&[PARKED_PREFIX, &hold.key].concat(), store, at) {

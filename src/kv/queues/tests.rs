@@ -1,7 +1,7 @@
 use super::*;
 use crate::kv::redis::{RedisOp, Writing, row_named};
 use crate::kv::{
-    Command, Downgrade, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp,
+    Command, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp,
 };
 use crate::raft::{Entry, Payload};
 use crate::util::resp::Version;
@@ -150,8 +150,6 @@ fn a_snapshot_has_the_holds_of_its_moment() {
     let (snapshot, mut loaded) = finish_and_load_snapshot(machine);
     assert_eq!((loaded.queues(), loaded.digest(), loaded.level()), (&queues, digest, LEVEL_8));
     assert!(snapshot.len() <= bytes_max);
-    let converted = Downgrade::new(7, snapshot.len() as u64).feed(&snapshot, &mut Vec::new());
-    assert_eq!(converted, Err("protected queues"));
     loaded.give_back_all_holds();
     assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a b c");
 }
@@ -192,13 +190,6 @@ fn deliveries_keep_their_order_across_a_snapshot_that_older_programs_can_read() 
     assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a c d");
     assert_eq!(run(&mut loaded, "xreadgroup group g new streams s t > >"), "s 1-0 f v t 1-0 f v");
     assert_eq!(loaded.queues(), &Queues::default());
-
-    let (mut downgrade, mut older) = (Downgrade::new(7, snapshot.len() as u64), Vec::new());
-    snapshot.chunks(7).for_each(|piece| downgrade.feed(piece, &mut older).unwrap());
-    assert_eq!(downgrade.outline().unwrap().bytes, older.len() as u64);
-    let mut loader = Loader::default();
-    loader.feed(&older).unwrap();
-    assert!(loader.finish().unwrap().queues().is_empty());
 }
 
 #[test]

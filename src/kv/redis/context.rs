@@ -8,8 +8,12 @@ use super::results::{member_bytes, scored_bytes, share_of_allowance};
 use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::costs::units::BYTES_PER_WORK;
+use crate::kv::rules::{
+    COPIED_REST, COUNTED_OPERANDS, COUNTED_RESULTS, GROUPS_KEEP_VERSION, REPLY_BEFORE_REMOVAL,
+    SWEPT_RANGES,
+};
 use crate::kv::store::{Data, EventClass, Stored};
-use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, LEVEL_8, LEVEL_9, LEVEL_10, Stay};
+use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -255,7 +259,7 @@ impl Context {
     /// Redis, that does not count for `WATCH`.
     pub async fn edit_groups<'a>(&'a self, key: &'a [u8]) -> Result<Edit<'a>, String> {
         let mut stream = self.edit(key, Type::Stream).await?;
-        stream.keeps_version = stream.len > 0 && self.agreed_level >= LEVEL_8;
+        stream.keeps_version = stream.len > 0 && self.agreed_level >= GROUPS_KEEP_VERSION;
         Ok(stream)
     }
 
@@ -312,7 +316,7 @@ impl Context {
 
     /// Whether the collections that the command builds count as in `results.rs`.
     pub fn counts_results(&self) -> bool {
-        self.is_builder && self.agreed_level >= LEVEL_10
+        self.is_builder && self.agreed_level >= COUNTED_RESULTS
     }
 
     /// The result grows by so many bytes. Inserting an element of this `length` makes two copies of it
@@ -330,7 +334,8 @@ impl Context {
         if self.counts_results() {
             return self.build_result(member_bytes(bytes), bytes);
         }
-        let overhead = if self.agreed_level >= LEVEL_10 { MEMBER_BYTES } else { ELEMENT_BYTES };
+        let overhead =
+            if self.agreed_level >= COUNTED_RESULTS { MEMBER_BYTES } else { ELEMENT_BYTES };
         self.built_bytes.set(self.built_bytes.get().saturating_add(overhead + bytes));
     }
 
@@ -340,7 +345,7 @@ impl Context {
         if self.counts_results() {
             return self.build_result(scored_bytes(bytes), bytes);
         }
-        let is_shared = self.agreed_level >= LEVEL_10 && bytes < BUFFER_BYTES_MIN;
+        let is_shared = self.agreed_level >= COUNTED_RESULTS && bytes < BUFFER_BYTES_MIN;
         self.build(bytes + if is_shared { bytes.min(INDEXED_BYTES_MAX) } else { bytes });
     }
 
@@ -351,7 +356,7 @@ impl Context {
     /// The longest reply of a pop with a count. A read only finds out whether there is anything to pop.
     pub fn popped_bytes_max(&self) -> usize {
         match self.agreed_level {
-            ..LEVEL_10 => usize::MAX,
+            ..REPLY_BEFORE_REMOVAL => usize::MAX,
             _ if self.is_read => 0,
             _ => self.fitting_bytes.get(),
         }
@@ -360,7 +365,7 @@ impl Context {
     /// The command keeps what it has read of one more key, after so many `others`. A small value is a
     /// copy, which matters if it names very many keys.
     pub fn keep_operand(&self, others: usize, bytes: usize) {
-        if others >= UNCOUNTED_OPERANDS && (self.is_read || self.agreed_level >= LEVEL_9) {
+        if others >= UNCOUNTED_OPERANDS && (self.is_read || self.agreed_level >= COUNTED_OPERANDS) {
             self.build(bytes.min(BUFFER_BYTES_MIN));
         }
     }
@@ -713,7 +718,7 @@ impl Edit<'_> {
         if ranks.len() == self.len() && !self.is_empty() {
             return self.clear();
         }
-        if self.context.agreed_level >= LEVEL_10 {
+        if self.context.agreed_level >= SWEPT_RANGES {
             return self.remove_by_leaves(ranks).await;
         }
         if self.keep_only(&[0..ranks.start, ranks.end..self.len()]).await {
@@ -759,7 +764,7 @@ impl Edit<'_> {
     /// are then freed by whole leaves. Returns whether it has done so.
     pub async fn keep_only(&mut self, kept: &[Range<usize>]) -> bool {
         let count: usize = kept.iter().map(Range::len).sum();
-        if self.context.agreed_level != LEVEL_9 || COPIED_REST_PART * count >= self.len() {
+        if self.context.agreed_level != COPIED_REST || COPIED_REST_PART * count >= self.len() {
             return false;
         }
         let bytes_max = COPIED_REST_BYTES_MAX.min(self.tree_bytes() / COPIED_REST_PART);

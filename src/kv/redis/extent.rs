@@ -5,7 +5,7 @@
 //! may drop its undo (`steps/needs.rs`), so a change needs a feature level.
 
 use super::Invocation;
-use super::parts::Part;
+use super::parts::byte_range;
 use crate::kv::parse_integer;
 
 /// Gets the number of a collection's elements, or of a string's bytes, and returns how many of them the
@@ -42,8 +42,8 @@ pub(super) fn per_argument(command: &Invocation<'_>, _: usize) -> Option<usize> 
 /// The first and the last rank follow the key.
 pub(super) fn ranks(command: &Invocation<'_>, length: usize) -> Option<usize> {
     let mut numbers = command.arguments().skip(1).map_while(parse_integer);
-    let part = Part::Bytes(numbers.next()?, numbers.next()?);
-    Some(part.byte_range(length).unwrap_or_default().len())
+    let (first, last) = (numbers.next()?, numbers.next()?);
+    Some(byte_range(first, last, length).unwrap_or_default().len())
 }
 
 /// `LIMIT offset count`.

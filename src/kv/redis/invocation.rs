@@ -73,6 +73,11 @@ impl<'a> Invocation<'a> {
         }
     }
 
+    /// The same pop, which may take from a protected queue.
+    pub fn held_by(self, holder: &'a [u8; 32]) -> Self {
+        Invocation { holder: Some(holder), level: self.level.max(LEVEL_8), ..self }
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         let flags = [
             (self.version == Version::Resp3, RESP3),

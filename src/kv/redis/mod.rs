@@ -17,7 +17,6 @@ mod index;
 mod invocation;
 pub(crate) mod key_specs;
 mod listing;
-mod lowering;
 mod numbers;
 pub(crate) mod parts;
 mod plain;
@@ -41,7 +40,6 @@ pub(super) use commands::{Position, count_by_score};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
-pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered, lowered_level};
 pub(crate) use numbers::{add_floats, database};
 pub(super) use plain::PLAIN_WORK_MAX;
 pub use read::RedisRead;
@@ -56,7 +54,7 @@ pub(crate) use run::{
 pub(crate) use streamed::StreamedReply;
 pub(super) use write::PUBLISH;
 pub use write::RedisOp;
-pub(crate) use write::{Writing, read_db};
+pub(crate) use write::{Writing, flush_all, read_db};
 
 use super::{Answer, Failure, FailureCode, Found, Outcome, StepOutcome};
 use crate::kv::Cause;

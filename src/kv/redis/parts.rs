@@ -1,21 +1,9 @@
-//! Questions about a part of a value: `GETRANGE`, `GETBIT`, `BITCOUNT` and `OBJECT ENCODING`.
+//! Questions about a part of a value: `GETRANGE`, `GETBIT` and `BITCOUNT`.
 
 use super::args::{SYNTAX_ERROR, integer};
 use crate::kv::{Value, parse_integer};
-use crate::util::resp::{Version, put_bulk, put_integer, put_null};
 use std::array::from_fn;
-use std::borrow::Cow;
 use std::ops::Range;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
-    /// From the first to the last byte. Negative numbers count from the end.
-    Bytes(i64, i64),
-    Bit(u32),
-    /// The number of bits that are set.
-    BitCount(Option<BitRange>),
-    Encoding,
-}
 
 /// With both ends. Negative numbers count from the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +15,6 @@ pub struct BitRange {
 }
 
 const BITS_PER_BYTE: i64 = 8;
-/// In Redis, longer strings have an allocation of their own.
-const EMBEDDED_BYTES_MAX: usize = 44;
 
 const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
@@ -59,10 +45,6 @@ fn places(first: i64, last: i64, count: i64) -> Option<(i64, i64)> {
     let is_backwards = first < 0 && last < 0 && first > last;
     let (first, last) = (place(first), place(last).min(count - 1));
     (!is_backwards && first <= last).then_some((first, last))
-}
-
-fn bytes(value: &Value, first: i64, last: i64) -> Cow<'_, [u8]> {
-    value.part(Part::Bytes(first, last).byte_range(value.len()).unwrap_or_default())
 }
 
 /// The first bit of a byte is the highest one.
@@ -118,7 +100,7 @@ pub(super) fn ones(bytes: &[u8]) -> u64 {
 pub(super) fn counted_bytes(value: &Value, range: Option<BitRange>) -> (Range<usize>, u64) {
     let Some(BitRange { first, last, in_bits }) = range else { return (0..value.len(), 0) };
     if !in_bits {
-        return (Part::Bytes(first, last).byte_range(value.len()).unwrap_or_default(), 0);
+        return (byte_range(first, last, value.len()).unwrap_or_default(), 0);
     }
     let Some((first, last)) = places(first, last, value.len() as i64 * BITS_PER_BYTE) else {
         return (0..0, 0);
@@ -129,41 +111,24 @@ pub(super) fn counted_bytes(value: &Value, range: Option<BitRange>) -> (Range<us
     (start..end, ones(&[before, after]))
 }
 
-fn bit_count(value: &Value, range: Option<BitRange>) -> u64 {
-    let (bytes, outside) = counted_bytes(value, range);
-    ones(&value.part(bytes)) - outside
-}
-
-fn encoding(value: &Value) -> &'static [u8] {
-    match &*value.part(0..EMBEDDED_BYTES_MAX + 1) {
-        number if parse_integer(number).is_some() => b"int",
-        short if short.len() <= EMBEDDED_BYTES_MAX => b"embstr",
-        _ => b"raw",
-    }
-}
-
-impl Part {
-    /// The bytes that it replies with, of a value of this length. `None`: there are none.
-    pub(crate) fn byte_range(self, length: usize) -> Option<Range<usize>> {
-        let Part::Bytes(first, last) = self else { return None };
-        places(first, last, length as i64).map(|(first, last)| first as usize..last as usize + 1)
-    }
-
-    pub(crate) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&Value>) {
-        let there = &value.cloned().unwrap_or_else(|| Value::from([]));
-        match self {
-            Part::Bytes(first, last) => put_bulk(out, &bytes(there, first, last)),
-            Part::Bit(offset) => put_integer(out, i64::from(bit(there, offset))),
-            Part::BitCount(range) => put_integer(out, bit_count(there, range) as i64),
-            Part::Encoding if value.is_none() => put_null(out, version),
-            Part::Encoding => put_bulk(out, encoding(there)),
-        }
-    }
+/// From the first to the last byte of a value of this length. Negative numbers count from the end.
+/// `None`: there are none.
+pub(crate) fn byte_range(first: i64, last: i64, length: usize) -> Option<Range<usize>> {
+    places(first, last, length as i64).map(|(first, last)| first as usize..last as usize + 1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn bytes(value: &Value, first: i64, last: i64) -> std::borrow::Cow<'_, [u8]> {
+        value.part(byte_range(first, last, value.len()).unwrap_or_default())
+    }
+
+    fn bit_count(value: &Value, range: Option<BitRange>) -> u64 {
+        let (bytes, outside) = counted_bytes(value, range);
+        ones(&value.part(bytes)) - outside
+    }
 
     /// Redis gives the same results.
     #[test]

@@ -6,9 +6,8 @@ use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
 use crate::kv::entry::opcode::ReadOpcode;
-use crate::kv::{
-    Budget, CollectionSize, Failure, Found, IndexRead, LEVEL_9, Limits, ReadOp, Store, Value,
-};
+use crate::kv::rules::PAGES_HIDE_DUE_KEYS;
+use crate::kv::{Budget, CollectionSize, Failure, Found, IndexRead, Limits, ReadOp, Store, Value};
 use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -192,8 +191,8 @@ impl ReadOp {
             return self.execute_in(&Store::scratch(), (0, sees), budget, (number, now));
         };
         if let (ReadOp::Range(range), Sees::Page(cursor, only)) = (self, sees) {
-            let hides_keys =
-                level >= LEVEL_9 && store.next_expiry().is_some_and(|at_ms| at_ms <= now);
+            let hides_keys = level >= PAGES_HIDE_DUE_KEYS
+                && store.next_expiry().is_some_and(|at_ms| at_ms <= now);
             let is_gone = |key: &[u8]| hides_keys && has_expired(store, key, now);
             return range.page(store.scan(cursor, range), only, is_gone, budget).map(Found::reply);
         }

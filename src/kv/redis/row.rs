@@ -14,10 +14,9 @@ use super::plain::PlainFunction;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::{Supplied, Wait};
 use crate::kv::collections::Type;
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL, ReadOp};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL};
 use std::fmt;
 use std::pin::Pin;
-use std::rc::Rc;
 
 /// [`run!`] makes it of an `async fn`.
 pub(super) type Function = for<'a> fn(&'a Context, Args<'a>) -> Running<'a>;
@@ -31,9 +30,6 @@ type WaitParser = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Wait<'a>>;
 
 /// Gets the arguments after the name, which may be invalid.
 type Supplier = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Supplied<'a>>;
-
-/// Makes a typed read of these keys.
-type TypedRead = fn(Vec<Rc<[u8]>>) -> ReadOp;
 
 /// The [`Function`] that calls an `async fn` with the context, the arguments, and these further values.
 /// A closure would be compiled again, with its command, in each codegen unit that names the row.
@@ -105,7 +101,6 @@ pub(crate) struct Row {
     pub(super) new_expiry: NewExpiry,
     pub(super) wait: Option<WaitParser>,
     pub(super) supplier: Option<Supplier>,
-    pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
@@ -135,7 +130,6 @@ pub(super) const fn command(
         new_expiry: NewExpiry::None,
         wait: None,
         supplier: None,
-        typed_read: None,
         extent: None,
         write_condition: None,
         search_condition: None,
@@ -203,11 +197,6 @@ impl Undocumented {
     /// [`Context::level`] on, because older entries may have the same words.
     pub const fn needs_level_if(self, level: FeatureLevel, condition: Predicate) -> Self {
         Undocumented(Row { newer_options: Some((level, condition)), ..self.0 })
-    }
-
-    /// Below level 7, this read of its arguments replaces it in a transaction (`lowering.rs`).
-    pub const fn lowers_to(self, read: TypedRead) -> Self {
-        Undocumented(Row { typed_read: Some(read), ..self.0 })
     }
 
     /// For a command whose reply may be far shorter than its first key.

@@ -7,9 +7,10 @@ use super::{
     level_not_agreed,
 };
 use crate::kv::collections::{Collection, Type};
+use crate::kv::rules::PARTIAL_STRING_WRITES;
 use crate::kv::store::{Data, Stored};
 use crate::kv::table::UNDO_VALUE_BYTES_MAX;
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, LEVEL_9, Store};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
 use crate::raft::{Bytes, Index};
 use crate::util::resp::error_reply;
 use std::cell::{Cell, RefCell};
@@ -566,7 +567,7 @@ impl Run {
         {
             // From level 9 on, a partial write has built, and may free, only what it has touched.
             let built_bytes = self.context.built_bytes.get();
-            if self.context.agreed_level < LEVEL_9 || built_bytes >= value.len() {
+            if self.context.agreed_level < PARTIAL_STRING_WRITES || built_bytes >= value.len() {
                 self.rewritten_bytes += value.len();
             } else if is_all_copied {
                 self.rewritten_bytes += built_bytes;

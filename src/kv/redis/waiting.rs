@@ -7,9 +7,8 @@ use super::numbers::parse_timeout;
 use super::{Db, Invocation, RedisOp, Writing};
 use crate::kv::collections::{Collection, EntryId, Type};
 use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::{
-    Command, LEVEL_10, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer,
-};
+use crate::kv::rules::DELIVERIES;
+use crate::kv::{Command, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer};
 use std::rc::Rc;
 
 /// `XREAD`, except that instead of null it replies with a simple string: the ids after which it has
@@ -63,7 +62,7 @@ impl Source {
                     let first = stream.group(name)?.last_delivered.next();
                     let new =
                         first.map_or(0, |first| stream.entries_between(first, EntryId::MAX).len());
-                    let delivers_returned = store.agreed_level() >= LEVEL_10;
+                    let delivers_returned = store.agreed_level() >= DELIVERIES;
                     Some(
                         new + if delivers_returned { stream.returned_ranks(name).len() } else { 0 },
                     )

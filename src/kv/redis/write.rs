@@ -46,6 +46,11 @@ pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
         .ok_or(Malformed("database"))
 }
 
+/// Empties all databases.
+pub(crate) fn flush_all() -> WriteOp<'static> {
+    RedisOp::to_write(0, Writing::FlushAll)
+}
+
 impl<'a> RedisOp<'a> {
     /// The leader fills in the timestamp.
     pub(crate) fn to_write(db: Db, what: Writing<'a>) -> WriteOp<'a> {

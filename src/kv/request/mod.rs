@@ -4,12 +4,8 @@ pub(super) mod cause;
 pub(super) mod read;
 pub(super) mod read_codec;
 
-use super::lifetime::leases::is_negative;
 use super::redis::RedisRead;
-use super::{
-    COLLECTIONS_LEVEL, EtcdResult, FeatureLevel, LARGE_LEVEL, LeaseId, Opcode, Outcome, Stay,
-    USERS_LEVEL, Value,
-};
+use super::{COLLECTIONS_LEVEL, EtcdResult, FeatureLevel, LeaseId, Opcode, Outcome, Stay, Value};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::rc::Rc;
 

@@ -10,11 +10,12 @@ use crate::kv::entry::blobs::next_field;
 use crate::kv::entry::level::members_count_versions;
 use crate::kv::history::HistoryLoader;
 use crate::kv::redis::DATABASES;
+use crate::kv::rules::SAVED_HISTORY;
 use crate::kv::store::databases::digests_of_database;
 use crate::kv::table::Meta;
 use crate::kv::{
-    Data, Definitions, EntryMoment, Functions, Item, Key, KeyStat, LARGE_LEVEL, Leases, Protected,
-    Stay, Store, Users,
+    Data, Definitions, EntryMoment, Functions, Item, Key, KeyStat, Leases, Protected, Stay, Store,
+    Users,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader};
@@ -184,7 +185,7 @@ impl KeyStream {
             }
         }
         while self.read_key(&mut rest, &mut keys)? {}
-        let has_history = self.head.as_ref().is_some_and(|it| it.membership.level >= LARGE_LEVEL);
+        let has_history = self.head.as_ref().is_some_and(|it| it.membership.level >= SAVED_HISTORY);
         if has_history && self.sections.is_empty() {
             // A loader without limits skips the changes, so it needs no keys.
             rest = self.history.feed(rest, &Store::default())?;

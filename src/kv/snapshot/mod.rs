@@ -46,15 +46,12 @@
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
 //! one. At every level it is the digest of level 8, so that older programs can check it.
 
-mod downgrade;
 #[cfg(feature = "server")]
 pub(super) mod keys;
 #[cfg(feature = "server")]
 pub(super) mod moment;
 #[cfg(feature = "server")]
 mod returns;
-
-pub(crate) use downgrade::Downgrade;
 
 use super::bulk_load::Loads;
 use super::bulk_load::following::FollowState;
@@ -69,9 +66,10 @@ use super::redis::DATABASES;
 use super::store::Revisions;
 use super::table::{Meta, TableLoader};
 use super::{
-    Definitions, FIRST_LEVEL, Functions, LARGE_LEVEL, LEVEL_10, Leases, Machine, Queues, Settings,
-    Stay, Store, Users,
+    Definitions, FIRST_LEVEL, Functions, LARGE_LEVEL, Leases, Machine, Queues, Settings, Stay,
+    Store, Users,
 };
+use crate::kv::rules::{LOGGED_SETTINGS, SAVED_HISTORY};
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
@@ -137,7 +135,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             },
         );
     }
-    if machine.membership().level >= LEVEL_10 {
+    if machine.membership().level >= LOGGED_SETTINGS {
         machine.settings().encode(out);
     }
 }
@@ -290,28 +288,6 @@ struct Head {
     settings: Settings,
 }
 
-impl Head {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.figures.put(out, &self.membership, &self.sessions, &self.users, &self.leases);
-        if self.figures.version >= VERSION {
-            put_databases(
-                out,
-                &self.databases,
-                self.intake,
-                self.has_unfinished,
-                Extras {
-                    functions: &self.functions,
-                    definitions: &self.definitions,
-                    queues: &self.queues,
-                },
-            );
-        }
-        if self.membership.level >= LEVEL_10 {
-            self.settings.encode(out);
-        }
-    }
-}
-
 impl Loader {
     /// A loader that also keeps the history in the snapshot, within these limits.
     pub(crate) fn with_history(limits: HistoryLimits) -> Self {
@@ -326,8 +302,7 @@ impl Loader {
     /// Whether only the history can follow.
     fn is_past_keys(&self) -> bool {
         self.head.as_ref().is_some_and(|head| {
-            head.membership.level >= super::LARGE_LEVEL
-                && self.store.len() as u64 == head.figures.keys
+            head.membership.level >= SAVED_HISTORY && self.store.len() as u64 == head.figures.keys
         })
     }
 
@@ -506,7 +481,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
     if version >= VERSION {
         read_databases(reader, &mut head)?;
     }
-    if head.membership.level >= LEVEL_10 {
+    if head.membership.level >= LOGGED_SETTINGS {
         let changes = reader.blob("settings").map_err(missing)?;
         head.settings = Settings::decode(changes).map_err(Incomplete::Malformed)?;
     }

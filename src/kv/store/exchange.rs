@@ -4,8 +4,8 @@
 //! on, because its pins move with the tables.
 
 use super::{EventClass, Store};
-use crate::kv::LEVEL_10;
 use crate::kv::redis::Db;
+use crate::kv::rules::EXCHANGED_TABLES;
 use crate::raft::Index;
 use std::mem::swap;
 
@@ -22,7 +22,7 @@ impl Store {
     pub(in crate::kv) fn exchange_tables(&mut self, mut dbs: [Db; 2], at: Index) -> bool {
         dbs.sort_unstable();
         let both = || dbs.iter().filter_map(|db| self.database(*db));
-        if self.agreed_level < LEVEL_10
+        if self.agreed_level < EXCHANGED_TABLES
             || self.can_undo()
             || both().map(Store::key_count).sum::<usize>() <= MOVED_KEYS_MAX
             || both().any(|store| store.strings.has_leases())

@@ -37,7 +37,8 @@ use super::costs::units::{BYTES_PER_WORK, OP_WORK};
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
 use super::store::ordered::head_of;
 use super::table::{Garbage, Item, KeyBounds, KeyRecord, Meta, Table};
-use super::{FeatureLevel, History, Key, KeyStat, LARGE_LEVEL, LeaseId, Leases, Stay, Value};
+use super::{FeatureLevel, History, Key, KeyStat, LeaseId, Leases, Stay, Value};
+use crate::kv::rules::{LEASES_OF_ANY_SIZE, ORDERED_DIGEST};
 use crate::raft::Index;
 use changes::ChangeCount;
 use databases::Others;
@@ -233,7 +234,7 @@ impl Store {
     /// keys, in all databases. Each hash covers the key, its value and the time at which it expires.
     /// From feature level 9 on, it also covers the order of a list.
     pub fn digest(&self) -> u64 {
-        if self.agreed_level >= super::LEVEL_9 {
+        if self.agreed_level >= ORDERED_DIGEST {
             self.sum_digests(|table| table.totals().digests).new
         } else {
             self.digests().old
@@ -271,7 +272,7 @@ impl Store {
 
     /// Whether a lease may have any number of keys.
     pub(super) fn has_large_leases(&self) -> bool {
-        self.agreed_level >= LARGE_LEVEL
+        self.agreed_level >= LEASES_OF_ANY_SIZE
     }
 
     #[inline]

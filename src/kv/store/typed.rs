@@ -4,8 +4,9 @@ use super::{Data, EventClass, KeyRecord, Meta, Store, Table, Written};
 use crate::kv::collections::{Collection, Slot, Type};
 use crate::kv::history::CollectionEffect;
 use crate::kv::redis::Db;
+use crate::kv::rules::REAL_COLLECTION_SIZES;
 use crate::kv::store::ordered::merged;
-use crate::kv::{FeatureLevel, Found, LEVEL_10, Stay};
+use crate::kv::{FeatureLevel, Found, Stay};
 use crate::raft::Index;
 use std::rc::Rc;
 
@@ -28,7 +29,11 @@ pub(crate) enum CollectionSize {
 
 impl CollectionSize {
     pub fn at(level: FeatureLevel) -> Self {
-        if level >= LEVEL_10 { CollectionSize::Real } else { CollectionSize::Replicated }
+        if level >= REAL_COLLECTION_SIZES {
+            CollectionSize::Real
+        } else {
+            CollectionSize::Replicated
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! What a key holds, outside a table.
 
 use crate::kv::collections::{Collection, Digests, Type};
+use crate::kv::rules::REAL_COLLECTION_SIZES;
 use crate::kv::store::evacuation::Evacuation;
-use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, LEVEL_10, Stay, Value};
+use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, Stay, Value};
 use crate::raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -28,7 +29,9 @@ impl Data {
     pub fn bytes(&self, level: FeatureLevel) -> usize {
         match self {
             Data::String(value) => value.len(),
-            Data::Collection(collection) if level >= LEVEL_10 => collection.snapshot_bytes(),
+            Data::Collection(collection) if level >= REAL_COLLECTION_SIZES => {
+                collection.snapshot_bytes()
+            }
             Data::Collection(collection) => collection.tree_bytes(),
         }
     }

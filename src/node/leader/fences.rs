@@ -3,7 +3,7 @@
 use crate::kv::{Answer, Envelope, FailureCode, Request};
 use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::pipeline::Trace;
-use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, TermTag};
+use crate::node::{Node, Origin, Routing, Submission, Submitted, TermTag};
 use crate::raft::{Bytes, NodeId, Payload};
 
 /// Ids further below a fence are those of another process, which begins at a random id.
@@ -20,8 +20,8 @@ pub(in crate::node) struct Retry {
     pub client: u64,
     /// For the effects of a script, this is its call.
     pub command: Bytes,
-    /// The origin of that call, and [`ScriptCall::needs`].
-    pub script: Option<(Origin, Feature)>,
+    /// The origin of that call.
+    pub script: Option<Origin>,
 }
 
 impl Node {
@@ -60,10 +60,7 @@ impl Node {
                 && let Some(Retry { client, command, script }) = write.retry
             {
                 let (origin, submission, trace) = match script {
-                    Some((origin, needs)) => {
-                        let call = ScriptCall { bytes: command, needs };
-                        (origin, Submission::Script(call), Trace::OwnScript(ticket))
-                    }
+                    Some(origin) => (origin, Submission::Script(command), Trace::OwnScript(ticket)),
                     None => (write.origin, Request::Write { command }.into(), Trace::OwnWrite),
                 };
                 let (id, routing) = (self.next_id(), Routing::Forward { client, after: 0 });

@@ -208,7 +208,7 @@ impl LeaderQueue {
     #[cfg(feature = "simulation")]
     pub(in crate::node) fn origins(&self) -> impl Iterator<Item = Origin> {
         let queued = self.lanes.values().flatten().map(|it| it.origin);
-        self.scripts.iter().map(|script| script.caller().0).chain(queued)
+        self.scripts.iter().map(ScriptRequest::caller).chain(queued)
     }
 }
 

@@ -13,18 +13,17 @@ use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
 use crate::node::checks::Writer;
 use crate::node::leader::proposals::Caller;
 use crate::node::memory::growth::counted_bytes;
-use crate::node::{Feature, Node, Origin, Routing, ScriptCall, Submission, Submitted, Ticket};
+use crate::node::{Node, Origin, Routing, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Position, Term};
 
 /// A call of a script. Its owner must give it back to [`Node::answer_script`] or
-/// [`Node::reroute_script`].
+/// [`Node::reroute_queue`].
 #[derive(Debug)]
 pub(crate) struct ScriptRequest {
     id: u64,
     origin: Origin,
     routing: Routing,
     pub call: Bytes,
-    needs: Feature,
     /// The term in which it counts as unplaced.
     unplaced_in: Option<Term>,
 }
@@ -34,8 +33,6 @@ pub(crate) struct ScriptRequest {
 pub(crate) enum ScriptSite {
     /// Here, because this node leads this term.
     Leader(Term),
-    /// Here, because the leader is too old to run the scripts of other nodes.
-    UnderOlderLeader,
     /// At another node, or nowhere until a leader is known.
     Elsewhere,
 }
@@ -69,35 +66,21 @@ impl ScriptRequest {
     }
 
     /// See [`super::fences::Retry::script`].
-    pub(in crate::node) fn caller(&self) -> (Origin, Feature) {
-        (self.origin, self.needs)
-    }
-
-    pub fn routing(&self) -> Routing {
-        self.routing
+    pub(in crate::node) fn caller(&self) -> Origin {
+        self.origin
     }
 
     pub(super) fn into_submitted(self) -> Submitted {
-        let ScriptRequest { origin, routing, call: bytes, needs, .. } = self;
-        Submitted { origin, submission: Submission::Script(ScriptCall { bytes, needs }), routing }
+        let ScriptRequest { origin, routing, call, .. } = self;
+        Submitted { origin, submission: Submission::Script(call), routing }
     }
 }
 
 impl Node {
-    fn runs_scripts_under(&self, leader: NodeId) -> bool {
-        self.peers.contains(leader) && !self.peer_has(leader, Feature::ForwardedScripts)
-    }
-
-    pub(in crate::node) fn accept_script(
-        &mut self,
-        origin: Origin,
-        call: ScriptCall,
-        routing: Routing,
-    ) {
-        let ScriptCall { bytes: call, needs } = call;
+    pub(in crate::node) fn accept_script(&mut self, origin: Origin, call: Bytes, routing: Routing) {
         let (id, source, term) = (self.next_id(), source_of(origin, routing), self.raft.term());
         let unplaced_in = self.raft.is_leader().then(|| self.queue.add_unplaced(source, term));
-        self.queue.scripts.push(ScriptRequest { id, origin, routing, call, needs, unplaced_in });
+        self.queue.scripts.push(ScriptRequest { id, origin, routing, call, unplaced_in });
     }
 
     /// The script has its entry, or will never have one. Later requests of its source may go on.
@@ -111,7 +94,6 @@ impl Node {
         match self.raft.leader() {
             _ if self.is_leadership_unsettled() => ScriptSite::Elsewhere,
             Some(leader) if leader == self.raft.id() => ScriptSite::Leader(self.raft.term()),
-            Some(leader) if self.runs_scripts_under(leader) => ScriptSite::UnderOlderLeader,
             _ => ScriptSite::Elsewhere,
         }
     }
@@ -202,13 +184,7 @@ impl Node {
         self.answer(script.origin, answer);
     }
 
-    /// The script has had no effect, and scripts run elsewhere now.
-    pub(crate) fn reroute_script(&mut self, mut script: ScriptRequest) {
-        self.place_script(&mut script);
-        self.put_back(script.into_submitted());
-    }
-
-    /// Like `reroute_script`, but for all that wait, and for the lanes behind them.
+    /// Scripts run elsewhere now. These have had no effect, and go there with the lanes behind them.
     pub(crate) fn reroute_queue(&mut self, scripts: Vec<ScriptRequest>) {
         let scripts = scripts.into_iter().map(ScriptRequest::into_submitted);
         for request in scripts.chain(self.queue.take_all()) {

@@ -1,8 +1,7 @@
 //! What eviction depends on besides the state: its settings, and which keys clients read.
 //!
-//! Each node reports the reads to all members, because any of them may be the next leader. Below feature
-//! level 10 the log has no settings, so the report has those too. A report may be lost: settings are
-//! repeated, and a key that matters is read again.
+//! Each node reports the reads to all members, because any of them may be the next leader. A report
+//! may be lost: a key that matters is read again.
 
 use super::recency::{LfuSettings, Recency, key_hash};
 use crate::kv::redis::Db;
@@ -17,47 +16,11 @@ const REPORT_READS: usize = 1024;
 const REPORT_ENTRIES: Index = 16;
 /// The further reads of one turn count only at their own node.
 const REPORT_READS_MAX: usize = 32 * 1024;
-/// How often the settings are repeated, for members that have restarted.
-const SETTINGS_TICKS: u64 = 16;
-
-/// A value from `CONFIG SET`. The greater one of two is the newer one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Configured<T> {
-    /// In milliseconds of Unix time.
-    pub at_ms: u64,
-    pub value: T,
-}
-
-impl<T> Configured<T> {
-    /// The result replaces `before`, even if that came from a clock that is ahead.
-    pub fn after(before: Option<Self>, value: T, now_ms: u64) -> Self {
-        let at_ms = before.map_or(now_ms, |it| now_ms.max(it.at_ms.saturating_add(1)));
-        Configured { at_ms, value }
-    }
-}
-
-/// Where a setting is `None`, each node's flag counts.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct CacheSettings {
-    /// In bytes; 0: the store's limit follows from the memory limit.
-    pub maxmemory: Option<Configured<usize>>,
-    pub policy: Option<Configured<EvictionPolicy>>,
-    /// `busy-reply-threshold` only travels with them.
-    pub script_time_ms: Option<Configured<u64>>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CacheReport {
-    pub settings: CacheSettings,
-    /// The hashes of the keys that the sender's clients have read since its last report.
-    pub reads: Vec<u64>,
-}
 
 #[derive(Debug, Default)]
 pub(in crate::node) struct Cache {
     pub rules: Evictable,
     policy_of_flag: EvictionPolicy,
-    settings: CacheSettings,
     /// `None` while eviction is off.
     pub recency: Option<Recency>,
     unreported: Vec<u64>,
@@ -112,37 +75,14 @@ impl Node {
         self.cache.policy_of_flag
     }
 
-    /// The value from `CONFIG SET`. One from the log is newer than any that was reported.
+    /// The value from `CONFIG SET`.
     pub(crate) fn configured(&self, setting: ClusterSetting) -> Option<u64> {
-        let reported = &self.cache.settings;
-        self.machine.settings().get(setting).or(match setting {
-            ClusterSetting::MaxMemory => reported.maxmemory.map(|it| it.value as u64),
-            ClusterSetting::Policy => reported.policy.map(|it| it.value as u64),
-            ClusterSetting::ScriptTime => reported.script_time_ms.map(|it| it.value),
-            ClusterSetting::Notifications | ClusterSetting::Archive => None,
-        })
+        self.machine.settings().get(setting)
     }
 
     /// `--store-bytes-max`, until `CONFIG SET maxmemory` changes it.
     pub(crate) fn maxmemory(&self) -> Option<usize> {
         self.capacity.own_store_bytes_max()
-    }
-
-    pub(crate) fn cache_settings(&self) -> CacheSettings {
-        self.cache.settings
-    }
-
-    /// Takes each reported setting, unless a newer one is known. Returns whether any was new.
-    pub(crate) fn adopt_cache_settings(&mut self, settings: CacheSettings) -> bool {
-        let known = self.cache.settings;
-        let newest = CacheSettings {
-            maxmemory: known.maxmemory.max(settings.maxmemory),
-            policy: known.policy.max(settings.policy),
-            script_time_ms: known.script_time_ms.max(settings.script_time_ms),
-        };
-        self.cache.settings = newest;
-        self.cache.is_report_due |= newest != known;
-        newest != known
     }
 
     /// The configured values may have changed. The parameters are this node's flags.
@@ -151,11 +91,6 @@ impl Node {
         store_bytes_max: Option<usize>,
         memory_limit: Option<usize>,
     ) {
-        // A reported value that the log has replaced must not come back when the logged one ends.
-        let (reported, logged) = (&mut self.cache.settings, self.machine.settings());
-        reported.maxmemory.take_if(|_| logged.get(ClusterSetting::MaxMemory).is_some());
-        reported.policy.take_if(|_| logged.get(ClusterSetting::Policy).is_some());
-        reported.script_time_ms.take_if(|_| logged.get(ClusterSetting::ScriptTime).is_some());
         self.limit_store(match self.configured(ClusterSetting::MaxMemory) {
             Some(0) => memory_limit.map(store_share),
             Some(bytes) => Some(bytes as usize),
@@ -219,19 +154,16 @@ impl Node {
                 recency.decay(self.now_ticks % ticks, ticks);
             }
         }
-        let repeats_settings = cache.settings != CacheSettings::default()
-            && self.now_ticks.is_multiple_of(SETTINGS_TICKS);
-        cache.is_report_due |= repeats_settings || !cache.unreported.is_empty();
+        cache.is_report_due |= !cache.unreported.is_empty();
     }
 
-    /// What the caller has to send to the other members now.
+    /// The hashes of the keys that this node's clients have read, once their report is due.
     #[inline]
-    pub(crate) fn take_cache_report(&mut self) -> Option<CacheReport> {
+    pub(crate) fn take_cache_report(&mut self) -> Option<Vec<u64>> {
         if !std::mem::take(&mut self.cache.is_report_due) {
             return None;
         }
         self.cache.reported_at = self.recency_time();
-        let reads = std::mem::take(&mut self.cache.unreported);
-        Some(CacheReport { settings: self.cache.settings, reads })
+        Some(std::mem::take(&mut self.cache.unreported))
     }
 }

@@ -16,7 +16,7 @@ use super::queue::{Attempt, Slot, State, Trace};
 use super::{Leadership, client_of, not_read};
 use crate::kv::{Answer, Envelope, Executed, Outcome};
 use crate::node::leader::fences::is_behind_fence;
-use crate::node::{Feature, ForwardBody, Node, NodeMessage, Submitted};
+use crate::node::{ForwardBody, Node, NodeMessage, Submitted};
 use crate::raft::{Index, NodeId, Payload, Term, number};
 use std::collections::BTreeSet;
 
@@ -45,11 +45,6 @@ impl Recovery {
 }
 
 impl Node {
-    #[inline]
-    pub(crate) fn traces_requests(&self) -> bool {
-        self.has(Feature::Envelopes)
-    }
-
     /// This node has begun its client's request while it led `term`. The request returns to its queue
     /// under `id`, and the entry at `index` decides it. Without one, it is repeated in the next term.
     pub(in crate::node) fn put_back_in_doubt(

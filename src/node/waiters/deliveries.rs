@@ -3,7 +3,8 @@
 //! That is a delivery in the state (`kv/queues/deliveries/`).
 
 use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::{Answer, Command, HeldPop, Holder, LEVEL_9, LEVEL_10, QueuesChange, Request};
+use crate::kv::rules::DELIVERIES;
+use crate::kv::{Answer, Command, HeldPop, Holder, Request};
 use crate::node::Node;
 use crate::raft::{Index, NodeId};
 
@@ -12,7 +13,7 @@ impl Node {
     pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
         let (db, pop, None) = pop.invocation()? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
-        let (holder, level) = (pop.holder.or(Some(&of_node)), pop.level.max(LEVEL_10));
+        let (holder, level) = (pop.holder.or(Some(&of_node)), pop.level.max(DELIVERIES));
         let pop = Writing::Command(Invocation { holder, level, is_delivery: true, ..pop });
         let command = Command::Write { request: None, op: RedisOp::to_write(db, pop) };
         Some(Request::Write { command: command.to_bytes().into() })
@@ -24,22 +25,6 @@ impl Node {
         pop.holder.is_some()
             && HeldPop::of_reply((Holder::default(), 0), (db, &pop), reply)
                 .is_some_and(|taken| self.machine.queues().protects(&taken, self.machine.store()))
-    }
-
-    /// The entry that puts back what a parked pop has taken without a delivery.
-    pub(crate) fn return_at_level_9(
-        &self,
-        pop: &Request,
-        index: Index,
-        reply: &[u8],
-    ) -> Option<QueuesChange> {
-        if self.raft.membership().level != LEVEL_9 || self.is_kept_elsewhere(pop, reply) {
-            return None;
-        }
-        let (db, pop, _) = pop.invocation()?;
-        let taken = HeldPop::of_reply((Holder::default(), index), (db, &pop), reply)?;
-        let fits = taken.bytes() < self.cluster_limits().limits.command_bytes_max();
-        fits.then_some(QueuesChange::Return(taken))
     }
 
     /// Whether this node has applied a pop of its own clients for which the leader's answer is missing.

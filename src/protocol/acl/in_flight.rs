@@ -37,7 +37,7 @@ pub(crate) fn readmit(user: &User, submission: &Submission) -> bool {
     match submission {
         Submission::Store(request) => readmit_request(user, request),
         Submission::Script(call) => {
-            scripts::Call::decode(&call.bytes).is_ok_and(|call| match &call.body {
+            scripts::Call::decode(call).is_ok_and(|call| match &call.body {
                 Body::Script(script) => readmit_script(user, script),
                 Body::Transaction { parts, .. } => parts.iter().all(|it| readmit_part(user, it)),
             })

@@ -41,5 +41,4 @@ pub use requests::{
     audited_request, check_changes, check_leased, check_request, check_status, check_users,
     check_watch,
 };
-pub(crate) use tokens::{SEALED_TOKENS_VERSION, TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};
-pub use tokens::{token_of, user_of_token};
+pub(crate) use tokens::{TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};

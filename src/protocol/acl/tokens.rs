@@ -4,8 +4,6 @@
 //! decrypts it and compares hashes, so it is valid at every node until that password is removed. The
 //! cluster stores only the hash, so nothing that it shows or backs up is enough to make a token. A
 //! token alone only lets its holder test guesses, and each costs more than with the hash.
-//!
-//! Nodes before protocol version 5 only know legacy tokens, which anybody can compute from the hash.
 
 use super::hash_password;
 use crate::kv::{User, Users, hex};
@@ -13,14 +11,11 @@ use crate::util::base64;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 
-/// The first version of the peer protocol whose nodes know tokens that hold a password.
-pub(crate) const SEALED_TOKENS_VERSION: u16 = 5;
 /// The longest password for which there is a token, in bytes. The token must fit into an HTTP header.
 pub(crate) const TOKEN_PASSWORD_BYTES_MAX: usize = 4 * 1024;
 
 /// What is authenticated besides the name: no other HMAC of this program begins so.
 const KEY_MEANING: &str = "raftkv: the key for tokens of ";
-const LEGACY_MEANING: &str = "raftkv: a token of ";
 /// Passwords are padded to a multiple of this many bytes, so that tokens do not show their length.
 const PADDED_BYTES: usize = 32;
 /// The first byte of the padding. Zeros follow it.
@@ -55,40 +50,15 @@ pub(crate) fn open_token<'a>(users: &'a Users, token: &'a str) -> Option<(&'a st
 }
 
 fn sealing_key(name: &str, user: &User, hash: &str) -> LessSafeKey {
-    let bytes = hmac::sign(&hmac_key(hash), message(KEY_MEANING, name, user).as_bytes());
+    // A user that was deleted and made again is another one.
+    let message = format!("{KEY_MEANING}{name} {}", user.created_at());
+    let bytes = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes()), message.as_bytes());
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes.as_ref()).expect("SHA-256 has 256 bits"))
 }
 
 /// A key follows from one password and encrypts nothing else, so the nonce may be fixed.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
-}
-
-/// A legacy token, for clusters with older nodes. `None`: the user has no password.
-pub fn token_of(name: &str, user: &User) -> Option<String> {
-    let message = message(LEGACY_MEANING, name, user);
-    let tag = hmac::sign(&hmac_key(&user.passwords().next()?), message.as_bytes());
-    Some(format!("{}.{name}", hex(tag.as_ref())))
-}
-
-/// The user whose legacy token that is.
-pub fn user_of_token<'a>(users: &'a Users, token: &str) -> Option<(&'a str, &'a User)> {
-    let (digits, wanted) = token.split_once('.')?;
-    let pairs = digits.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).ok());
-    let tag = pairs.map(|pair| u8::from_str_radix(pair?, 16).ok()).collect::<Option<Vec<u8>>>()?;
-    let (name, user) = users.iter().find(|(name, user)| *name == wanted && user.is_on())?;
-    let message = message(LEGACY_MEANING, name, user);
-    let is_valid = |hash: String| hmac::verify(&hmac_key(&hash), message.as_bytes(), &tag).is_ok();
-    user.passwords().any(is_valid).then_some((name, user))
-}
-
-fn hmac_key(hash: &str) -> hmac::Key {
-    hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes())
-}
-
-/// A user that was deleted and made again is another one.
-fn message(meaning: &str, name: &str, user: &User) -> String {
-    format!("{meaning}{name} {}", user.created_at())
 }
 
 #[cfg(test)]
@@ -144,7 +114,7 @@ mod tests {
             key.seal_in_place_append_tag(nonce(), Aad::empty(), &mut sealed).unwrap();
             assert_eq!(open_token(&users, &format!("{}.me", base64::encode(&sealed))), None);
         }
-        for wrong in [&token_of("me", user).unwrap(), ".me", "me", "", "AAAA.me", "é.me"] {
+        for wrong in [".me", "me", "", "AAAA.me", "é.me"] {
             assert_eq!(open_token(&users, wrong), None, "{wrong}");
         }
     }

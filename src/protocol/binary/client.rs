@@ -35,8 +35,7 @@ pub enum RequestBody {
         prefix: Vec<u8>,
         from: Option<Index>,
     },
-    /// The client becomes this user, for all requests after this one. Needs
-    /// [`USERS_VERSION`](super::hello::USERS_VERSION).
+    /// The client becomes this user, for all requests after this one.
     LogIn {
         user: String,
         password: Vec<u8>,

@@ -11,7 +11,7 @@
 use super::hello::{HelloReply, Refused};
 use super::message::NewerKind;
 use super::proof::{Greetings, NONCE_BYTES};
-use crate::kv::{FeatureLevel, LEVEL_9, PasswordHash};
+use crate::kv::PasswordHash;
 use crate::protocol::acl::hash_password;
 use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_u8, read_list};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -19,8 +19,6 @@ use ring::digest::{Digest, SHA256, digest};
 use ring::hmac;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
-/// The first version of the peer protocol that has these messages.
-pub(crate) const CREDENTIALS_VERSION: FeatureLevel = LEVEL_9;
 /// The longest payload between the hellos and the end of the handshake.
 pub(crate) const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
 /// The longest password that a node can prove.
@@ -36,15 +34,15 @@ const ACCEPTED: u8 = NewerKind::Accepted as u8;
 pub(crate) type PublicKey = [u8; 32];
 
 /// The key pair of this process.
-pub(crate) struct ProcessKey(Ed25519KeyPair);
+pub struct ProcessKey(Ed25519KeyPair);
 
 impl ProcessKey {
-    pub(crate) fn from_seed(seed: &[u8; 32]) -> Self {
+    pub fn from_seed(seed: &[u8; 32]) -> Self {
         ProcessKey(Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are a seed"))
     }
 
     /// Appends the public key and a nonce to the payload of a `Hello` or a `Welcome`.
-    pub(crate) fn append(&self, out: &mut Vec<u8>, nonce: &[u8; NONCE_BYTES]) {
+    pub fn append(&self, out: &mut Vec<u8>, nonce: &[u8; NONCE_BYTES]) {
         out.extend_from_slice(self.0.public_key().as_ref());
         out.extend_from_slice(nonce);
     }
@@ -81,20 +79,20 @@ pub(crate) enum AwaitedProof {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ExchangeMessage {
+pub enum ExchangeMessage {
     Credentials(NodeCredentials),
     Accepted,
     Refused(Refused),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NodeCredentials {
+pub struct NodeCredentials {
     signature: Vec<u8>,
     sealed_passwords: Vec<Vec<u8>>,
 }
 
 impl ExchangeMessage {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             ExchangeMessage::Credentials(credentials) => {
                 put_u8(out, CREDENTIALS);
@@ -106,7 +104,7 @@ impl ExchangeMessage {
         }
     }
 
-    pub(crate) fn decode(payload: &[u8]) -> Result<Self, Malformed> {
+    pub fn decode(payload: &[u8]) -> Result<Self, Malformed> {
         match payload {
             [CREDENTIALS, rest @ ..] => NodeCredentials::decode(rest).map(Self::Credentials),
             [ACCEPTED] => Ok(Self::Accepted),
@@ -119,7 +117,7 @@ impl ExchangeMessage {
 }
 
 impl NodeCredentials {
-    pub(crate) fn new<'a>(
+    pub fn new<'a>(
         greetings: &Greetings,
         key: &ProcessKey,
         passwords: impl IntoIterator<Item = &'a [u8]>,

@@ -6,7 +6,7 @@
 
 use super::MessageKind;
 use super::client::{put_request_body, read_request, request_kind};
-use super::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL, submission_of};
+use super::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
 use crate::kv::Request;
 use crate::node::{Forward, ForwardBody, Submission, TermTag};
 use crate::raft::Bytes;
@@ -50,7 +50,7 @@ pub fn request_field(body: &ForwardBody) -> Cow<'_, Request> {
     let command = match body {
         ForwardBody::Submission(Submission::Store(request)) => return Cow::Borrowed(request),
         ForwardBody::ReadIndex | ForwardBody::Fence => return Cow::Owned(Request::barrier()),
-        ForwardBody::Submission(Submission::Script(call)) => call.bytes.clone(),
+        ForwardBody::Submission(Submission::Script(call)) => call.clone(),
         ForwardBody::RegisterPop { waited_ms, pop } => {
             numbered(REGISTRATION, waited_ms, pop).into()
         }
@@ -98,7 +98,7 @@ pub fn of_fields(id: u64, users: u64, request: Request) -> Forward {
 fn body_of_write(command: Bytes) -> ForwardBody {
     match command.split_first().map(|(kind, rest)| (*kind, rest.split_first_chunk())) {
         Some((SCRIPT_CALL | NEWER_SCRIPT_CALL, _)) => {
-            ForwardBody::Submission(submission_of(command))
+            ForwardBody::Submission(Submission::Script(command))
         }
         Some((REGISTRATION, Some((waited_ms, pop)))) => {
             ForwardBody::RegisterPop { waited_ms: u64::from_be_bytes(*waited_ms), pop: pop.into() }

@@ -7,7 +7,7 @@
 
 use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
-use crate::kv::{FLOOR_LEVEL, FeatureLevel, Limits, USERS_LEVEL};
+use crate::kv::{FLOOR_LEVEL, FeatureLevel, Limits};
 use crate::node::Standing;
 use crate::raft::payload::read_text;
 pub use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
@@ -23,8 +23,6 @@ use std::fmt;
 pub const VERSION_MIN: u16 = 2;
 /// The newest version of the messages that this program speaks.
 pub const VERSION_MAX: u16 = 13;
-/// From this version on, clients can say who they are.
-pub const USERS_VERSION: u16 = USERS_LEVEL;
 
 /// The longest payload of a hello or of its reply, in bytes. The frame limit until a hello is accepted.
 pub const HELLO_BYTES_MAX: usize = 1024;
@@ -52,7 +50,7 @@ pub enum Speaker {
         standing: Standing,
         /// `host:port` where others find the node.
         address: String,
-        /// The longest keys and values that it accepts. Version 0.1.0 does not say them.
+        /// The longest keys and values that it accepts. `srvraft recover` leaves them out.
         limits: Option<Limits>,
         /// It knows a secret of the cluster, and asks for a [proof](super::proof). Needs `limits`.
         nonce: Option<Nonce>,
@@ -330,7 +328,7 @@ pub(super) fn read_standing(reader: &mut Reader<'_>) -> Result<Standing, Malform
     }
 }
 
-/// Version 0.1.0 ends before the limits.
+/// The question of `srvraft recover` ends before the limits.
 fn read_limits(reader: &mut Reader<'_>) -> Result<Option<Limits>, Malformed> {
     if reader.rest().is_empty() {
         return Ok(None);
@@ -344,7 +342,7 @@ fn put_nonce(out: &mut Vec<u8>, nonce: &Option<Nonce>) {
     put_option(out, nonce.as_ref(), |out, nonce| out.extend_from_slice(nonce));
 }
 
-/// Version 0.1.0 ends before the nonce.
+/// A hello without limits also has no nonce.
 fn read_nonce(reader: &mut Reader<'_>) -> Result<Option<Nonce>, Malformed> {
     if reader.rest().is_empty() {
         return Ok(None);

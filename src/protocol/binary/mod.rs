@@ -7,7 +7,7 @@
 pub mod backup;
 pub mod changes;
 pub mod client;
-pub(crate) mod credentials;
+pub mod credentials;
 pub mod forward;
 pub mod frame;
 pub mod hello;
@@ -72,7 +72,6 @@ pub enum MessageKind {
     AskStanding = 0x56,
     Standing = 0x57,
     Acknowledged = 0x58,
-    Published = 0x59,
     NodeStatus = 0x5a,
     Proof = 0x5b,
     ForwardAllowed = 0x5c,
@@ -83,7 +82,7 @@ pub enum MessageKind {
 }
 
 impl MessageKind {
-    pub const ALL: [MessageKind; 49] = [
+    pub const ALL: [MessageKind; 48] = [
         MessageKind::Hello,
         MessageKind::Welcome,
         MessageKind::Refused,
@@ -125,7 +124,6 @@ impl MessageKind {
         MessageKind::AskStanding,
         MessageKind::Standing,
         MessageKind::Acknowledged,
-        MessageKind::Published,
         MessageKind::NodeStatus,
         MessageKind::Proof,
         MessageKind::ForwardAllowed,

@@ -8,7 +8,6 @@ use super::client::{answer_kind, put_answer_body, read_answer};
 use super::hello::{put_standing, read_standing};
 use super::{MessageKind, forward, notice};
 use crate::node::{Applicant, DiskSpace, NodeMessage};
-use crate::protocol::redis::CHANNEL_BYTES_MAX;
 use crate::raft::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
@@ -68,11 +67,6 @@ pub fn put_message(message: &NodeMessage, out: &mut Vec<u8>) {
         }
         NodeMessage::Acknowledged { leader_term, index, term } => {
             put_numbers(out, MessageKind::Acknowledged, &[*leader_term, *index, *term]);
-        }
-        NodeMessage::Published { channel, message } => {
-            put_u8(out, MessageKind::Published as u8);
-            put_blob(out, channel);
-            put_blob(out, message);
         }
         NodeMessage::NodeStatus { disk, http_port, stays_learner } => {
             put_u8(out, MessageKind::NodeStatus as u8);
@@ -150,14 +144,6 @@ pub fn read_message(payload: &[u8]) -> Result<NodeMessage, Malformed> {
             let index = number(&mut reader, "log index")?;
             let term = number(&mut reader, "term of an entry")?;
             NodeMessage::Acknowledged { leader_term, index, term }
-        }
-        MessageKind::Published => {
-            let channel = reader.blob("channel")?;
-            if channel.len() > CHANNEL_BYTES_MAX {
-                return Err(Malformed("channel: too long"));
-            }
-            let message = reader.blob("published message")?;
-            NodeMessage::Published { channel: channel.into(), message: message.into() }
         }
         MessageKind::NodeStatus => {
             let code = reader.u8("room on the disk")?;

@@ -6,10 +6,9 @@
 
 use crate::kv::redis::{Db, read_db};
 use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
-use crate::node::{Feature, ScriptCall, Submission};
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::Version;
-use crate::raft::{Bytes, Index};
+use crate::raft::Index;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
@@ -17,17 +16,8 @@ use crate::util::codec::{
 /// The first byte of a call. No command of the log begins with it.
 /// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
 pub(super) const SCRIPT_CALL: u8 = 0x3f;
-/// Like `SCRIPT_CALL`, but from version 7 on, for a call with a database, in a pipeline, or with a
-/// transaction.
+/// Like `SCRIPT_CALL`, but for a call with a database, in a pipeline, or with a transaction.
 pub(super) const NEWER_SCRIPT_CALL: u8 = 0x3e;
-
-/// An encoded [`Call`], as a node takes it.
-#[inline]
-pub(crate) fn submission_of(bytes: Bytes) -> Submission {
-    let is_newer = bytes.first() == Some(&NEWER_SCRIPT_CALL);
-    let needs = if is_newer { Feature::Collections } else { Feature::ForwardedScripts };
-    Submission::Script(ScriptCall { bytes, needs })
-}
 
 /// The outcome of a call without a text, if the node does not know the hash. Nothing was done.
 pub(crate) const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);
@@ -54,7 +44,7 @@ const IS_RESP3: u8 = 1;
 const WANTS_READS: u8 = 2;
 const WANTS_COMMANDS: u8 = 4;
 
-/// What the client's node wants to know besides the reply. From feature level 9 on.
+/// What the client's node wants to know besides the reply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct WantedNotes {
     /// [`Notes::reads`] and [`Notes::has_entry`], for a client that caches keys.
@@ -143,7 +133,7 @@ pub(crate) struct Eval<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// It has the form of version 5 if that can express it.
+    /// It has the short form if that can express it.
     pub fn to_bytes(&self) -> Vec<u8> {
         let script = if let Body::Script(script) = &self.body { Some(script) } else { None };
         let older = script.filter(|script| script.db == 0 && !self.is_pipelined);

@@ -3,7 +3,7 @@
 
 use super::reply::Format;
 use super::{
-    Admin, ClientCommand, ClusterQuery, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting,
+    Admin, ClientCommand, ClusterQuery, CommandQuery, ConfigQuery, FunctionCommand, Greeting,
     IndexCommand, PubSubQuery, RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape,
     SlowLogQuery, Subscribe, TrackingOptions,
 };
@@ -24,8 +24,6 @@ pub enum Action {
         request: Request,
         format: Format,
     },
-    /// A read, and then a write that depends on it.
-    Edit(Edit),
     Script(ScriptCall),
     /// A page of keys.
     Scan {

@@ -1,13 +1,13 @@
 //! The rows of the commands that the state machine executes from their words. `kv/redis/commands/`
 //! declares them, and the table has each of them without a line in `commands/`.
 
-use super::action::{Action, Parsed, ask, read};
+use super::action::{Parsed, ask, read};
 use super::args::Args;
 use super::reply::Shape;
 use super::resp::Version;
-use super::table::{Call, Flag, Handler, Row};
+use super::table::{Call, Flag, Row};
 use crate::kv::redis::{self, FAMILIES, Invocation};
-use crate::kv::{FIRST_LEVEL, Failure, Limits, ReadOp, Request};
+use crate::kv::{Failure, Limits, ReadOp, Request};
 
 const COUNT: usize = {
     let (mut families, mut count) = (FAMILIES, 0);
@@ -36,7 +36,7 @@ const fn row_of(row: &'static redis::Row) -> Row {
     Row { logged: Some(row), is_only_logged: true, ..Row::new(row.signature, invoke) }
 }
 
-/// For a list of subcommands, or for [`Row::below_level_7`].
+/// For a list of subcommands, or to give the command its place among the rows of a family.
 pub(super) const fn logged(name: &str) -> Row {
     row_of(redis::row_named(name))
 }
@@ -45,12 +45,6 @@ impl Row {
     /// For a command whose handler calls [`invoke`] with some arguments.
     pub const fn also_logged(self) -> Row {
         Row { logged: Some(redis::row_named(self.signature.name)), ..self }
-    }
-
-    /// For a command that is older than level 7. Its handler chooses a form, as [`invoke_or`] does.
-    pub(crate) const fn below_level_7(mut self, handler: Handler) -> Row {
-        (self.signature.level, self.handler, self.is_only_logged) = (FIRST_LEVEL, handler, false);
-        self
     }
 }
 
@@ -103,25 +97,4 @@ pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
 
 fn too_large(failure: Failure) -> String {
     format!("ERR {}", failure.message)
-}
-
-/// For a command that has both forms: the logged command, or else what `typed` makes of the arguments.
-pub(super) fn invoke_or(args: &mut Args<'_>, typed: Handler) -> Parsed {
-    let scope = args.scope;
-    match args.call.row.has(Flag::Write) {
-        _ if scope.has_newer_writes() => invoke(args),
-        // The typed form takes several entries, which a transaction cannot have.
-        true if scope.is_queued => invoke(args),
-        // The leader may lower the step, and the format of the typed form fits both outcomes.
-        false if scope.has_newer_reads() && scope.is_queued => {
-            match (invoke(args)?, typed(args)?) {
-                (Action::Store { request, .. }, Action::Store { format, .. }) => {
-                    ask(request, format)
-                }
-                _ => unreachable!("a read is one request in both forms"),
-            }
-        }
-        false if scope.has_newer_reads() => invoke(args),
-        true | false => typed(args),
-    }
 }

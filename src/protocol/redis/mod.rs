@@ -16,7 +16,6 @@ mod args;
 mod blocking;
 mod commands;
 mod disabled;
-mod edits;
 mod help;
 mod key_flags;
 pub(crate) mod known_settings;
@@ -58,7 +57,6 @@ pub(crate) use commands::search::IndexCommand;
 pub use commands::server::ConfigQuery;
 pub(crate) use commands::settings::{Setting, SlowLogQuery};
 pub(crate) use disabled::DisabledCommands;
-pub use edits::{Edit, Edited, transaction, transaction_once};
 pub use help::{help, markdown_table};
 pub(crate) use help::{help_on, put_subcommands};
 pub(crate) use modules::{MODULES, put_modules};
@@ -67,7 +65,7 @@ pub(crate) use reply::user_error;
 pub use reply::{ExecPart, Format, Formatter, Reply, Shape, answer_to_resp, exec_to_resp};
 #[doc(hidden)]
 pub use requests::{store_request, watch_step};
-pub(crate) use scope::{Scope, Support};
+pub(crate) use scope::Scope;
 pub use table::{AllowedCommands, Call, Flag, Row, find, names, rows};
 
 /// The version of Redis that this server is compatible with: the newest one whose commands on

@@ -4,7 +4,6 @@ use super::Time;
 use super::args::NOT_AN_INTEGER;
 use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
 use super::lcs::{LCS_PAIRS_MAX, Lcs, PAIRS_PER_STEP};
-use crate::kv::redis::parts::Part;
 use crate::kv::{
     Answer, Cause, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request,
     Stay, StepOutcome, UserError, Value,
@@ -131,12 +130,8 @@ pub enum Shape {
     Flag,
     /// The old value.
     Old,
-    /// How many keys exist.
-    Count,
     /// The length of the only value.
     Length,
-    /// The type of the only value.
-    Type,
     /// The only value.
     First,
     /// A page of keys without its cursor.
@@ -148,16 +143,12 @@ pub enum Shape {
     /// When a key expires.
     Time(Time),
     Lease(LeaseReply),
-    /// A part of the only value.
-    Part(Part),
     /// What the only two values have in common.
     Lcs(Lcs),
     /// This number, whatever the answer is.
     Number(u32),
     /// The memory that the only key takes. The number is the length of the key.
     Memory(u32),
-    /// 1 if a transaction was executed, otherwise 0.
-    Committed,
 }
 
 impl Shape {
@@ -289,10 +280,6 @@ fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
         (Found::Values(values), Shape::First) => {
             put_value(out, reply, values.first().unwrap_or(&None))
         }
-        (Found::Values(values), Shape::Part(part)) => {
-            let value = values.first().and_then(Option::as_ref);
-            part.put(out, reply.version, value);
-        }
         (Found::Values(values), Shape::Lcs(lcs)) => {
             let mut values = values.iter().map(|value| value.as_deref().unwrap_or_default());
             let (a, b) = (values.next().unwrap_or_default(), values.next().unwrap_or_default());
@@ -320,10 +307,6 @@ fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
             }
             _ => put_null(out, reply.version),
         },
-        (Found::Lengths(lengths), Shape::Type) => {
-            let exists = lengths.first().is_some_and(Option::is_some);
-            put_simple(out, if exists { "string" } else { "none" });
-        }
         (Found::Expiry { stay, now }, shape) => {
             let time = match shape {
                 Shape::Time(time) => time,
@@ -381,9 +364,6 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
             (Shape::OkOrNull, false, _) => put_null(out, reply.version),
             _ => put_integer(out, i64::from(*done)),
         },
-        Outcome::Transaction(steps) if reply.shape == Shape::Committed => {
-            put_integer(out, i64::from(steps.is_some()));
-        }
         // Only the caller knows how to write the replies to the steps.
         Outcome::Transaction(steps) => match steps {
             None => put_null_array(out, reply.version),

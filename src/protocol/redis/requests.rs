@@ -1,14 +1,14 @@
 //! What a connection asks of its node, for the simulator and the fuzzers, which have no connections.
 
-use super::{Action, Call, Scope, Support};
+use super::{Action, Call, Scope};
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{Limits, Request, TransactionStep};
 use crate::raft::Index;
 
-/// The request of a command in RESP2, in a database below 16 of a cluster that has the newest feature
-/// level. `None`: the command is refused, or is not a single request to the store.
+/// The request of a command in RESP2, in a database below 16. `None`: the command is refused, or is
+/// not a single request to the store.
 pub fn store_request(db: u8, words: &[&[u8]]) -> Option<Request> {
-    let scope = Scope { db, support: Support::InUse, ..Scope::default() };
+    let scope = Scope { db, ..Scope::default() };
     match Call::new(words).ok()?.action_in(scope, &Limits::default()) {
         Action::Store { request, .. } => Some(request),
         _ => None,

@@ -1,17 +1,11 @@
-//! The form in which a command goes to the store, which depends on its connection and its cluster.
-//!
-//! Older nodes know only the strings of database 0. So a command that they know keeps its older form
-//! until the cluster has reached feature level 7, and an upgrade can be undone until something needs
-//! that level. A client's node may not know yet that the level is reached. So it sends the newer form
-//! where the leader can lower it (`kv/redis/lowering.rs`), and the older form only where that notices a
-//! collection.
+//! The form in which a command goes to the store, which depends on its connection.
 
 use super::action::{Action, Parsed, ask, read};
 use super::reply::{Format, Shape};
 use super::resp::Version;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Reading, RedisOp, Sees, Writing};
-use crate::kv::{Command, FeatureLevel, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
+use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
 
 /// Space for what a command has before an operation in a database.
 const PLACED_HEAD_BYTES: usize = 32;
@@ -20,43 +14,14 @@ const PLACED_HEAD_BYTES: usize = 32;
 pub(crate) struct Scope {
     pub db: Db,
     pub version: Version,
-    pub support: Support,
-    /// The level on which the members have agreed, as far as this node knows.
-    pub agreed_level: FeatureLevel,
     /// The command is part of a transaction, so it gets into the log even if it only reads.
     pub is_queued: bool,
 }
 
-/// Whether the cluster has feature level 7.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Support {
-    /// An older member is connected, so there are no collections.
-    #[default]
-    Older,
-    /// This node has not seen the level yet. It may be behind.
-    Possible,
-    /// A script runs at the leader, which knows that nothing in its log has needed the level.
-    Unused,
-    InUse,
-}
-
 impl Scope {
-    /// Whether a write that older nodes know takes its newer form.
-    pub fn has_newer_writes(&self) -> bool {
-        self.db != 0 || self.support == Support::InUse
-    }
-
-    pub fn has_newer_reads(&self) -> bool {
-        self.db != 0 || self.support != Support::Older
-    }
-
     /// A read that sees the keys of all types, or of one.
     pub fn read_keys(&self, op: ReadOp, only: Option<Type>) -> ReadOp {
-        if self.has_newer_reads() {
-            ReadOp::in_database(self.db, Reading::Typed(op, Sees::Keys(only)))
-        } else {
-            op
-        }
+        ReadOp::in_database(self.db, Reading::Typed(op, Sees::Keys(only)))
     }
 
     /// The same operation in the database of the connection.
@@ -68,7 +33,7 @@ impl Scope {
         }
     }
 
-    /// Moves an older request into the database of the connection.
+    /// Moves a typed operation into the database of the connection.
     #[inline]
     pub(super) fn place(&self, action: Action) -> Parsed {
         match action {

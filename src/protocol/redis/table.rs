@@ -176,7 +176,7 @@ impl<'a> Call<'a> {
         self.action_in(Scope::default(), limits)
     }
 
-    /// Like `action`, but for a connection and a cluster.
+    /// Like `action`, but for a connection.
     #[inline]
     pub(crate) fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
         let parsed = match self.row.arity.allows(self.args.len()) {
@@ -345,7 +345,7 @@ static INDEX: NameIndex<Row> = {
     let mut logged = LOGGED.as_slice();
     while let [(_, row), others @ ..] = logged {
         let name = row.signature.name;
-        // A family has its own row for a command that also works below level 7.
+        // A family may have its own row for the command.
         let has_own = matches!(index.find(name.as_bytes()), Some(Row { logged: Some(_), .. }));
         if !has_own && !is_subcommand(name.as_bytes()) {
             index.insert(name, row);
@@ -431,16 +431,12 @@ mod tests {
                 let mut words: Vec<&[u8]> = row.name.split('|').map(str::as_bytes).collect();
                 words.extend(std::iter::repeat_n(&b"1"[..], count));
                 let Ok(call) = Call::new(&words) else { continue };
-                let has_keys = call.keys().count() > 0;
                 match call.action(&Limits::default()) {
                     Action::Local(Local::Error(error)) if error.contains("wrong number") => {
                         continue;
                     }
-                    Action::Store { request, .. } if request.needs_collections() => {
+                    Action::Store { request, .. } if request.invocation().is_some() => {
                         assert!(row.logged.is_some(), "{}", row.name);
-                    }
-                    Action::Edit(_) if call.is_allowed_in_scripts() => {
-                        assert!(has_keys, "{} would run on a script's empty store", row.name);
                     }
                     _ => {}
                 }

@@ -44,7 +44,7 @@ impl Handlers {
         match asked.recipient.reply {
             ReplyTo::Request(id) => self.answer_frame(&asked, id, answer, node, net),
             ReplyTo::Slot(slot) => self.answer_slot(&asked, slot, answer, node, net, admission),
-            ReplyTo::ReturnedPop => self.redis.blocking.note_settlement(&answer, node),
+            ReplyTo::ReturnedPop => self.redis.blocking.note_settlement(&answer),
             ReplyTo::Waiter(id) | ReplyTo::Parked(id) => {
                 Waking::of(self).answer_waiter(&asked.recipient, id, answer, node, net)
             }
@@ -120,10 +120,10 @@ impl Handlers {
             *index = node.machine().revision_of(*index);
         }
         client.answered(asked.bytes());
-        let reply = ReplyFrame {
-            id,
-            body: ReplyBody::Answer(client.as_understood(answer, node.machine())),
-        };
+        if matches!(&answer, Answer::Written { outcome, .. } if outcome.is_wrong_type()) {
+            answer = Answer::Failed(crate::kv::Failure::wrong_type());
+        }
+        let reply = ReplyFrame { id, body: ReplyBody::Answer(answer) };
         frame::put_frame(outbox, |out| reply.encode(out));
         self.streams.note_answer(conn);
     }

@@ -362,8 +362,7 @@ pub fn late_expiry(ahead: Duration) -> Option<String> {
     (ahead > CLOCK_BEHIND_MAX).then(|| {
         format!(
             "the time in the log is {} ahead of its clock, because clocks were wrong: keys expire \
-             late. A leader sets that time back if the feature level is at least 10, and a majority \
-             of the clocks agrees",
+             late. A leader sets that time back if a majority of the clocks agrees",
             seconds(ahead)
         )
     })

@@ -2,7 +2,7 @@
 
 use super::Peers;
 use crate::net::Net;
-use crate::protocol::binary::message::{Durability, Message, NewerKind};
+use crate::protocol::binary::message::{Durability, Message};
 use crate::raft::{Index, NodeId, number};
 
 /// The newest index in each of the four directions, on the present connection.
@@ -33,7 +33,7 @@ impl Peers {
     /// Asks the others for the entry `awaited`, and tells those who have asked what this node holds.
     pub(crate) fn share_durability(&mut self, net: &mut Net, awaited: Index, held: Index) {
         self.owes_durability = false;
-        for link in self.peers.values_mut().filter(|link| link.takes(NewerKind::Durable)) {
+        for link in self.peers.values_mut().filter(|link| link.conn.is_some()) {
             let mut known = link.traffic.durable;
             if awaited > known.asked_of_peer && link.keeps_up(net) {
                 known.asked_of_peer = awaited;

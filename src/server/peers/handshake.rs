@@ -15,7 +15,7 @@ use crate::protocol::binary::hello::{
 };
 use crate::protocol::binary::proof::Greetings;
 use crate::protocol::sniff::{Sniffed, sniff};
-use crate::raft::{node_id, number};
+use crate::raft::node_id;
 use crate::server::admission::{Pause, Step};
 use log::{debug, warn};
 use std::time::Instant;
@@ -177,6 +177,7 @@ impl Peers {
         }
         let greetings = Greetings { hello: hello.to_vec(), welcome: payload, has_dialled: true };
         let awaits = self.awaited_proof(welcome.nonce.is_some(), key);
+        let awaits = awaits.ok_or_else(|| Pause::Close("its welcome has no key".into()))?;
         let version = welcome.version;
         let Welcome { name, address, standing, key_bytes_max, value_bytes_max, .. } = welcome;
         let limits = Some(Limits { key_bytes_max, value_bytes_max });
@@ -189,24 +190,16 @@ impl Peers {
             version,
         };
         match awaits {
-            Some(AwaitedProof::Credentials { key }) => {
+            AwaitedProof::Credentials { key } => {
                 if self.note_found(net, peer.id, key) {
                     net.mark_spoken(conn);
                     return Err(Pause::Close(ALREADY_CONNECTED.into()));
                 }
                 self.send_credentials(net, conn, &greetings, true);
             }
-            Some(_) => self.send_proof_of_secret(net, conn, &greetings),
-            None => {}
+            _ => self.send_proof_of_secret(net, conn, &greetings),
         }
-        if let Some(awaits) = awaits {
-            return Ok(Met::Unproved(Box::new(peer), Box::new(Exchange { greetings, awaits })));
-        }
-        let at = number(peer.id);
-        self.meet_without_key(net, conn, peer, true, now).map_err(|refused| {
-            self.note_refusal(at, &format!("its welcome is refused: {refused}"));
-            Pause::Close(refused.to_string())
-        })
+        Ok(Met::Unproved(Box::new(peer), Box::new(Exchange { greetings, awaits })))
     }
 
     /// Sends the welcome, unless the hello is refused.
@@ -243,41 +236,26 @@ impl Peers {
             }
         };
         let key = appended_key(&payload, |out| hello.encode(out));
-        let Some(awaits) = self.awaited_proof(nonce.is_some(), key) else {
-            let met = self.meet_without_key(net, conn, peer, false, now)?;
-            put_hello(net, conn, |out| HelloReply::Welcome(welcome).encode(out));
-            return Ok(met);
-        };
+        // Only the question of `srvraft recover` has no key.
+        let awaits = self.awaited_proof(nonce.is_some(), key).ok_or_else(|| Refused {
+            code: RefusedCode::Busy,
+            reason: "a node's hello needs a key".to_owned(),
+        })?;
         welcome.nonce = nonce.and_then(|_| self.nonce());
         let welcome = put_hello(net, conn, |out| {
             HelloReply::Welcome(welcome).encode(out);
-            if key.is_some() {
-                self.key.append(out, &new_nonce());
-            }
+            self.key.append(out, &new_nonce());
         });
         let greetings = Greetings { hello: payload, welcome, has_dialled: false };
         Ok(Met::Unproved(Box::new(peer), Box::new(Exchange { greetings, awaits })))
     }
 
-    /// What follows the hellos, by what the other side has. `None`: nothing, as with older releases.
+    /// What follows the hellos, by what the other side has.
     fn awaited_proof(&self, has_secret: bool, key: Option<PublicKey>) -> Option<AwaitedProof> {
         if has_secret && self.secret.is_some() {
             return Some(AwaitedProof::Secret);
         }
         key.map(|key| AwaitedProof::Credentials { key })
-    }
-
-    fn meet_without_key(
-        &mut self,
-        net: &mut Net,
-        conn: ConnId,
-        peer: node::Peer,
-        has_dialled: bool,
-        now: Instant,
-    ) -> Result<Met, Refused> {
-        let is_proved = self.judge_login(net, conn, &peer, has_dialled, None, now)?;
-        net.mark_spoken(conn);
-        Ok(Met::Peer(peer, Evidence { key: None, is_proved, has_dialled }))
     }
 
     /// Whether the node that answered is the one that was dialled.

@@ -6,7 +6,7 @@ use crate::net::{ConnId, Net};
 use crate::node::Standing;
 use crate::protocol::binary::credentials::PublicKey;
 use crate::protocol::binary::frame;
-use crate::protocol::binary::message::{Message, NewerKind};
+use crate::protocol::binary::message::Message;
 use crate::raft::{Membership, NodeId};
 use log::{debug, info};
 use std::rc::Rc;
@@ -42,10 +42,6 @@ pub struct Link {
     /// The members that it has named on this connection, and those that this node has named.
     pub known_members: Option<Rc<Membership>>,
     pub sent_members: Option<Rc<Membership>>,
-    /// Its version knows published messages.
-    pub takes_published: bool,
-    /// It sends its status regularly. Version 0.1.0 does not.
-    pub tells_status: bool,
     /// The other side closed the last connection: its process may have ended.
     pub may_have_ended: bool,
     /// The last refusal or failure. A new one is logged only if it differs.
@@ -88,8 +84,6 @@ impl Link {
             checked_since: None,
             known_members: None,
             sent_members: None,
-            takes_published: false,
-            tells_status: false,
             may_have_ended: false,
             last_trouble: String::new(),
             last_refusal: String::new(),
@@ -112,9 +106,9 @@ impl Link {
         self.id.is_some_and(|id| members.contains(id))
     }
 
-    /// Whether the peer is connected, and knows messages of this kind.
-    pub fn takes(&self, kind: NewerKind) -> bool {
-        self.conn.is_some() && self.traffic.protocol >= Some(kind.version())
+    /// Since when a connected peer has been silent although it had to speak.
+    pub fn silent_since(&self) -> Instant {
+        self.heard_at.max(self.excused_until)
     }
 
     /// Whether the peer is connected, and little waits in its outbox.

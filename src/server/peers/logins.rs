@@ -5,8 +5,8 @@
 //!
 //! - **The address.** This node has dialled a member's address, and has found that process there
 //!   ([`call_back`](super::call_back)). This needs no setting and no common state, so it holds for
-//!   older releases, for lost disks, and for members that have missed a change of passwords. Without
-//!   TLS, whoever holds such an address receives the passwords of clients anyway.
+//!   lost disks, and for members that have missed a change of passwords. Without TLS,
+//!   whoever holds such an address receives the passwords of clients anyway.
 //! - **An administrator's password.** A new node needs it, because nobody knows its address yet.
 //!
 //! A node with `--requirepass` also wants the password from a new data directory at a known address.
@@ -24,8 +24,7 @@ use crate::net::{ConnId, Net};
 use crate::node::{self, Node, Standing};
 use crate::protocol::acl::is_administrator;
 use crate::protocol::binary::credentials::{
-    AwaitedProof, CREDENTIALS_BYTES_MAX, CREDENTIALS_VERSION, Exchange, ExchangeMessage,
-    NodeCredentials, PublicKey,
+    AwaitedProof, CREDENTIALS_BYTES_MAX, Exchange, ExchangeMessage, NodeCredentials, PublicKey,
 };
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::proof::Greetings;
@@ -167,7 +166,7 @@ impl Peers {
                     return Err(Pause::Close("the signature of its hello is wrong".into()));
                 }
                 let shown = Shown { greetings, credentials: &credentials, key };
-                let judged = self.judge_login(net, conn, peer, has_dialled, Some(shown), now);
+                let judged = self.judge_login(net, conn, peer, has_dialled, shown, now);
                 let is_proved = judged.map_err(|it| self.refuse(net, conn, peer, it, now))?;
                 if !has_dialled {
                     self.send_credentials(net, conn, greetings, is_proved);
@@ -245,35 +244,34 @@ impl Peers {
             && shown.credentials.has_password(shown.greetings, &hashes)
     }
 
-    /// Returns whether the other node is proved, and refuses it if it has to be. Older releases show
-    /// nothing.
-    pub(super) fn judge_login(
+    /// Returns whether the other node is proved, and refuses it if it has to be.
+    fn judge_login(
         &mut self,
         net: &mut Net,
         conn: ConnId,
         peer: &node::Peer,
         has_dialled: bool,
-        shown: Option<Shown<'_>>,
+        shown: Shown<'_>,
         now: Instant,
     ) -> Result<bool, Refused> {
         let logins = &self.logins;
         let has_certificate =
             || net.has_extended_key_usage(conn) && net.judge_node(conn, &peer.name).is_ok();
         let has_password =
-            |it: Shown<'_>| it.credentials.has_password(it.greetings, &logins.of_administrators);
+            || shown.credentials.has_password(shown.greetings, &logins.of_administrators);
         // A node cannot catch up without its leader, which may be at a new address. So it judges members
         // by the passwords that it knew before its start, as it would if it had only been cut off.
         let is_resuming = logins.logged_version.is_some() && !logins.has_caught_up;
         let knows_passwords =
             logins.are_current || (is_resuming && self.belongs(peer.id, peer.standing));
-        if (knows_passwords && shown.is_some_and(has_password)) || has_certificate() {
+        if (knows_passwords && has_password()) || has_certificate() {
             return Ok(true);
         }
-        let is_at_address = has_dialled || shown.is_some_and(|it| self.was_found(peer, it.key));
+        let is_at_address = has_dialled || self.was_found(peer, shown.key);
         if !self.needs_proof(net, conn) {
             return Ok(is_at_address);
         }
-        if !is_at_address && !shown.is_some_and(|it| self.may_introduce_cluster(peer, it)) {
+        if !is_at_address && !self.may_introduce_cluster(peer, shown) {
             return Err(self.refuse_unproved(net, peer, now));
         }
         let wants_password = logins.demand_proof && !logins.required.is_empty();
@@ -282,8 +280,7 @@ impl Peers {
         }
         let mut hashes = [&logins.of_default[..], &logins.of_administrators].concat();
         hashes.extend(logins.required.iter().map(|password| password.hash));
-        let is_older = peer.version.max(self.membership.level) < CREDENTIALS_VERSION;
-        if shown.map_or(is_older, |it| it.credentials.has_hash(it.greetings, &hashes)) {
+        if shown.credentials.has_hash(shown.greetings, &hashes) {
             return Ok(true);
         }
         let reason = format!(
@@ -296,7 +293,7 @@ impl Peers {
 
 /// The credentials of another node, whose signature fits its key.
 #[derive(Clone, Copy)]
-pub(super) struct Shown<'a> {
+struct Shown<'a> {
     greetings: &'a Greetings,
     credentials: &'a NodeCredentials,
     key: PublicKey,

@@ -10,7 +10,7 @@ use super::link::Link;
 use crate::host;
 use crate::kv::Request;
 use crate::net::Net;
-use crate::node::{Forward, ForwardBody, NodeMessage, ScriptCall, Submission};
+use crate::node::{Forward, ForwardBody, NodeMessage, Submission};
 use crate::protocol::binary::message::{LONG_TURN_MAX, LongTurn, Message};
 use crate::raft::{self, Membership, NodeId, number};
 use std::time::{Duration, Instant};
@@ -74,8 +74,7 @@ impl Peers {
             NodeMessage::Forward(Forward {
                 body:
                     ForwardBody::Submission(
-                        Submission::Store(Request::Write { command })
-                        | Submission::Script(ScriptCall { bytes: command, .. }),
+                        Submission::Store(Request::Write { command }) | Submission::Script(command),
                     ),
                 ..
             }) => (command.len(), false),

@@ -26,7 +26,7 @@ mod traffic;
 mod twins;
 
 use crate::config::{Config, parse_host_port};
-use crate::kv::{FIRST_LEVEL, FeatureLevel};
+use crate::kv::{FLOOR_LEVEL, FeatureLevel};
 use crate::net::{ConnId, Net, PeerAddress};
 use crate::node::{self, Node, Standing};
 use crate::protocol::binary::credentials::ProcessKey;
@@ -168,7 +168,7 @@ impl Peers {
             standing_for_clients: Standing::Empty,
             membership: Rc::default(),
             committed: Rc::default(),
-            level: FIRST_LEVEL,
+            level: FLOOR_LEVEL,
             leads: false,
             leader: (None, now),
             is_removed: false,
@@ -347,9 +347,6 @@ impl Peers {
         link.known_members = None;
         link.sent_members = None;
         self.call_backs.callers.remove(&number);
-        // Both came with the same version.
-        link.takes_published = peer.tells_standing();
-        link.tells_status = peer.tells_standing();
         link.traffic.attach(peer.version, now);
         link.may_have_ended = false;
         link.attached_at = now;

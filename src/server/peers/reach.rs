@@ -26,21 +26,11 @@ impl Reach<'_> {
 }
 
 impl Peers {
-    /// Since when a connected peer has been silent although it had to speak.
-    fn heard_or_asked(&self, link: &Link) -> Instant {
-        let heard_at = link.heard_at.max(link.excused_until);
-        if link.tells_status { heard_at } else { heard_at.max(self.leader.1) }
-    }
-
-    /// Whether a connected member has been silent for too long. A node of version 0.1.0 speaks only
-    /// when it is asked: by a leader, or by anybody while there is none.
+    /// Whether a connected member has been silent for too long.
     fn is_silent(&self, number: u64, link: &Link, now: Instant) -> bool {
         let member = self.membership.numbered(number);
-        let leader = self.leader.0;
-        let is_asked = leader.is_none() || leader == member || self.leads;
-        let has_to_speak = link.tells_status || is_asked;
-        let silence = now.saturating_duration_since(self.heard_or_asked(link));
-        link.conn.is_some() && member.is_some() && has_to_speak && silence >= self.silent_after
+        let silence = now.saturating_duration_since(link.silent_since());
+        link.conn.is_some() && member.is_some() && silence >= self.silent_after
     }
 
     /// Number, name and state of every other node, in words.
@@ -49,7 +39,7 @@ impl Peers {
             let dialled_state = net.peer_state(id);
             match (link.conn, link.last_trouble.is_empty()) {
                 (Some(_), _) if self.is_silent(id, link, now) => {
-                    let silence = now.saturating_duration_since(self.heard_or_asked(link));
+                    let silence = now.saturating_duration_since(link.silent_since());
                     format!("silent for {}", seconds(silence))
                 }
                 (Some(_), _) => "connected".to_string(),
@@ -68,7 +58,7 @@ impl Peers {
     pub fn reaches<'a>(&'a self, net: &'a Net, now: Instant) -> impl Iterator<Item = Reach<'a>> {
         self.peers.iter().map(move |(number, link)| {
             let is_connected = link.conn.is_some();
-            let begun = if is_connected { self.heard_or_asked(link) } else { link.lost_at };
+            let begun = if is_connected { link.silent_since() } else { link.lost_at };
             let trouble = match is_connected {
                 true => String::new(),
                 false if !link.last_trouble.is_empty() => link.last_trouble.clone(),

@@ -3,10 +3,9 @@
 use super::Peers;
 use super::forward_queue::{IN_OUTBOX_BYTES, Kind, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
-use crate::kv::FeatureLevel;
 use crate::net::{ConnId, Net};
-use crate::node::{CacheReport, DiskSpace, NodeMessage};
-use crate::protocol::binary::message::{LoadedScript, Message, NewerKind, Publication};
+use crate::node::{DiskSpace, NodeMessage};
+use crate::protocol::binary::message::{LoadedScript, Message, Publication};
 use crate::protocol::binary::{frame, peer};
 use crate::raft::{self, Bytes, NodeId, number};
 use std::time::{Duration, Instant};
@@ -133,23 +132,22 @@ impl Peers {
     }
 
     /// Sends what a client has published to all other members. A member misses it if it has taken
-    /// too little, or if its version does not know such messages.
+    /// too little.
     pub(crate) fn publish(&mut self, net: &mut Net, publication: &Publication, now: Instant) {
         let receivers: Vec<_> =
             self.peers.values().filter_map(|link| self.receiver(link)).collect();
-        for (id, version) in receivers {
-            if let Some(message) = publication.for_version(version) {
-                self.send_for_clients(net, id, &message, now);
-            }
+        let message = Message::Publication(publication.clone());
+        for id in receivers {
+            self.send_for_clients(net, id, &message, now);
         }
     }
 
     /// A member for which much waits misses the report, so that reports never crowd out requests.
-    pub(crate) fn send_cache_report(&mut self, net: &mut Net, report: CacheReport, now: Instant) {
+    pub(crate) fn send_cache_report(&mut self, net: &mut Net, reads: Vec<u64>, now: Instant) {
         let links = self.peers.values().filter(|link| link.forward_queue.bytes() < IN_OUTBOX_BYTES);
         let receivers: Vec<_> = links.filter_map(|link| self.receiver(link)).collect();
-        let message = Message::Cache(report);
-        for (id, _) in receivers {
+        let message = Message::Cache(reads);
+        for id in receivers {
             self.send_for_clients(net, id, &message, now);
         }
     }
@@ -187,7 +185,7 @@ impl Peers {
     ) {
         let next = |link: &Link| {
             let news = news_after(link.traffic.scripts)?;
-            Some((news, link.id.filter(|_| link.takes(NewerKind::LoadedScript))?))
+            Some((news, link.id?))
         };
         while let Some((news, id)) = self
             .peers
@@ -202,12 +200,10 @@ impl Peers {
         }
     }
 
-    /// The id and the protocol version of a member that takes a published message now.
-    fn receiver(&self, link: &Link) -> Option<(NodeId, FeatureLevel)> {
-        let takes_it = link.takes_published
-            && link.conn.is_some()
-            && link.forward_queue.bytes() < PUBLISHED_BYTES_MAX;
-        link.id.filter(|id| takes_it && self.membership.contains(*id)).zip(link.traffic.protocol)
+    /// The id of a member that takes a published message now.
+    fn receiver(&self, link: &Link) -> Option<NodeId> {
+        let takes_it = link.conn.is_some() && link.forward_queue.bytes() < PUBLISHED_BYTES_MAX;
+        link.id.filter(|id| takes_it && self.membership.contains(*id))
     }
 
     /// Sends what the sockets take, then more of what waits for clients.
@@ -240,7 +236,7 @@ impl Peers {
             return;
         }
         self.next_status = now + STATUS_EVERY;
-        let told = self.peers.values().filter(|link| link.conn.is_some() && link.tells_status);
+        let told = self.peers.values().filter(|link| link.conn.is_some());
         let told: Vec<NodeId> = told.filter_map(|link| link.id).collect();
         let (http_port, stays_learner) = (self.http_port, self.stays_learner);
         let status = NodeMessage::NodeStatus { disk, http_port, stays_learner };

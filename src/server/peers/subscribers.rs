@@ -5,7 +5,7 @@
 
 use super::Peers;
 use crate::net::Net;
-use crate::protocol::binary::message::{Message, NewerKind, SubscriberCounts, Topic};
+use crate::protocol::binary::message::{Message, SubscriberCounts, Topic};
 use std::collections::BTreeSet;
 
 /// A message ends after the topic that brings it to this length.
@@ -29,7 +29,7 @@ impl Peers {
         self.owes_subscribers = false;
         for link in self.peers.values_mut() {
             let unsent = link.traffic.unsent_topics.take();
-            if !link.is_member(&self.membership) || !link.takes(NewerKind::Subscribers) {
+            if !link.is_member(&self.membership) || link.conn.is_none() {
                 continue;
             }
             let mut unsent = unsent.unwrap_or_else(&all);

@@ -2,7 +2,7 @@
 
 use super::Peers;
 use crate::net::Net;
-use crate::protocol::binary::message::{ListenerEvent, Message, NewerKind};
+use crate::protocol::binary::message::{ListenerEvent, Message};
 use crate::raft::{NodeId, number};
 use std::time::Instant;
 
@@ -10,11 +10,9 @@ use std::time::Instant;
 const INVALIDATIONS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl Peers {
-    /// The members that are connected, not silent, and new enough for queries.
+    /// The members that are connected, and not silent.
     pub(crate) fn surveyable(&self, now: Instant) -> Vec<NodeId> {
-        let takes_queries =
-            |id| self.peers.get(&number(id)).is_some_and(|it| it.takes(NewerKind::Query));
-        self.answering_ids(now).filter(|id| self.is_member(*id) && takes_queries(*id)).collect()
+        self.answering_ids(now).filter(|id| self.is_member(*id)).collect()
     }
 
     /// Both lanes may drop a message, but an event may only be lost together with its connection.

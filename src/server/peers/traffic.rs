@@ -5,9 +5,7 @@ use super::durability::DurableIndexes;
 use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
-use crate::protocol::binary::message::{
-    MemoryReport, Message, NewerKind, Ping, SharedSetting, Topic,
-};
+use crate::protocol::binary::message::{MemoryReport, Message, Ping, Topic};
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
 use crate::raft::{NodeId, number};
@@ -32,9 +30,7 @@ pub struct Traffic {
     /// When the Ping left that has no answer yet. There is one at a time, until [`PING_TIMEOUT`].
     pinged_at: Option<Instant>,
     next_ping: Instant,
-    /// What was sent last on the present connection.
-    setting: SharedSetting,
-    /// The flush of scripts that was sent last on it, and how many scripts have followed.
+    /// The flush of scripts that was sent last on this connection, and how many scripts have followed.
     pub(super) scripts: (u64, usize),
     pub(super) durable: DurableIndexes,
     /// The topics whose numbers of subscribers it lacks. `None`: all.
@@ -67,7 +63,6 @@ impl Traffic {
             release: None,
             pinged_at: None,
             next_ping: now,
-            setting: SharedSetting::default(),
             scripts: (0, 0),
             unsent_topics: None,
             durable: DurableIndexes::default(),
@@ -86,7 +81,7 @@ impl Traffic {
     pub(super) fn attach(&mut self, protocol: FeatureLevel, now: Instant) {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
-        (self.setting, self.scripts, self.sent_memory) = Default::default();
+        (self.scripts, self.sent_memory) = Default::default();
         (self.memory_pressure, self.connection_memory) = (0, 0);
         self.sentinel_port = None;
         self.has_sent_sentinel_port = false;
@@ -118,7 +113,7 @@ impl Peers {
     pub(super) fn ping_members(&mut self, net: &mut Net, now: Instant) {
         for link in self.peers.values_mut() {
             let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            if is_member && link.takes(NewerKind::Ping) && link.traffic.is_ping_due(now) {
+            if is_member && link.conn.is_some() && link.traffic.is_ping_due(now) {
                 link.send_ping(net, false);
                 (link.traffic.pinged_at, link.traffic.next_ping) = (Some(now), now + PING_EVERY);
             }
@@ -202,19 +197,6 @@ impl Peers {
     /// The lowest limit that another voter has sent.
     pub fn lowest_memory_limit(&self) -> Option<usize> {
         self.membership.voters().filter_map(|id| self.traffic(number(id))?.memory_limit).min()
-    }
-
-    /// Sends the setting to the members that lack it. One that does not read gets it later.
-    pub fn share_setting(&mut self, net: &mut Net, setting: SharedSetting) {
-        if setting.set_at_ms == 0 {
-            return;
-        }
-        for link in self.peers.values_mut().filter(|link| link.traffic.setting != setting) {
-            if link.is_member(&self.membership) && link.keeps_up(net) {
-                link.send(net, &Message::Setting(setting));
-                link.traffic.setting = setting;
-            }
-        }
     }
 
     pub fn receive_ping(&mut self, net: &mut Net, from: NodeId, ping: Ping, now: Instant) {

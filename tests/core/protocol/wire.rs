@@ -657,13 +657,6 @@ fn peer_examples() -> Vec<(&'static str, Example)> {
             Example::Peer(NodeMessage::Acknowledged { leader_term: 3, index: 52, term: 2 }),
         ),
         (
-            "published",
-            Example::Peer(NodeMessage::Published {
-                channel: b"news"[..].into(),
-                message: b"hello"[..].into(),
-            }),
-        ),
-        (
             "node-status",
             Example::Peer(NodeMessage::NodeStatus {
                 disk: DiskSpace::Low,

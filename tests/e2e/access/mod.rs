@@ -8,7 +8,7 @@ mod redis_port;
 mod strangers;
 mod unauthenticated;
 
-use crate::support::processes::forger::{Forger, member};
+use crate::support::processes::forger::Forger;
 use crate::support::processes::{Cluster, STEADY, await_condition};
 use crate::support::resp::Resp;
 use raftkv::kv::hex;
@@ -93,40 +93,6 @@ fn a_token_works_at_every_node_and_none_follows_from_the_hash() {
             assert!(answer.contains("invalid auth token"), "{answer}");
         }
     }
-}
-
-#[test]
-fn the_tokens_of_older_nodes_count_only_while_such_a_member_is_connected() {
-    let (mut cluster, leader) = start_with_users(&[]);
-    let sealed = token(&cluster, leader, "root");
-    // While everybody may change users, the older member needs no proof.
-    log_in(&cluster, leader, "root")
-        .expect(&[("ACL SETUSER default reset on nopass +info +acl|setuser", "+OK")]);
-    // A cluster that has such a member has not agreed on a newer level.
-    let mut config = raftkv::client::ClientConfig::new([cluster.address(leader)]);
-    config.user = Some(("root".to_owned(), PASSWORD.to_owned()));
-    let level = raftkv::kv::MemberRequest::Level { level: 4 };
-    raftkv::client::Client::new(config).member(level).expect("the level is lowered");
-    await_condition("the level to fall", || {
-        cluster
-            .info(leader)
-            .is_some_and(|info| info.get("feature_level").is_some_and(|it| it == "4"))
-    });
-    let older = (leader + 1) % 3;
-    await_condition("the member to answer INFO", || {
-        Resp::connect(&cluster, older).ask("INFO").contains("incarnation")
-    });
-    let speaker = member(&cluster, older, &cluster.info(older).expect("it answers"));
-    cluster.kill(older);
-    let (forger, _) = Forger::connect_up_to(4, &cluster, leader, speaker);
-    await_condition("a token of the old kind", || token(&cluster, leader, "root") != sealed);
-    let legacy = token(&cluster, leader, "root");
-    let is_valid =
-        |token| call(&cluster, leader, token, "kv/range", r#"{"key":"YQ=="}"#).contains("header");
-    assert!(is_valid(&legacy) && is_valid(&sealed));
-    drop(forger);
-    await_condition("the old kind to be refused", || !is_valid(&legacy));
-    assert!(is_valid(&sealed));
 }
 
 const NO_ACCESS: &str = "-NOPERM No permissions to access a key of the lease; nothing was done";

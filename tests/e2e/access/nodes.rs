@@ -4,7 +4,7 @@ use crate::support::processes::forger::{Forger, member, stranger};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::node::Standing;
-use raftkv::protocol::binary::hello::{HelloReply, VERSION_MAX};
+use raftkv::protocol::binary::hello::HelloReply;
 use std::fs;
 use std::io::Read;
 use std::net::TcpStream;
@@ -173,11 +173,8 @@ fn earlier_connections_stay_only_if_they_lead_to_members() {
     await_serving(&cluster, &[0, 1], "admin strong");
     assert_eq!(disconnects(&cluster), before);
     for speaker in speakers {
-        // Version 8 is the last one without credentials.
-        for version in [8, VERSION_MAX] {
-            let (_, reply) = Forger::connect_up_to(version, &cluster, 0, speaker.clone());
-            assert!(matches!(reply, HelloReply::Refused(_)), "{reply:?}");
-        }
+        let (_, reply) = Forger::connect(&cluster, 0, speaker);
+        assert!(matches!(reply, HelloReply::Refused(_)), "{reply:?}");
     }
     start(&mut cluster, 2, &[]);
     await_serving(&cluster, &ALL, "admin strong");

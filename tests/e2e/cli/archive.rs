@@ -341,31 +341,25 @@ fn an_archive_of_version_2_with_two_clusters_is_restored() {
     client.expect(&[("MGET kept lost new", "[1 1 (nil2)]")]);
 }
 
-/// Release 0.5.0 reads only version 1, and an operator may go back to it until the level is raised.
 #[test]
-fn an_archive_is_compressed_only_from_level_10_on() {
-    for (level, part_magic, log_magic) in
-        [(9, b"raftkvB\x01", b"raftkvL\x01"), (10, b"raftkvP\x02", b"raftkvL\x02")]
-    {
-        let (cluster, mut client) = single_node(&[]);
-        client.expect(&[(&format!("RAFT LEVEL {level}"), "+OK")]);
-        let archive = Archive::beside(&cluster);
-        // A later archiver takes no snapshot, and so learns the format from the archive.
-        for _ in 0..2 {
-            let archiver = archive.follow(&cluster, &[]);
-            archive.await_complete(&cluster);
-            assert!(client.ask("RPUSH jobs job").starts_with(':'));
-            archive.await_complete(&cluster);
-            archiver.terminate();
-        }
-        for (kind, magic) in [("-state-", part_magic), ("-log-", log_magic)] {
-            let paths = objects(&archive, kind);
-            assert!(!paths.is_empty(), "{kind}");
-            for path in paths {
-                assert!(fs::read(&path).unwrap().starts_with(magic), "{path:?} at level {level}");
-            }
-        }
-        archive.succeeds(&cluster, "restore", &["--replace"]);
-        client.expect(&[("LLEN jobs", ":2")]);
+fn an_archive_is_compressed() {
+    let (cluster, mut client) = single_node(&[]);
+    let archive = Archive::beside(&cluster);
+    // The second archiver takes no snapshot.
+    for _ in 0..2 {
+        let archiver = archive.follow(&cluster, &[]);
+        archive.await_complete(&cluster);
+        assert!(client.ask("RPUSH jobs job").starts_with(':'));
+        archive.await_complete(&cluster);
+        archiver.terminate();
     }
+    for (kind, magic) in [("-state-", b"raftkvP\x02"), ("-log-", b"raftkvL\x02")] {
+        let paths = objects(&archive, kind);
+        assert!(!paths.is_empty(), "{kind}");
+        for path in paths {
+            assert!(fs::read(&path).unwrap().starts_with(magic), "{path:?}");
+        }
+    }
+    archive.succeeds(&cluster, "restore", &["--replace"]);
+    client.expect(&[("LLEN jobs", ":2")]);
 }

@@ -185,15 +185,14 @@ fn a_restore_that_was_killed_is_run_again() {
     assert_eq!(run(&mut cltraft(&cluster, &["backup", &file])).0, Some(0));
     let fresh = Cluster::start(1, &[]);
     fresh.await_leader();
-    // From level 10 on, no client can write after the interruption.
-    assert_eq!(run(&mut cltraft(&fresh, &["member", "level", "9"])).0, Some(0));
     let mut command = cltraft(&fresh, &["restore", &file]);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let mut client = fresh.client();
-    await_condition("the first keys", || client.digest().unwrap().keys > 0);
+    await_condition("the first keys", || fresh.info(0).is_some_and(|it| it["keys"] != "0"));
     child.kill().expect("the process is ours");
     wait_for_exit(&mut child);
+    assert_eq!(run(&mut cltraft(&fresh, &["restore", "--abort"])).0, Some(0));
     // A second run would remove this write with the rest of the first.
+    let mut client = fresh.client();
     client.put(b"many/000000", "0-".repeat(100).as_bytes()).unwrap();
     let (status, _, said) = run(&mut cltraft(&fresh, &["restore", &file]));
     assert!(status == Some(3) && said.contains("--merge"), "{said}");

@@ -89,14 +89,3 @@ fn short_and_long_documents_survive_each_way_to_another_cluster() {
         }
     }
 }
-
-#[test]
-fn an_import_replaces_nothing_if_the_level_is_too_low_for_its_indexes() {
-    let dir = RedisDir::with("appendonly.aof", aof(&["FT.CREATE i SCHEMA a TAG", "HSET h a 1"]));
-    let (cluster, mut client) = single_node(&[]);
-    client.expect(&[("SET old 1", "+OK"), ("RAFT LEVEL 11", "+OK")]);
-    let path = dir.path.join("appendonly.aof").display().to_string();
-    let said = cltraft_exits(&cluster, &["import", "--from-rdb", &path, "--replace"], 3);
-    assert!(said.contains("search indexes need feature level 12"), "{said}");
-    client.expect(&[("KEYS *", "[old]")]);
-}

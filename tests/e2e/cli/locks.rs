@@ -3,7 +3,6 @@
 
 use crate::support::processes::{Cluster, STEADY, await_condition, run, wait_for_exit};
 use crate::support::resp::Resp;
-use raftkv::kv::MemberRequest;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -90,14 +89,6 @@ fn a_short_wait_only_fails_for_a_lock_that_is_held(cluster: &Cluster) {
 #[test]
 fn a_free_lock_is_taken_however_short_the_wait() {
     a_short_wait_only_fails_for_a_lock_that_is_held(&one_node().0);
-}
-
-#[test]
-fn locks_work_in_a_cluster_that_does_not_count_versions() {
-    let (cluster, mut redis) = one_node();
-    cluster.client().member(MemberRequest::Level { level: 2 }).expect("it has nothing newer");
-    assert!(redis.ask("STAT a").contains("not counted"));
-    a_short_wait_only_fails_for_a_lock_that_is_held(&cluster);
 }
 
 #[test]

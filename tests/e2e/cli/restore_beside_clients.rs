@@ -159,22 +159,6 @@ fn an_interrupted_restore_answers_loading_until_one_command_ends_it() {
 }
 
 #[test]
-fn below_level_10_a_replacing_restore_fails_if_clients_have_written_meanwhile() {
-    let mut scene = Scene::new(1, &[], &OLD);
-    scene.cltraft(&["member", "level", "9"], 0);
-    let level = || scene.cluster.info(0).expect("it runs")["feature_level"].clone();
-    await_condition("a snapshot to lower the level", || level() == "9");
-    let restore = scene.stalled_restore("--replace");
-    scene.client.expect(&[("RPUSH jobs new", ":1"), ("SET theirs 1", "+OK")]);
-    let said = finish(restore, 1);
-    assert!(said.contains("as they wrote them: theirs") && said.contains("level 10"), "{said}");
-    scene.client.expect(&[("LRANGE jobs 0 -1", "[new]"), ("DEL counter", ":1")]);
-
-    let said = scene.cltraft(&["restore", "--keep-existing", &scene.file], 0);
-    assert!(said.contains("1 keys restored, 2 unchanged") && said.contains("\"jobs\""), "{said}");
-}
-
-#[test]
 fn keep_existing_names_the_keys_that_clients_make_while_it_runs() {
     let lines =
         ["RPUSH a @ @ @ @", "RPUSH b old", "RPUSH c old", "SET d old", "SELECT 1", "SET e old"];

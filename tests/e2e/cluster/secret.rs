@@ -4,7 +4,6 @@
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::forger::{Forger, member};
 use crate::support::processes::{Cluster, STEADY};
-use raftkv::kv::Limits;
 use raftkv::node::NodeMessage;
 use raftkv::protocol::binary::frame;
 use raftkv::protocol::binary::hello::{HelloReply, RefusedCode, Speaker};
@@ -63,8 +62,8 @@ fn who_proves_another_secret_is_refused_before_its_first_message() {
     let forged = (leader + 1) % 3;
     let before = cluster.info(leader).expect("it answers");
     let mut speaker = member(&cluster, forged, &cluster.info(forged).expect("it answers"));
-    if let Speaker::Peer { nonce, limits, .. } = &mut speaker {
-        (*nonce, *limits) = (Some([7; 32]), Some(Limits::default()));
+    if let Speaker::Peer { nonce, .. } = &mut speaker {
+        *nonce = Some([7; 32]);
     }
     let (mut forger, said) = Forger::connect(&cluster, leader, speaker);
     assert!(matches!(said, HelloReply::Welcome(_)), "{said:?}");

@@ -101,18 +101,11 @@ fn a_transaction_reads_many_parts_of_a_large_bitmap() {
     let cluster = Cluster::start(3, &STEADY);
     let leader = cluster.await_leader();
     let reads = ["GETBIT b 8000000", "BITCOUNT b -9 -1 BIT", "GETRANGE b 0 1", "SUBSTR b 1 1"];
-    let transaction = |times| [&["MULTI"], &reads.repeat(times)[..], &["EXEC"]].concat();
-    for (level, times) in [(9, 200), (8, 1)] {
-        Resp::connect(&cluster, leader).expect(&[(&format!("RAFT LEVEL {level}"), "+OK")]);
-        for node in [leader, (leader + 1) % 3] {
-            let mut client = Resp::connect(&cluster, node);
-            client.expect(&[
-                ("SET b ab", "+OK"),
-                ("SETBIT b 8000000 1", ":0"),
-                ("BITCOUNT b", ":7"),
-            ]);
-            let expected = format!("[{}]", vec![":1 :1 ab b"; times].join(" "));
-            assert_eq!(client.pipeline(&transaction(times)).last(), Some(&expected));
-        }
+    let transaction = [&["MULTI"], &reads.repeat(200)[..], &["EXEC"]].concat();
+    for node in [leader, (leader + 1) % 3] {
+        let mut client = Resp::connect(&cluster, node);
+        client.expect(&[("SET b ab", "+OK"), ("SETBIT b 8000000 1", ":0"), ("BITCOUNT b", ":7")]);
+        let expected = format!("[{}]", vec![":1 :1 ab b"; 200].join(" "));
+        assert_eq!(client.pipeline(&transaction).last(), Some(&expected));
     }
 }

@@ -9,8 +9,6 @@ use std::sync::mpsc;
 fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start(3, flags);
     let leader = cluster.await_voters(&[0, 1, 2]);
-    // The first collection raises the feature level.
-    Resp::connect(&cluster, leader).expect(&[("RPUSH first 1", ":1")]);
     (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
 }
 

@@ -73,29 +73,6 @@ fn a_waiting_consumer_claims_an_entry_once_it_is_idle() {
 }
 
 #[test]
-fn only_the_new_options_of_older_commands_need_level_8() {
-    let (_cluster, mut client) = started();
-    client.expect(&[
-        ("XADD x 1 f v", "1-0"),
-        ("RAFT LEVEL 7", "+OK"),
-        ("XADD x MAXLEN = 5 2 acked delref", "2-0"),
-        ("XGROUP CREATE x claim $", "+OK"),
-        ("XREADGROUP GROUP claim claim STREAMS x >", "(nil2)"),
-        ("SET a ifne IFEQ ifne", "(nil2)"),
-    ]);
-    for line in [
-        "XADD x MAXLEN = 5 ACKED 3 f v",
-        "XTRIM x MAXLEN 0 KEEPREF",
-        "XREADGROUP GROUP claim c CLAIM 0 STREAMS x >",
-        "SET a 1 IFNE 2",
-        "DIGEST a",
-    ] {
-        let reply = client.ask(line);
-        assert!(reply.contains("needs feature level 8"), "{line}: {reply}");
-    }
-}
-
-#[test]
 fn a_counter_stays_within_its_bounds_and_gets_its_expiry_time_once() {
     let (_cluster, mut client) = started();
     client.expect(&[
@@ -146,15 +123,6 @@ fn an_entry_that_is_given_back_can_be_claimed_at_once() {
     ]);
     assert!(client.ask("XPENDING x g - + 9 bob").ends_with(" :9223372036854775807]]"));
     assert!(client.ask("XINFO STREAM x FULL").contains("pel-count :4 nacked-count :3 pending"));
-    let is_counted_in_entry = |client: &mut Resp| {
-        let replies = client.pipeline(&["MULTI", "INCR written", "XINFO STREAM x FULL", "EXEC"]);
-        replies[3].contains("nacked-count :3")
-    };
-    assert!(is_counted_in_entry(&mut client));
-    client.expect(&[("RAFT LEVEL 11", "+OK")]);
-    assert!(!is_counted_in_entry(&mut client));
-    client.expect(&[("RAFT LEVEL 10", "+OK")]);
-    for line in ["XNACK x g FAIL IDS 1 3", "INCREX n"] {
-        assert!(client.ask(line).contains("cltraft member level 11"), "{line}");
-    }
+    let replies = client.pipeline(&["MULTI", "INCR written", "XINFO STREAM x FULL", "EXEC"]);
+    assert!(replies[3].contains("nacked-count :3"), "{replies:?}");
 }

@@ -125,16 +125,3 @@ fn the_other_protocols_need_their_databases_whatever_a_role_allows() {
         assert_eq!(status(path), "200", "{path}");
     }
 }
-
-#[test]
-fn the_rules_need_level_11_and_keep_it_up() {
-    let (_cluster, mut admin, _) = started(1, "(db=1 +get)");
-    admin.expect(&[("RAFT LEVEL 10", "+OK"), ("SAVE", "+OK")]);
-    for rule in ["db=1", "resetdbs", "(db=1 +get)"] {
-        let refused = admin.ask(&format!("ACL SETUSER other {rule}"));
-        assert!(refused.contains("needs feature level 11"), "{refused}");
-    }
-    await_condition("the level is 11", || admin.ask("INFO").contains("feature_level:11\r"));
-    admin.expect(&[("ACL SETUSER app clearselectors", "+OK")]);
-    await_condition("the level is lower", || admin.ask("INFO").contains("feature_level:10\r"));
-}

@@ -56,18 +56,6 @@ fn other_data_push_the_cache_out_and_then_fill_the_store() {
 }
 
 #[test]
-fn below_level_8_nothing_is_evicted() {
-    let cluster = start(1, "*");
-    cluster.await_leader();
-    let (mut client, value) = (Resp::connect(&cluster, 0), "v".repeat(50_000));
-    client.expect(&[("RAFT LEVEL 7", "+OK")]);
-    let taken = (0..100).take_while(|key| client.ask(&format!("SET {key} {value}")) == "+OK");
-    assert_eq!((taken.count(), evicted(&cluster, 0)), (21, 0));
-    client.expect(&[("RAFT LEVEL 8", "+OK")]);
-    await_condition("space", || client.ask("SET new 1") == "+OK");
-}
-
-#[test]
 fn a_small_result_of_large_sources_neither_fills_the_store_nor_evicts() {
     let cluster = start(3, "0:cache:*");
     let leader = cluster.await_leader();

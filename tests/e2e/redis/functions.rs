@@ -1,6 +1,6 @@
 //! `FUNCTION` and `FCALL`. The expected replies are those of Redis 8.
 
-use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, STEADY, run};
 use crate::support::resp::Resp;
 use std::io::{Read, Write};
 use std::process::Command;
@@ -136,15 +136,6 @@ fn every_node_has_a_change_at_once_and_after_a_restart_of_all() {
     let calls = ["FCALL f 0", "FCALL f 0", "FUNCTION DELETE numbers", "FCALL f 0"];
     let replies = Resp::connect(&cluster, follower).pipeline(&calls);
     assert_eq!(replies, [":29", ":29", "+OK", "-ERR Function not found"]);
-}
-
-#[test]
-fn below_level_8_there_is_only_nothing_to_flush() {
-    let (cluster, mut client) = with_jobs(&[]);
-    client.expect(&[("FUNCTION FLUSH", "+OK"), ("FUNCTION LIST", "[]"), ("RAFT LEVEL 7", "+OK")]);
-    await_condition("level 7", || cluster.info(0).is_some_and(|it| it["feature_level"] == "7"));
-    assert!(load(&mut client, JOBS).contains("level 8"));
-    client.expect(&[("FUNCTION FLUSH", "+OK"), ("FCALL push 0", "-ERR Function not found")]);
 }
 
 /// Sends binary words on a connection of its own, and returns the bytes of the reply.

@@ -1,6 +1,6 @@
 //! The JSON commands. Replies are those of Redis 8.8 with RedisJSON 8.4, except as COMMANDS.md says.
 
-use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits};
+use crate::support::processes::{Cluster, STEADY};
 use crate::support::resp::Resp;
 
 const NO_KEY: &str = "-ERR could not perform this operation on a key that doesn't exist";
@@ -156,40 +156,6 @@ fn no_write_takes_a_document_beyond_its_limits() {
         ("JSON.GET d", &nested(128)),
     ]);
     assert!(client.ask("JSON.RESP d").starts_with("[+[ [+[ "));
-}
-
-#[test]
-fn the_level_stays_at_12_as_long_as_a_document_exists() {
-    let (cluster, mut client) = started(&[]);
-    let backup = cluster.data_dir(0).with_extension("backup");
-    let backup = backup.to_str().expect("text");
-    client.expect(&[("SELECT 3", "+OK"), ("JSON.SET d $ 1", "+OK")]);
-    cltraft_exits(&cluster, &["backup", backup], 0);
-    assert!(client.ask("RAFT LEVEL 11").contains("JSON documents"));
-    let restore = "EVAL local\tv=redis.call('dump','d')redis.call('del','d')\
-        return(redis.call('set','payload',v)) 0";
-    client.expect(&[(restore, "+OK"), ("RAFT LEVEL 11", "+OK")]);
-    let restore = "EVAL return(redis.call('restore','d',0,redis.call('get','payload'))) 0";
-    for line in ["JSON.SET d $ 1", restore] {
-        assert!(client.ask(line).contains("needs feature level 12"), "{line}");
-    }
-    assert!(client.ask("INFO").contains("feature_level_agreed:11\r"));
-    let said = cltraft_exits(&cluster, &["restore", "--replace", backup], 3);
-    assert!(said.contains("level 12"), "{said}");
-    await_condition("the lower level", || client.ask("INFO").contains("feature_level:11\r"));
-    client.expect(&[("KEYS *", "[payload]"), ("SCAN 0 TYPE ReJSON-RL", "[0 []]")]);
-}
-
-#[test]
-fn the_level_does_not_fall_behind_a_write_that_is_not_applied() {
-    let (cluster, mut writer) = started(&[]);
-    let mut operator = Resp::connect(&cluster, 0);
-    for write in ["JSON.SET d $ 1", "FT.CREATE i SCHEMA a TAG"].repeat(10) {
-        writer.send_line(write);
-        let is_lowered = operator.ask("RAFT LEVEL 11") == "+OK";
-        assert_ne!(writer.hear() == "+OK", is_lowered, "{write}");
-        operator.expect(&[("RAFT LEVEL 12", "+OK"), ("FLUSHALL", "+OK")]);
-    }
 }
 
 #[test]

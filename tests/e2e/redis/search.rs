@@ -110,18 +110,12 @@ fn an_undo_brings_back_the_indexes_of_a_flush_and_of_a_drop() {
 }
 
 #[test]
-fn a_backup_has_the_indexes_and_they_keep_the_level_up() {
+fn a_backup_has_the_indexes() {
     let (cluster, mut client) = with_books(1, &[]);
     let file = cluster.data_dir(0).with_extension("backup");
     let file = file.to_str().expect("text");
     cltraft_exits(&cluster, &["backup", file], 0);
-    assert!(client.ask("RAFT LEVEL 11").contains("search indexes need level 12"));
-    client.expect(&[("FLUSHALL", "+OK"), ("RAFT LEVEL 11", "+OK")]);
-    for line in [BOOKS, ALL_BOOKS] {
-        assert_begins(&client.ask(line), "-ERR the command needs feature level 12");
-    }
-    cltraft_exits(&cluster, &["restore", file], 3);
-    client.expect(&[("DBSIZE", ":0"), ("RAFT LEVEL 12", "+OK")]);
+    client.expect(&[("FLUSHALL", "+OK"), ("FT._LIST", "[]")]);
     cltraft_exits(&cluster, &["restore", file], 0);
     client.expect(&[(ALL_BOOKS, "[:2 book:1 book:2]")]);
 }

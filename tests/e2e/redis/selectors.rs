@@ -1,6 +1,6 @@
 //! Rules of Redis's ACL beyond one set for each user. The replies are those of Redis 8.8.
 
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, STEADY};
 use crate::support::resp::Resp;
 
 const NO_KEY: &str = "-NOPERM No permissions to access a key";
@@ -33,18 +33,6 @@ fn one_selector_must_allow_the_whole_command_also_after_a_restart() {
     );
     admin.expect(&[("ACL SETUSER app clearselectors", "+OK")]);
     app.expect(&[("SET b 2", "-NOPERM User app has no permissions to run the 'set' command")]);
-}
-
-#[test]
-fn selectors_need_level_8() {
-    let cluster = Cluster::start(1, &STEADY);
-    cluster.await_leader();
-    let mut admin = Resp::connect(&cluster, 0);
-    admin.expect(&[("RAFT LEVEL 7", "+OK")]);
-    await_condition("the level is lower", || admin.ask("INFO").contains("feature_level:7\r"));
-    let refused = admin.ask("ACL SETUSER app (+get ~a)");
-    assert!(refused.contains("needs feature level 8"), "{refused}");
-    admin.expect(&[("ACL SETUSER app +get ~(a)", "+OK")]);
 }
 
 #[test]

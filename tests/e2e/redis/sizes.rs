@@ -54,7 +54,6 @@ fn a_leader_that_steps_down_amid_large_requests_does_not_hold_up_the_election() 
     let leader = cluster.await_voters(&[0, 1, 2]);
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     let leads = |node| field(&cluster, node, "raft_role") == "leader";
-    Resp::connect(&cluster, leader).expect(&[("RAFT LEVEL 8", "+OK")]);
     followers.iter().for_each(|node| cluster.pause(*node));
     let mut upload = cluster.connect(leader);
     let head = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 100 * MIB);
@@ -75,18 +74,6 @@ fn a_script_gets_back_the_memory_of_a_table_that_it_has_dropped() {
         local u = {} for i = 1, 220 do u[i] = -i .. s end return #u";
     client.send(&["EVAL", script, "0"]);
     assert_eq!(client.hear(), ":220");
-}
-
-#[test]
-fn a_long_value_waits_for_level_8_and_names_its_flag() {
-    let (_cluster, mut client) = single(&[]);
-    let set = format!("SET k {}", "v".repeat(2 * MIB));
-    client.expect(&[("RAFT LEVEL 7", "+OK")]);
-    let refused = client.ask(&set);
-    assert!(refused.contains("the limit is 1572864 bytes"), "{refused}");
-    assert!(refused.contains("--value-bytes-max"), "{refused}");
-    client.expect(&[("RAFT LEVEL 8", "+OK")]);
-    assert_eq!(client.ask(&set), "+OK");
 }
 
 #[test]
@@ -658,9 +645,8 @@ fn a_script_removes_a_tenth_of_a_sorted_set_that_fills_half_of_the_store() {
 }
 
 #[test]
-fn a_range_that_leaves_a_sorted_set_needs_memory_for_the_old_version_only_below_level_10() {
+fn a_range_that_leaves_a_sorted_set_needs_no_memory_for_the_old_version() {
     let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
-    client.expect(&[("RAFT LEVEL 9", "+OK")]);
     let add = |batch: usize| {
         let members =
             (batch * 200..(batch + 1) * 200).map(|number| format!(" {number} {number:090}"));
@@ -668,22 +654,6 @@ fn a_range_that_leaves_a_sorted_set_needs_memory_for_the_old_version_only_below_
     };
     let members = 200 * (0..).take_while(|batch| client.ask(&add(*batch)) == ":200").count();
     let trim = format!("ZREMRANGEBYRANK z 0 {}", members / 4);
-    let script = format!("EVAL return(redis.call('zremrangebyrank','z',0,{})) 0", members / 4);
-    for reply in [transaction(&mut client, [trim.clone()]), client.ask(&script)] {
-        assert!(reply.starts_with("-OOM"), "{reply}");
-    }
-    let moves = [
-        (&["RENAME z x", "RENAME x y"][..], " y "),
-        (&["MOVE z 3", "SELECT 3"], " z "),
-        (&["SWAPDB 0 3", "SELECT 3"], " z "),
-    ];
-    for (steps, key) in moves {
-        let steps = steps.iter().map(|step| step.to_string()).chain([trim.replace(" z ", key)]);
-        let reply = transaction(&mut Resp::connect(&cluster, 0), steps);
-        assert!(reply.starts_with("-OOM"), "{reply}");
-    }
-    assert_eq!(transaction(&mut client, ["ZREMRANGEBYRANK z 0 99".to_owned()]), "[:100]");
-    client.expect(&[("RAFT LEVEL 10", "+OK")]);
     let steps = ["RENAME z y".to_owned(), trim.replace(" z ", " y ")];
     assert_eq!(transaction(&mut client, steps), format!("[+OK :{}]", members / 4 + 1));
     assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));

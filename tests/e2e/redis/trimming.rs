@@ -1,6 +1,6 @@
-//! Trimming streams with `~`. At level 8, the numbers are those of Redis 8.8.
+//! Trimming streams with `~`. The numbers are those of Redis 8.8.
 
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, STEADY};
 use crate::support::resp::Resp;
 
 /// Returns the length of the stream.
@@ -13,7 +13,7 @@ fn filled(client: &mut Resp, options: &str, count: usize, bytes: usize) -> Strin
 }
 
 #[test]
-fn a_stream_of_long_entries_stays_near_its_limit_from_level_8_on() {
+fn a_stream_of_long_entries_stays_near_its_limit() {
     let cluster = Cluster::start(1, &STEADY);
     cluster.await_leader();
     let client = &mut Resp::connect(&cluster, 0);
@@ -26,7 +26,5 @@ fn a_stream_of_long_entries_stays_near_its_limit_from_level_8_on() {
         client.expect(&[("XTRIM s MAXLEN ~ 1", trimmed)]);
     }
     filled(client, "", 250, 1);
-    client.expect(&[("XTRIM s MAXLEN ~ 10 DELREF", ":240"), ("RAFT LEVEL 7", "+OK")]);
-    await_condition("the level is lower", || client.ask("INFO").contains("feature_level:7\r"));
-    assert_eq!(filled(client, "MAXLEN ~ 5 ", 99, 5000), ":99", "as in 0.3.0");
+    client.expect(&[("XTRIM s MAXLEN ~ 10 DELREF", ":240")]);
 }

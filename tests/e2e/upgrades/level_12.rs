@@ -2,12 +2,12 @@
 //! before the write of its first batch had reached the log.
 
 use super::packed::{pack, unpack};
-use super::{RELEASE_6CDF30F8, RELEASE_9B733330, Version};
+use super::{RELEASE_9B733330, Version};
 use crate::cluster::everysec::is_tail_idle;
 use crate::cluster::slow_disk::one_node;
 use crate::cluster::slow_disk::shim::Fault;
 use crate::support::processes::http::metrics;
-use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits, run};
+use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits};
 use crate::support::resp::Resp;
 use std::fs;
 use std::path::Path;
@@ -89,47 +89,6 @@ fn idle_tail_written_anew() {
     await_condition("the tail is idle", || is_tail_idle(&cluster, 0) == Some(true));
     cluster.kill(0);
     pack(&cluster.data_dir(0), IDLE_FIXTURE.as_ref());
-}
-
-fn packed(directory: &Path) -> Vec<u8> {
-    let file = directory.with_extension("packed");
-    pack(directory, &file);
-    fs::read(file).expect("it was just written")
-}
-
-#[test]
-#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
-fn release_6cdf30f8_refuses_two_files_of_the_tail_and_takes_over_at_level_11() {
-    let (older, flags) = (Version::Released(RELEASE_6CDF30F8), ["--appendfsync", "everysec"]);
-    let mut cluster = Cluster::stopped(1, &flags);
-    let directory = cluster.data_dir(0);
-    unpack(FIXTURE.as_ref(), &directory);
-    let before = packed(&directory);
-    older.start(&mut cluster, 0);
-    assert!(!cluster.await_exit(0).success());
-    assert!(cluster.log(0).contains("wal-tail-2"), "{}", cluster.log(0));
-    assert!(packed(&directory) == before, "the older release has changed the directory");
-
-    let other = Cluster::start(1, &STEADY);
-    other.await_leader();
-    let (status, _, errors) = run(older.cltraft(&other, &["restore"]).arg(&directory));
-    assert!(status != Some(0) && errors.contains("wal-tail-2"), "{errors}");
-
-    let mut client = started(&mut cluster, Version::Current);
-    // The fixture has another port, and the members change only once at a time.
-    await_condition("the new address is committed", || {
-        let info = cluster.info(0).expect("it runs");
-        let index = |name: &str| info[name].parse::<u64>().expect("a number");
-        info["member_raft-0"].contains(&cluster.address(0))
-            && index("raft_membership_index") <= index("raft_commit_index")
-    });
-    client.expect(&[("SET third 3", "+OK"), ("RAFT LEVEL 11", "+OK")]);
-    await_condition("the level is lower", || client.ask("INFO").contains("feature_level:11\r"));
-    client.expect(&[("SET fourth 4", "+OK")]);
-    assert!(cluster.terminate(0).success());
-    let mut client = started(&mut cluster, older);
-    check_keys(&mut client);
-    client.expect(&[("MGET third fourth", "[3 4]")]);
 }
 
 #[test]

@@ -1,11 +1,8 @@
 //! The releases and this version: data directories, backups, and clusters of both.
 //!
-//! `fixtures/COMMIT/` was written by the programs of that release. The tests of `mixed.rs` run those
-//! programs, which `scripts/releases.sh` builds. `interfaces/COMMIT.txt` has what scripts can see of the
-//! release, and `.ci/upgrade.sh` checks it.
-//!
-//! For each change, CI builds the two newest releases, and runs the tests with their `release_COMMIT` in
-//! the name.
+//! `fixtures/COMMIT/` was written by the programs of that release. The ignored tests run the programs of
+//! the previous release, which `scripts/releases.sh` builds. `interfaces/COMMIT.txt` has what scripts
+//! can see of that release, and `.ci/upgrade.sh` checks it.
 
 /// Makes a module for each release, in which each of these functions is a test.
 macro_rules! for_each_release {
@@ -44,9 +41,8 @@ mod level_7;
 mod level_8;
 mod level_9;
 mod mixed;
-mod older_clients;
 mod packed;
-mod password;
+mod previous_cltraft;
 mod program;
 
 use crate::support::processes::Cluster;
@@ -91,6 +87,8 @@ const RELEASES: [Release; 9] = [
     RELEASE_6CDF30F8,
     RELEASE_9B733330,
 ];
+/// The only release whose programs work with those of this version.
+const PREVIOUS: Release = RELEASES[RELEASES.len() - 1];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {

@@ -1,17 +1,23 @@
 //! A connection that says hello like a node, and then whatever a test wants.
 
 use super::{Cluster, Info};
+use raftkv::kv::Limits;
 use raftkv::node::{NodeMessage, Standing};
+use raftkv::protocol::binary::credentials::{ExchangeMessage, NodeCredentials, ProcessKey};
 use raftkv::protocol::binary::frame::{self, FrameStep};
-use raftkv::protocol::binary::hello::{Hello, HelloReply, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv::protocol::binary::hello::{
+    Hello, HelloReply, Refused, Speaker, VERSION_MAX, VERSION_MIN,
+};
 use raftkv::protocol::binary::peer;
+use raftkv::protocol::binary::proof::Greetings;
+use std::array::from_fn;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
 /// Longer than any message that a node sends to one.
 const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// `AskClock`, `Ping`, `LongTurn` and the reports of memory, which a node sends unasked.
-const NOTICES: [u8; 7] = [0x62, 0x66, 0x70, 0x77, 0x7a, 0x7b, 0x7d];
+/// `AskClock`, `Ping`, `KnownMembers`, `LongTurn` and the reports of memory, which a node sends unasked.
+const NOTICES: [u8; 8] = [0x62, 0x66, 0x70, 0x74, 0x77, 0x7a, 0x7b, 0x7d];
 
 pub struct Forger {
     stream: TcpStream,
@@ -22,23 +28,22 @@ pub struct Forger {
 }
 
 impl Forger {
-    /// Says hello, and returns the reply too.
-    pub fn connect(cluster: &Cluster, to: usize, speaker: Speaker) -> (Forger, HelloReply) {
-        Self::connect_up_to(VERSION_MAX, cluster, to, speaker)
-    }
-
-    /// The same as a node that speaks no version after `version_max`.
-    pub fn connect_up_to(
-        version_max: u16,
-        cluster: &Cluster,
-        to: usize,
-        speaker: Speaker,
-    ) -> (Forger, HelloReply) {
+    /// Says hello, and returns the reply too. Unless it claims to know the cluster's secret, it then
+    /// shows credentials without a password. If those are refused, the refusal is the reply.
+    pub fn connect(cluster: &Cluster, to: usize, mut speaker: Speaker) -> (Forger, HelloReply) {
         let info = cluster.info(to).expect("it answers");
-        let cluster_id = hex(&info["cluster_id"]);
-        let hello = Hello { version_min: VERSION_MIN, version_max, cluster_id, speaker };
-        let mut said = Vec::new();
+        let (cluster_id, mut shows_credentials) = (hex(&info["cluster_id"]), false);
+        if let Speaker::Peer { limits, nonce, .. } = &mut speaker {
+            let [key_bytes_max, value_bytes_max] =
+                ["key_bytes_max", "value_bytes_max"].map(|it| info[it].parse().expect("a number"));
+            *limits = Some(Limits { key_bytes_max, value_bytes_max });
+            shows_credentials = nonce.is_none();
+        }
+        let hello =
+            Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster_id, speaker };
+        let (key, mut said) = (ProcessKey::from_seed(&from_fn(|_| fastrand::u8(..))), Vec::new());
         hello.encode(&mut said);
+        key.append(&mut said, &[0; 32]);
         let mut bytes = frame::MAGIC.to_vec();
         frame::put_frame(&mut bytes, |out| out.extend_from_slice(&said));
         let mut stream = cluster.connect(to);
@@ -48,7 +53,32 @@ impl Forger {
         let answer = forger.next_payload().expect("it answers a hello");
         let reply = HelloReply::decode(&answer).expect("a reply");
         forger.greetings[1] = answer;
-        (forger, reply)
+        let is_welcome = matches!(reply, HelloReply::Welcome(_));
+        let refused =
+            (shows_credentials && is_welcome).then(|| forger.show_credentials(&key).err());
+        (forger, refused.flatten().map_or(reply, HelloReply::Refused))
+    }
+
+    fn show_credentials(&mut self, key: &ProcessKey) -> Result<(), Refused> {
+        let [hello, welcome] = self.greetings.clone();
+        let greetings = Greetings { hello, welcome, has_dialled: true };
+        self.send_exchange(&ExchangeMessage::Credentials(NodeCredentials::new(
+            &greetings,
+            key,
+            [],
+        )));
+        let answer = self.next_payload().expect("it answers credentials");
+        match ExchangeMessage::decode(&answer).expect("a message of the handshake") {
+            ExchangeMessage::Refused(refused) => return Err(refused),
+            _ => self.send_exchange(&ExchangeMessage::Accepted),
+        }
+        Ok(())
+    }
+
+    fn send_exchange(&mut self, message: &ExchangeMessage) {
+        let mut bytes = Vec::new();
+        frame::put_frame(&mut bytes, |out| message.encode(out));
+        self.send_bytes(&bytes);
     }
 
     /// The node may close the connection before it has read everything.

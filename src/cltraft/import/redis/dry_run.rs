@@ -43,7 +43,7 @@ pub(super) fn report(
     info: Option<&Info>,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
-    let (fit, bytes) = (target.capacity.check(footprint), target.capacity.store_bytes(footprint));
+    let (fit, bytes) = (target.capacity.check(footprint), footprint.store_bytes);
     let (missing, limit) = (info.map(missing_commands), target.capacity.store_bytes_max());
     let text = || {
         let mut lines = vec![format!("{copied} keys can be imported, and {refused} cannot")];

@@ -25,7 +25,6 @@ use super::super::complain;
 use super::Target;
 use super::spool::Spool;
 use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::indexes::check_indexes;
 use crate::cltraft::command_line::import::{ImportPlan, OnConflict};
 use snapshot::Counts;
 
@@ -48,9 +47,6 @@ fn deliver(
             let why =
                 "the copy would lack the writes that are named above, which --partial accepts";
             return Err(nothing_done(why.to_owned()));
-        }
-        if !plan.is_partial {
-            check_indexes(&target.capacity, indexes)?;
         }
     }
     if let Some(policy) = plan.merge {

@@ -10,9 +10,10 @@ use crate::kv::redis::{
     Bounds, Db, Edited, Invocation, Listing, Reading, Recording, Run, Sees, Writable,
 };
 use crate::kv::request::read::Budget;
+use crate::kv::rules::{COUNTED_TRANSACTIONS, IN_PLACE_EDITS, WHOLE_SCRIPTS};
 use crate::kv::{
-    Cause, CollectionSize, EntryMoment, Found, LEVEL_9, LEVEL_10, Outcome, Range, ReadOp, Refusal,
-    STEPS_MAX, Stamp, StepOutcome, Steps, Store, Transaction, WriteOp,
+    Cause, CollectionSize, EntryMoment, Found, Outcome, Range, ReadOp, Refusal, STEPS_MAX, Stamp,
+    StepOutcome, Steps, Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
@@ -208,8 +209,8 @@ impl Execution {
             return run(&mut self.present.command, store, command, (at, 0), self.bounds, until)
                 .reply;
         }
-        let is_level_10 = store.agreed_level() >= LEVEL_10;
-        let needs_undo = !is_level_10 || command.1.needs_undo();
+        let edits_in_place = store.agreed_level() >= IN_PLACE_EDITS;
+        let needs_undo = !edits_in_place || command.1.needs_undo();
         if self.present.command.is_none() {
             let bounds = if needs_undo { Bounds::NONE } else { self.bounds };
             let mut run = Run::new(command, moment_of(at, 0), &Writable(store, at.index), bounds);
@@ -227,7 +228,7 @@ impl Execution {
         if !needs_undo {
             return slice.reply;
         }
-        let copied_bytes = if is_level_10 { slice.copied_bytes(command.1) } else { 0 };
+        let copied_bytes = if edits_in_place { slice.copied_bytes(command.1) } else { 0 };
         let SliceResult { reply, mut used, .. } = slice;
         used.built_bytes += copied_bytes;
         let Some(error) = self.bounds.exceeded_by(used) else {
@@ -374,7 +375,7 @@ impl StepsDone {
             store.begin();
         }
         let mut answer_bytes = transaction.answer_bytes_max as usize;
-        let is_counted = can_undo && store.agreed_level() >= LEVEL_10;
+        let is_counted = can_undo && store.agreed_level() >= COUNTED_TRANSACTIONS;
         if is_counted && bounds.is_allowance {
             // A binary client gets its typed outcomes in a frame, which is a copy.
             answer_bytes = answer_bytes.min(bounds.reply_bytes.max(Bounds::ALLOWANCE_BYTES_MIN));
@@ -468,7 +469,7 @@ impl StepsDone {
         if is_refused
             && !self.is_measured
             && invocation.1.moment.is_some()
-            && store.agreed_level() >= LEVEL_9
+            && store.agreed_level() >= WHOLE_SCRIPTS
         {
             return Err(Stop::TooLarge);
         }

@@ -11,7 +11,8 @@ use crate::kv::collections::Type;
 use crate::kv::entry::op::{Op, Ops, Report, Step};
 use crate::kv::lifetime::timed::ResolvedExpiry;
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::{LEVEL_11, Stay, Store, parse_integer};
+use crate::kv::rules::MOVED_DELIVERIES;
+use crate::kv::{Stay, Store, parse_integer};
 use std::collections::BTreeSet;
 
 /// A moved element is looked for among so many at each end of its list. Part of the log's format.
@@ -36,7 +37,7 @@ impl Deliveries {
                 deleted.contains(&key_hash(hold.db, list))
                     && store.database(*db).is_some_and(|it| has_near_end(it, list, element))
             });
-            if list.is_some() && store.agreed_level() >= LEVEL_11 {
+            if list.is_some() && store.agreed_level() >= MOVED_DELIVERIES {
                 hold.returns = WAS_MOVED;
             }
             self.bytes -= list.map_or(0, |list| WORD_BYTES + list.len());

@@ -15,7 +15,8 @@ mod saved;
 
 use super::{HeldPop, Holder, QueuesChange};
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::{EntryMoment, FeatureLevel, LEVEL_13, Store};
+use crate::kv::rules::FINAL_POPS_IN_COPIES;
+use crate::kv::{EntryMoment, FeatureLevel, Store};
 use crate::raft::{Index, NodeId};
 use entries::HeldEntries;
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,8 +140,8 @@ impl Deliveries {
             Taken::Entries(_) => false,
         };
         let pops = self.open().map(|(index, _)| index);
-        let (returned, sent) =
-            pops.partition(|index| level < LEVEL_13 && self.parts_of(*index).any(is_plain));
+        let (returned, sent) = pops
+            .partition(|index| level < FINAL_POPS_IN_COPIES && self.parts_of(*index).any(is_plain));
         QueuesChange::SettleDeliveries { sent, returned }
     }
 

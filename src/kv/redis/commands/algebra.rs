@@ -5,6 +5,7 @@ use super::score_ranges::put_range;
 use super::sets::put_members;
 use crate::kv::collections::{Scored, scored};
 use crate::kv::redis::WRONG_TYPE;
+use crate::kv::rules::{MERGED_SUBTRAHENDS, STREAMED_ALGEBRA};
 
 #[rustfmt::skip]
 pub const SET_ROWS: &[Row] = &[
@@ -264,7 +265,7 @@ async fn operands(
         operands.push(Operand { set, weight: 1.0 });
     }
     // The work of an entry is a part of the log's format.
-    if operation == Operation::Difference && (cx.is_read || cx.agreed_level >= LEVEL_8) {
+    if operation == Operation::Difference && (cx.is_read || cx.agreed_level >= MERGED_SUBTRAHENDS) {
         merge_small_sets(cx, &mut operands).await;
     }
     Ok(operands)
@@ -297,7 +298,9 @@ fn needs_no_result(cx: &Context, operation: Operation, operands: &[Operand]) -> 
     let sets = operands.iter().filter(|operand| !operand.set.is_empty()).count();
     let sets_max = if cx.is_read { SEARCHED_SETS_MAX } else { ENTRY_SEARCHED_SETS_MAX };
     let is_quick = operation != Operation::Union || sets <= sets_max;
-    (cx.is_read || cx.agreed_level >= LEVEL_10) && is_quick && bytes > BUILT_SOURCE_BYTES_MAX
+    (cx.is_read || cx.agreed_level >= STREAMED_ALGEBRA)
+        && is_quick
+        && bytes > BUILT_SOURCE_BYTES_MAX
 }
 
 /// Replies with each member as soon as it is found, so the reply can be sent in pieces.

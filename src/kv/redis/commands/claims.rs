@@ -5,6 +5,7 @@ use super::prelude::*;
 use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
 use crate::kv::parse_integer;
+use crate::kv::rules::BOUNDED_DELIVERY_COUNT;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -73,7 +74,11 @@ const DELIVERIES_MAX: u64 = i64::MAX as u64;
 /// Below level 11, the number could pass its limit, and then showed as a negative one.
 pub fn add_delivery(cx: &Context, deliveries: u64) -> u64 {
     let deliveries = deliveries.saturating_add(1);
-    if cx.agreed_level >= LEVEL_11 { deliveries.min(DELIVERIES_MAX) } else { deliveries }
+    if cx.agreed_level >= BOUNDED_DELIVERY_COUNT {
+        deliveries.min(DELIVERIES_MAX)
+    } else {
+        deliveries
+    }
 }
 
 async fn xnack(cx: &Context, mut args: Args<'_>) -> Done {

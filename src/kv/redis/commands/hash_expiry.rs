@@ -4,6 +4,7 @@
 use super::prelude::*;
 use crate::kv::parse_integer;
 use crate::kv::redis::context::Change;
+use crate::kv::rules::{BOUNDED_FIELD_COUNT, REPLY_BEFORE_REMOVAL};
 use crate::kv::store::EventClass;
 
 #[rustfmt::skip]
@@ -183,7 +184,7 @@ fn fields_and_condition<'a>(
                 count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
             let error = "ERR Parameter `numFields` should be greater than 0";
             let count = integer_at_least(count, 1, error)?;
-            if cx.agreed_level >= LEVEL_8 && i32::try_from(count).is_err() {
+            if cx.agreed_level >= BOUNDED_FIELD_COUNT && i32::try_from(count).is_err() {
                 return Err(error.to_owned());
             }
             fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
@@ -412,7 +413,7 @@ async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
 async fn hgetdel(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let mut named = None;
-    if cx.agreed_level >= LEVEL_10 {
+    if cx.agreed_level >= REPLY_BEFORE_REMOVAL {
         // A reply that does not fit ends the command before its first change.
         let hash = cx.read(key, Type::Hash).await?;
         for field in *named.insert(fields(&mut args)?) {

@@ -6,19 +6,17 @@ use crate::kv::redis::Db;
 use crate::kv::redis::context::Change;
 use crate::kv::redis::results::copy_bytes;
 use crate::kv::store::EventClass;
-use crate::kv::{ReadOp, Stay, parse_integer};
+use crate::kv::{Stay, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("exists", at_least(1), "readonly short_reply no_touch @keyspace @read @fast",
         &[keys_from(0, Metadata)], run!(exists))
         .reads(LEVEL_7)
-        .lowers_to(ReadOp::Lengths)
         .doc("EXISTS key [key ...]", "how many of the keys exist"),
     command("type", exactly(1), "readonly short_reply no_touch @keyspace @read @fast",
         &[key(0, Metadata)], run!(key_type))
         .reads(LEVEL_7)
-        .lowers_to(ReadOp::Lengths)
         .doc("TYPE key", "string, list, hash, set, zset, stream, ReJSON-RL, or none"),
     command("rename", exactly(2), "write fast @keyspace @write @slow",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, false))
@@ -46,13 +44,11 @@ pub const ROWS: &[Row] = &[
     command("touch", at_least(1), "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
         run!(exists))
         .reads(LEVEL_7)
-        .lowers_to(ReadOp::Lengths)
         .returns(extent::nothing)
         .doc("TOUCH key [key ...]", "how many of the keys exist"),
     command("object|encoding", exactly(1), "readonly no_touch @keyspace @read @slow",
         &[key(0, Metadata)], run!(encoding))
         .reads(LEVEL_7)
-        .lowers_to(ReadOp::Values)
         .returns(extent::nothing)
         .doc("OBJECT ENCODING key", "the name of the nearest encoding of Redis"),
 ];

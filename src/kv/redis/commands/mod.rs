@@ -60,7 +60,7 @@ mod prelude {
     pub(super) use crate::kv::redis::{Invocation, extent, waiting};
     pub(super) use crate::kv::store::{Data, ShortEdit, Stored};
     pub(super) use crate::kv::{
-        COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13,
+        COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_11, LEVEL_12, LEVEL_13,
     };
 }
 

@@ -3,6 +3,7 @@
 
 use super::prelude::*;
 use crate::kv::collections::{SMALL_FIELDS_MAX, scored};
+use crate::kv::rules::MEASURED_PATTERNS;
 use crate::kv::{RANGE_WORK_MAX, glob};
 
 /// How many members a page has by default, as in Redis.
@@ -34,7 +35,7 @@ fn options<'a>(args: &mut Args<'a>, key_type: Type) -> Result<Options<'a>, Strin
 /// Below level 8, an entry counts the most work that this may take, instead of what it does take.
 fn matches(cx: &Context, pattern: &[u8], member: &[u8]) -> Result<bool, String> {
     let mut steps = 0;
-    let fits = if cx.is_read || cx.agreed_level >= LEVEL_8 {
+    let fits = if cx.is_read || cx.agreed_level >= MEASURED_PATTERNS {
         glob::matches_within(pattern, member, &mut steps, RANGE_WORK_MAX)
     } else {
         steps = pattern.len().saturating_mul(member.len());

@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::kv::collections::scored;
 use crate::kv::redis::Invocation;
+use crate::kv::rules::SWEPT_RANGES;
 use std::ops::Range;
 
 #[rustfmt::skip]
@@ -183,7 +184,7 @@ pub async fn remove(cx: &Context, mut args: Args<'_>, by: By) -> Done {
     let ranks = span.ranks(&set, false);
     if ranks.len() == set.cardinality() {
         set.clear();
-    } else if cx.agreed_level >= LEVEL_10
+    } else if cx.agreed_level >= SWEPT_RANGES
         && ranks.len() >= SWEPT_MEMBERS_MIN.max(set.cardinality() / SWEPT_PART)
     {
         set.sweep_members(ranks.clone()).await;

@@ -5,6 +5,7 @@ use super::prelude::*;
 use super::stream_ids::{count_or_all, put_entries, put_entry, put_id};
 use super::streams::node_starts;
 use crate::kv::collections::{EntryId, Group, PendingList};
+use crate::kv::rules::NACKED_COUNT;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -86,7 +87,7 @@ pub async fn stream(cx: &Context, mut args: Args<'_>) -> Done {
 
 /// The reply to a command in an entry is part of the state, so it needs the level.
 fn has_nacked_count(cx: &Context) -> bool {
-    cx.is_read || cx.agreed_level >= LEVEL_12
+    cx.is_read || cx.agreed_level >= NACKED_COUNT
 }
 
 /// The entries of a group also name their consumers.

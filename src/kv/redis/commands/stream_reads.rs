@@ -7,8 +7,9 @@ use super::stream_ids::*;
 use crate::kv::collections::{
     Consumer, EntryId, Group, Pair, Pending, PendingList, RETURNED_CONSUMER,
 };
+use crate::kv::parse_integer;
 use crate::kv::redis::waiting::Source;
-use crate::kv::{LEVEL_10, parse_integer};
+use crate::kv::rules::DELIVERIES;
 use std::collections::BTreeSet;
 
 #[rustfmt::skip]
@@ -304,7 +305,7 @@ async fn deliver_returned(
     options: &Options<'_>,
 ) -> bool {
     let (group, consumer) = options.names.unwrap_or_default();
-    if cx.agreed_level < LEVEL_10 || consumer == RETURNED_CONSUMER {
+    if cx.agreed_level < DELIVERIES || consumer == RETURNED_CONSUMER {
         return false;
     }
     let list = PendingList::of_consumer(group, RETURNED_CONSUMER);

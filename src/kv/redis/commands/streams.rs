@@ -5,6 +5,7 @@ use super::prelude::*;
 use super::references::{Groups, Policy};
 use super::stream_ids::{put_id, split_id, strict_id, strict_ids};
 use crate::kv::collections::{EntryId, Top};
+use crate::kv::rules::TRIMS_BY_NODE_BYTES;
 use crate::util::resp::{put_array, put_bulk};
 use std::ops::Range;
 
@@ -108,7 +109,7 @@ fn in_whole_nodes(cx: &Context, stream: &Collection, count: usize) -> usize {
     let by_number = count.saturating_sub(place_in_node(stream, count));
     let longest = usize::from(stream.extremes().value_bytes).saturating_sub(FRAMING_BYTES);
     let is_one_node = by_number == count || (count - by_number + 1) * longest <= NODE_BYTES;
-    if cx.agreed_level < LEVEL_8 || is_one_node {
+    if cx.agreed_level < TRIMS_BY_NODE_BYTES || is_one_node {
         return by_number;
     }
     node_starts(stream, by_number..count + 1).last().unwrap_or(by_number)

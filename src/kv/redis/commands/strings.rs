@@ -2,14 +2,14 @@
 
 use super::prelude::*;
 use crate::kv::redis::WRONG_TYPE;
+use crate::kv::rules::{MGET_WITHOUT_COPIES, PARTIAL_STRING_WRITES};
 use crate::kv::strings::rope::{BLOCK_BYTES, VERSION_BYTES};
-use crate::kv::{LEVEL_9, ReadOp, Stay, Value, parse_integer};
+use crate::kv::{Stay, Value, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("mget", at_least(1), "readonly @read @string @fast", &[keys_from(0, Read)], run!(mget))
         .reads(LEVEL_7)
-        .lowers_to(ReadOp::Values)
         .doc("MGET key [key ...]", "the values of several keys"),
     command("msetnx", at_least(2), "write denyoom @write @string @slow", &[pairs(Write)], run!(msetnx))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
@@ -81,7 +81,7 @@ pub async fn begin_write(
         return Err(TOO_LONG.to_owned());
     }
     let mut bytes = value.len().max(end);
-    if cx.agreed_level >= LEVEL_9 {
+    if cx.agreed_level >= PARTIAL_STRING_WRITES {
         bytes = bytes.min(bytes - value.len() + VERSION_BYTES + blocks * BLOCK_BYTES);
     }
     cx.build_value(bytes).await;
@@ -105,7 +105,7 @@ pub fn end_write(
 
 pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
     // The store does not change while an entry pauses, so an entry needs no copies beside its reply.
-    let replies_at_once = !cx.is_read && cx.agreed_level >= LEVEL_10;
+    let replies_at_once = !cx.is_read && cx.agreed_level >= MGET_WITHOUT_COPIES;
     let (keys, mut values) = (args.rest(), Vec::new());
     if replies_at_once {
         cx.array(keys.len());

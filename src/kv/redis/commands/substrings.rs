@@ -4,7 +4,7 @@
 use super::prelude::*;
 use super::strings::string_or_empty;
 use crate::kv::LEVEL_9;
-use crate::kv::redis::parts::{self, Part};
+use crate::kv::redis::parts;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -32,9 +32,11 @@ const COUNTED_PIECE_BYTES: usize = 16 * 1024;
 
 async fn getrange(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, first, last] = args.take()?;
-    let part = Part::Bytes(integer(first)?, integer(last)?);
+    let (first, last) = (integer(first)?, integer(last)?);
     let (value, _) = string_or_empty(cx, key).await?;
-    Ok(cx.value(Some(&value.part(part.byte_range(value.len()).unwrap_or_default()))).await)
+    Ok(cx
+        .value(Some(&value.part(parts::byte_range(first, last, value.len()).unwrap_or_default())))
+        .await)
 }
 
 async fn getbit(cx: &Context, mut args: Args<'_>) -> Done {

@@ -6,6 +6,7 @@ use super::prelude::*;
 use crate::kv::redis::Db;
 use crate::kv::redis::context::Change;
 use crate::kv::redis::signature::Nesting;
+use crate::kv::rules::EXCHANGED_TABLES;
 use crate::kv::store::EventClass;
 use crate::kv::{Key, parse_integer};
 
@@ -54,7 +55,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
                     cx.change_in(db, &key, Change::Event(EventClass::Unnamed, "changed"));
                 }
             }
-            if !writes && cx.agreed_level < LEVEL_10 {
+            if !writes && cx.agreed_level < EXCHANGED_TABLES {
                 cx.build(bytes);
             }
             cx.search(bytes).await;

@@ -1,16 +1,11 @@
 //! What the messages of the server carry, and the bytes of those with several fields.
 
-use super::{Message, NewerKind};
-use crate::kv::{EvictionPolicy, FeatureLevel};
-use crate::node::{CacheReport, CacheSettings, ClockReading, Configured, NodeMessage};
+use crate::node::ClockReading;
 use crate::protocol::binary::peer::NUMBER_MAX;
-use crate::protocol::redis::shard_channels::{is_too_long, shard_name};
-use crate::protocol::redis::{CHANNEL_BYTES_MAX, Notifications};
+use crate::protocol::redis::shard_channels::is_too_long;
 use crate::raft::Index;
 use crate::raft::payload::read_text;
-use crate::util::codec::{
-    Malformed, Reader, put_blob, put_bool, put_option, put_u8, put_u32, put_u64,
-};
+use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u32, put_u64};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -120,16 +115,6 @@ pub(crate) struct Publication {
 }
 
 impl Publication {
-    /// The message for a peer that speaks this version. `None`: that peer knows no such channel.
-    pub fn for_version(&self, version: FeatureLevel) -> Option<Message> {
-        if version >= NewerKind::Publication.version() {
-            return Some(Message::Publication(self.clone()));
-        }
-        let Publication { channel, message, .. } = self.clone();
-        let is_plain = channel.len() <= CHANNEL_BYTES_MAX && shard_name(&channel).is_none();
-        is_plain.then_some(Message::Node(NodeMessage::Published { channel, message }))
-    }
-
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put_u64(out, self.after);
         put_bool(out, self.is_relayed);
@@ -147,29 +132,6 @@ impl Publication {
             return Err(Malformed("channel: too long"));
         }
         Ok(Publication { after, is_relayed, channel: channel.into(), message: message.into() })
-    }
-}
-
-/// `notify-keyspace-events`, while the log does not carry settings. Each node keeps the newest one,
-/// which is the greatest, and sends it to every member when it changes, and on every new connection.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SharedSetting {
-    /// When it was set, in milliseconds of Unix time. 0: it is this node's flag, and is not shared.
-    pub set_at_ms: u64,
-    pub notifications: Notifications,
-}
-
-impl SharedSetting {
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        put_u64(out, self.set_at_ms);
-        put_u32(out, self.notifications.0.into());
-    }
-
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let set_at_ms = reader.u64("time of a setting")?;
-        let bits = u16::try_from(reader.u32("classes of events")?);
-        let notifications = Notifications(bits.map_err(|_| Malformed("classes of events"))?);
-        Ok(SharedSetting { set_at_ms, notifications })
     }
 }
 
@@ -206,40 +168,21 @@ impl SubscriberCounts {
     }
 }
 
-pub(super) fn put_cache_report(out: &mut Vec<u8>, report: &CacheReport) {
-    put_option(out, report.settings.maxmemory, |out, it| {
-        put_u64(out, it.at_ms);
-        put_u64(out, it.value as u64);
-    });
-    put_option(out, report.settings.policy, |out, it| {
-        put_u64(out, it.at_ms);
-        put_u8(out, it.value as u8);
-    });
-    put_option(out, report.settings.script_time_ms, |out, it| {
-        put_u64(out, it.at_ms);
-        put_u64(out, it.value);
-    });
-    report.reads.iter().for_each(|hash| put_u64(out, *hash));
+/// The lengths of three optional settings at the head of a cache report. Release 0.8.0 may send them.
+const REPORTED_SETTINGS_BYTES: [usize; 3] = [16, 9, 16];
+
+pub(super) fn put_cache_report(out: &mut Vec<u8>, reads: &[u64]) {
+    out.extend(REPORTED_SETTINGS_BYTES.map(|_| 0));
+    reads.iter().for_each(|hash| put_u64(out, *hash));
 }
 
-pub(super) fn read_cache_report(reader: &mut Reader<'_>) -> Result<CacheReport, Malformed> {
-    let maxmemory = reader.option("maxmemory", |reader| {
-        let at_ms = reader.u64("time of a setting")?;
-        let value = reader.i64("maxmemory")?.try_into().map_err(|_| Malformed("maxmemory"))?;
-        Ok(Configured { at_ms, value })
-    })?;
-    let policy = reader.option("policy", |reader| {
-        let at_ms = reader.u64("time of a setting")?;
-        let known = EvictionPolicy::ALL.get(usize::from(reader.u8("policy")?));
-        Ok(Configured { at_ms, value: known.ok_or(Malformed("policy"))?.0 })
-    })?;
-    let script_time_ms = reader.option("time of scripts", |reader| {
-        let at_ms = reader.u64("time of a setting")?;
-        Ok(Configured { at_ms, value: reader.u64("time of scripts")?.min(u32::MAX.into()) })
-    })?;
+pub(super) fn read_cache_report(reader: &mut Reader<'_>) -> Result<Vec<u64>, Malformed> {
+    for bytes in REPORTED_SETTINGS_BYTES {
+        reader.option("setting", |reader| reader.take(bytes, "setting"))?;
+    }
     let mut reads = Vec::new();
     while !reader.is_empty() {
         reads.push(reader.u64("hash of a key")?);
     }
-    Ok(CacheReport { settings: CacheSettings { maxmemory, policy, script_time_ms }, reads })
+    Ok(reads)
 }

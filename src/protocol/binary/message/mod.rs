@@ -11,28 +11,27 @@ mod tests;
 
 pub(crate) use bodies::{
     ClockMessage, Durability, LONG_TURN_MAX, LoadedScript, LongTurn, MemoryReport, Ping,
-    Publication, SharedSetting, SubscriberCounts, Topic,
+    Publication, SubscriberCounts, Topic,
 };
 pub(crate) use counters::{Counter, CounterKind, Counters};
 pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::peer;
-use crate::kv::{FIRST_LEVEL, FeatureLevel};
-use crate::node::{CacheReport, NodeMessage};
+use crate::kv::{FLOOR_LEVEL, FeatureLevel};
+use crate::node::NodeMessage;
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::{
-    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u32, put_u64,
+    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u64,
     read_list,
 };
 use std::rc::Rc;
-use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
     Node(NodeMessage),
-    /// The settings of eviction, and the keys that the sender's clients have read.
-    Cache(CacheReport),
+    /// The hashes of the keys that the sender's clients have read since its last report.
+    Cache(Vec<u64>),
     Clock(ClockMessage),
     /// All that the sender knows of the counters of all nodes, since the reset that `epoch` names.
     Counters {
@@ -71,16 +70,15 @@ pub(crate) enum Message {
     },
     /// The sender's `--sentinel-port`, which the other members name to their clients.
     SentinelPort(u16),
-    Setting(SharedSetting),
+    /// A setting outside the log, which only release 0.8.0 sends. It has no effect.
+    Setting([u8; 12]),
     Subscribers(SubscriberCounts),
-    /// From a follower to its leader: how long its disk takes for a sync.
-    SyncTime(Duration),
     /// From a follower to its leader: the voters that do not answer it.
     UnreachedVoters(Vec<NodeId>),
 }
 
 macro_rules! newer_kinds {
-    ($($name:ident = $byte:literal, since $version:literal;)*) => {
+    ($($name:ident = $byte:literal;)*) => {
         /// The types of messages that [`super::MessageKind`] lacks, which is released and cannot grow.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
@@ -96,45 +94,37 @@ macro_rules! newer_kinds {
                     _ => None,
                 }
             }
-
-            /// The first version of the peer protocol that has this type.
-            pub const fn version(self) -> FeatureLevel {
-                match self {
-                    $(NewerKind::$name => $version,)*
-                }
-            }
         }
     };
 }
 
 newer_kinds! {
-    LeaderPriority = 0x61, since 10;
-    ConnectionMemory = 0x62, since 10;
-    UnreachedVoters = 0x63, since 11;
-    AskClock = 0x66, since 10;
-    Clock = 0x67, since 10;
-    HasListeners = 0x68, since 10;
-    Query = 0x69, since 10;
-    Finding = 0x6a, since 10;
-    Counters = 0x6b, since 10;
-    Listener = 0x6c, since 10;
-    AskDurable = 0x6d, since 9;
-    Durable = 0x6e, since 9;
-    SentinelPort = 0x6f, since 9;
-    Ping = 0x70, since 6;
-    Pong = 0x71, since 6;
-    Credentials = 0x72, since 9;
-    Accepted = 0x73, since 9;
-    KnownMembers = 0x74, since 9;
-    SyncTime = 0x75, since 9;
-    CacheReport = 0x76, since 9;
-    MemoryPressure = 0x77, since 9;
-    Setting = 0x78, since 7;
-    Publication = 0x79, since 8;
-    LongTurn = 0x7a, since 8;
-    MemoryLimit = 0x7b, since 8;
-    LoadedScript = 0x7c, since 8;
-    Subscribers = 0x7d, since 9;
+    LeaderPriority = 0x61;
+    ConnectionMemory = 0x62;
+    UnreachedVoters = 0x63;
+    AskClock = 0x66;
+    Clock = 0x67;
+    HasListeners = 0x68;
+    Query = 0x69;
+    Finding = 0x6a;
+    Counters = 0x6b;
+    Listener = 0x6c;
+    AskDurable = 0x6d;
+    Durable = 0x6e;
+    SentinelPort = 0x6f;
+    Ping = 0x70;
+    Pong = 0x71;
+    Credentials = 0x72;
+    Accepted = 0x73;
+    KnownMembers = 0x74;
+    CacheReport = 0x76;
+    MemoryPressure = 0x77;
+    Setting = 0x78;
+    Publication = 0x79;
+    LongTurn = 0x7a;
+    MemoryLimit = 0x7b;
+    LoadedScript = 0x7c;
+    Subscribers = 0x7d;
 }
 
 impl Message {
@@ -165,7 +155,6 @@ impl Message {
             Message::SentinelPort(_) => NewerKind::SentinelPort,
             Message::Setting(_) => NewerKind::Setting,
             Message::Subscribers(_) => NewerKind::Subscribers,
-            Message::SyncTime(_) => NewerKind::SyncTime,
             Message::UnreachedVoters(_) => NewerKind::UnreachedVoters,
         })
     }
@@ -175,7 +164,7 @@ impl Message {
         if let Message::Query { query: Query::Pause(_), .. } = self {
             return PauseOrder::VERSION;
         }
-        self.kind().map_or(FIRST_LEVEL, NewerKind::version)
+        FLOOR_LEVEL
     }
 
     /// Appends the message as the payload of a frame.
@@ -225,11 +214,8 @@ impl Message {
                 event.put(out);
             }
             Message::SentinelPort(port) => put_u16(out, *port),
-            Message::Setting(setting) => setting.put(out),
+            Message::Setting(setting) => out.extend_from_slice(setting),
             Message::Subscribers(counts) => counts.put(out),
-            Message::SyncTime(time) => {
-                put_u32(out, time.as_micros().try_into().unwrap_or(u32::MAX))
-            }
             Message::UnreachedVoters(voters) => put_list(out, voters, |out, id| put_u64(out, *id)),
         }
     }
@@ -275,9 +261,6 @@ impl Message {
                 return Err(Malformed("message type: the handshake is over"));
             }
             NewerKind::KnownMembers => Message::KnownMembers(Rc::new(read_membership(reader)?)),
-            NewerKind::SyncTime => {
-                Message::SyncTime(Duration::from_micros(reader.u32("time of a sync")?.into()))
-            }
             NewerKind::CacheReport => Message::Cache(bodies::read_cache_report(reader)?),
             NewerKind::MemoryLimit => Message::Memory(MemoryReport::Limit(read_bytes(reader)?)),
             NewerKind::ConnectionMemory => {
@@ -286,7 +269,9 @@ impl Message {
             NewerKind::MemoryPressure => {
                 Message::Memory(MemoryReport::Pressure(read_bytes(reader)?))
             }
-            NewerKind::Setting => Message::Setting(SharedSetting::read(reader)?),
+            NewerKind::Setting => Message::Setting(
+                reader.take(12, "setting")?.try_into().expect("it has this length"),
+            ),
             NewerKind::Publication => Message::Publication(Publication::read(reader)?),
             NewerKind::LongTurn => Message::LongTurn(LongTurn::read(reader)?),
             NewerKind::LoadedScript => Message::LoadedScript {

@@ -1,8 +1,7 @@
 use super::*;
-use crate::kv::{EvictionPolicy, Request};
-use crate::node::{CacheSettings, ClockReading, Configured, Forward, ForwardBody, TermTag};
-use crate::protocol::binary::scripts::submission_of;
-use crate::protocol::redis::Notifications;
+use crate::kv::Request;
+use crate::node::{ClockReading, Forward, ForwardBody, Submission, TermTag};
+use std::time::Duration;
 
 fn bytes_of(message: &Message) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -27,8 +26,6 @@ fn publication(channel: &[u8]) -> Publication {
 fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
     let reading = ClockReading { asked_at_ms: 1, wall_ms: 2, cluster_ms: None };
     let turn = LongTurn { duration: Duration::from_millis(258), leads: true };
-    let setting =
-        SharedSetting { set_at_ms: 5, notifications: Notifications::parse(b"gK").unwrap() };
     let counts = SubscriberCounts(vec![(Topic { is_pattern: true, name: b"n*"[..].into() }, 3)]);
     let script = Message::LoadedScript { flushed_at_ms: 5, text: Some(b"a"[..].into()) };
     for (message, documented) in [
@@ -44,10 +41,12 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
         (Message::Durability(Durability::Has(7)), b"\x6e\0\0\0\0\0\0\0\x07"),
         (Message::SentinelPort(26379), b"\x6f\x67\x0b"),
         (Message::Ping(Ping { is_pong: true, release: "0.2.0".into() }), b"\x71\0\0\0\x050.2.0"),
-        (Message::SyncTime(Duration::from_micros(258)), b"\x75\0\0\x01\x02"),
         (Message::Memory(MemoryReport::Connections(1 << 20)), b"\x62\0\0\0\0\0\x10\0\0"),
         (Message::Memory(MemoryReport::Pressure(1 << 20)), b"\x77\0\0\0\0\0\x10\0\0"),
-        (Message::Setting(setting), b"\x78\0\0\0\0\0\0\0\x05\0\0\x08\x01"),
+        (
+            Message::Setting(*b"\0\0\0\0\0\0\0\x05\0\0\x08\x01"),
+            b"\x78\0\0\0\0\0\0\0\x05\0\0\x08\x01",
+        ),
         (
             Message::Publication(publication(b"c")),
             b"\x79\0\0\0\0\0\0\0\x05\x01\0\0\0\x01c\0\0\0\x02hi",
@@ -118,32 +117,14 @@ fn a_long_turn_and_the_name_of_a_release_are_bounded() {
 }
 
 #[test]
-fn a_cache_report_numbers_the_policies_and_ends_with_the_hashes() {
-    for (number, (value, _)) in (0..).zip(EvictionPolicy::ALL) {
-        let settings = CacheSettings {
-            maxmemory: Some(Configured { at_ms: 2, value: 3 }),
-            policy: Some(Configured { at_ms: 4, value }),
-            script_time_ms: None,
-        };
-        let mut bytes = bytes_of(&Message::Cache(CacheReport { settings, reads: vec![5] }));
-        let long = u64::to_be_bytes;
-        let parts = [&[0x76, 1][..], &long(2), &long(3), &[1], &long(4), &[number, 0], &long(5)];
-        assert_eq!(bytes, parts.concat());
-        for end in (1..bytes.len()).filter(|end| *end != 29) {
-            assert!(Message::decode(&bytes[..end]).is_err());
-        }
-        bytes[27] = 8;
-        assert!(Message::decode(&bytes).is_err());
-    }
-}
-
-#[test]
-fn older_peers_get_their_own_form_and_neither_long_channels_nor_shard_channels() {
-    let older = publication(b"c").for_version(7).unwrap();
-    assert_eq!(bytes_of(&older), b"\x59\0\0\0\x01c\0\0\0\x02hi");
-    assert!(publication(&[b'c'; 256]).for_version(7).is_some());
-    for newer in [publication(&[b'c'; 257]), publication(b"\xffshard\xffc")] {
-        assert!(newer.for_version(7).is_none() && newer.for_version(8).is_some());
+fn a_cache_report_ends_with_the_hashes_and_its_settings_are_skipped() {
+    let (report, long) = (Message::Cache(vec![5]), u64::to_be_bytes);
+    assert_eq!(bytes_of(&report), [&[0x76, 0, 0, 0][..], &long(5)].concat());
+    let (maxmemory, time) = ([long(2), long(3)].concat(), [long(6), long(7)].concat());
+    let bytes = [&[0x76, 1][..], &maxmemory, &[1], &long(4), &[2, 1], &time, &long(5)].concat();
+    assert_eq!(Message::decode(&bytes), Ok(report));
+    for end in (1..bytes.len()).filter(|end| *end != bytes.len() - 8) {
+        assert!(Message::decode(&bytes[..end]).is_err());
     }
 }
 
@@ -170,7 +151,7 @@ fn a_forward_names_its_client_before_the_older_fields() {
 fn every_kind_of_forward_has_its_released_bytes_in_every_term() {
     let pop = ForwardBody::RegisterPop { waited_ms: 2, pop: b"pop"[..].into() };
     for (body, documented) in [
-        (ForwardBody::Submission(submission_of(b"\x3fa"[..].into())), &b"\x11\x3fa"[..]),
+        (ForwardBody::Submission(Submission::Script(b"\x3fa"[..].into())), &b"\x11\x3fa"[..]),
         (pop, b"\x11\x3d\0\0\0\0\0\0\0\x02pop"),
         (ForwardBody::WithdrawPop { registration: 3 }, b"\x11\x3c\0\0\0\0\0\0\0\x03"),
         (ForwardBody::Fence, b"\0\0\0\0"),

@@ -166,8 +166,7 @@ pub(super) fn getex(args: &mut Args<'_>) -> Parsed {
         {
             match positive(number, unit(option).ok_or(SYNTAX_ERROR)?, args.name) {
                 Ok(expiry) => expiry,
-                Err(error) if args.scope.has_newer_reads() => return fail_if_exists(key, error),
-                Err(error) => return Err(error),
+                Err(error) => return fail_if_exists(key, error),
             }
         }
         _ => return Err(syntax_error()),

@@ -2,27 +2,24 @@
 
 use super::admin::{Admin, admin};
 use super::prelude::*;
-use super::strings::read_part;
-use crate::kv::redis::parts::Part;
 use crate::kv::{Blobs, Command, ReadOp, Request, USERS_LEVEL, WriteOp};
-use crate::protocol::redis::edits;
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    logged("exists").below_level_7(exists),
-    logged("type").below_level_7(|args| invoke_or(args, key_type)),
+    logged("exists"),
+    logged("type"),
     command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
         .doc("DEL key [key ...]", "remove keys: how many there were"),
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
-    logged("rename").below_level_7(|args| invoke_or(args, edits::edit)),
-    logged("renamenx").below_level_7(|args| invoke_or(args, edits::edit)),
-    logged("copy").below_level_7(|args| invoke_or(args, copy)),
-    logged("touch").below_level_7(exists),
+    logged("rename"),
+    logged("renamenx"),
+    logged("copy"),
+    logged("touch"),
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
         .doc("OBJECT ENCODING key|FREQ key|HELP",
             "what Redis would call the form of the value, or how often the key is used")
@@ -42,7 +39,7 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
-    logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
+    logged("object|encoding"),
     command("object|freq", exactly(1), Anywhere, "readonly no_touch @keyspace @read @slow",
         &[key(0, Metadata)], |args| local(Local::Frequency(args.scope.db, args.value()?.to_vec())))
         .doc("OBJECT FREQ key", "the logarithmic counter of its uses, under an LFU policy"),
@@ -69,14 +66,6 @@ const MEMORY: &[Row] = &[
         .doc("MEMORY USAGE key [SAMPLES n]", "the bytes that a key takes"),
 ];
 
-fn exists(args: &mut Args<'_>) -> Parsed {
-    invoke_or(args, |args| read(ReadOp::Lengths(shared(args.rest())), Shape::Count))
-}
-
-fn key_type(args: &mut Args<'_>) -> Parsed {
-    read(ReadOp::Lengths(shared(args.rest())), Shape::Type)
-}
-
 fn del(args: &mut Args<'_>) -> Parsed {
     let keys = args.rest();
     if let [key] = keys {
@@ -91,14 +80,6 @@ fn del(args: &mut Args<'_>) -> Parsed {
     ask(Request::Write { command: command.into() }, Shape::Plain)
 }
 
-/// No typed operation reaches another database.
-fn copy(args: &mut Args<'_>) -> Parsed {
-    if args.call.args[2..].windows(2).any(|it| it[0].eq_ignore_ascii_case(b"db") && it[1] != b"0") {
-        return invoke(args);
-    }
-    edits::edit(args)
-}
-
 /// Explains one of Redis's subcommands that cannot exist here.
 fn object(args: &mut Args<'_>) -> Parsed {
     if !args.accept("idletime") {
@@ -108,11 +89,6 @@ fn object(args: &mut Args<'_>) -> Parsed {
         true => wrong_number("object|idletime"),
         false => "ERR it is not known here when keys are read".to_owned(),
     })
-}
-
-fn object_encoding(args: &mut Args<'_>) -> Parsed {
-    let [key] = args.take()?;
-    read_part(key, Part::Encoding)
 }
 
 /// The node always looks at the whole value, so the number of samples does not matter.

@@ -61,6 +61,6 @@ mod prelude {
     pub(super) use crate::protocol::redis::Shape;
     pub(super) use crate::protocol::redis::action::*;
     pub(super) use crate::protocol::redis::args::*;
-    pub(super) use crate::protocol::redis::logged::{invoke, invoke_or, logged};
+    pub(super) use crate::protocol::redis::logged::{invoke, logged};
     pub(super) use crate::protocol::redis::table::{Family, Row, command};
 }

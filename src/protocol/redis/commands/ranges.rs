@@ -60,10 +60,8 @@ fn scan(args: &mut Args<'_>) -> Parsed {
     let is_named = |it: &Type| {
         name.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(it.name().as_bytes()))
     };
-    // An older member would not understand the question.
-    let is_known = |it: &Type| *it != Type::Json || args.scope.agreed_level >= crate::kv::LEVEL_12;
-    let only = Type::ALL.into_iter().find(is_named).filter(is_known);
-    if name.is_some() && only.is_none_or(|it| it != Type::String && !args.scope.has_newer_reads()) {
+    let only = Type::ALL.into_iter().find(is_named);
+    if name.is_some() && only.is_none() {
         // No key has this type.
         (range.start, range.end) = (Rc::default(), Some(Rc::default()));
     }

@@ -4,7 +4,6 @@ use super::prelude::*;
 use super::settings::{CONFIG, SLOWLOG};
 use crate::kv::redis::flush_all;
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
-use crate::protocol::redis::Support;
 
 /// `FLUSHALL`, `FLUSHDB` and `SWAPDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin`
 /// cannot delete everybody's data.
@@ -86,17 +85,11 @@ pub(super) fn accept_flush_mode(args: &mut Args<'_>) -> Result<(), String> {
 
 fn flush(args: &mut Args<'_>) -> Parsed {
     accept_flush_mode(args)?;
-    let may_have_databases =
-        args.scope.has_newer_writes() || args.scope.support == Support::Possible;
-    let is_all = args.name == "flushall" && may_have_databases;
-    write(if is_all { flush_all() } else { WriteOp::Flush }, Shape::Plain)
+    write(if args.name == "flushall" { flush_all() } else { WriteOp::Flush }, Shape::Plain)
 }
 
-fn dbsize(args: &mut Args<'_>) -> Parsed {
-    match args.scope.has_newer_reads() {
-        true => read(ReadOp::Digest, Shape::KeyCount),
-        false => ask(Request::Digest, Shape::KeyCount),
-    }
+fn dbsize(_: &mut Args<'_>) -> Parsed {
+    read(ReadOp::Digest, Shape::KeyCount)
 }
 
 fn info(args: &mut Args<'_>) -> Parsed {

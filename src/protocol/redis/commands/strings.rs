@@ -4,10 +4,9 @@ use super::expiry;
 use super::leases::lease_id;
 use super::prelude::*;
 use crate::kv::redis::TimeForm;
-use crate::kv::redis::parts::{self, Part};
 use crate::kv::redis::set_options::{Comparison, Lifetime, SetOptions};
-use crate::kv::{Blobs, Condition, Expiry, KeyAccess, LEVEL_9, ReadOp, Request, TimedOp, WriteOp};
-use crate::protocol::redis::{edits, lcs};
+use crate::kv::{Blobs, Condition, Expiry, KeyAccess, ReadOp, Request, TimedOp, WriteOp};
+use crate::protocol::redis::lcs;
 
 pub(super) const FAMILY: Family = Family { group: "string", reported_flags: &[], rows: ROWS };
 
@@ -39,22 +38,22 @@ const ROWS: &[Row] = &[
         .doc("GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the value, and change its expiry time"),
     command("get", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Read)], get)
         .doc("GET key", "the value, or nothing"),
-    logged("mget").below_level_7(|args| invoke_or(args, mget)),
+    logged("mget"),
     command("mset", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)], mset)
         .doc("MSET key value [key value ...]", "store several values at once"),
-    logged("msetnx").below_level_7(|args| invoke_or(args, msetnx)),
+    logged("msetnx"),
     command("strlen", exactly(1), Anywhere, "readonly short_reply @read @string @fast",
         &[key(0, Metadata)], strlen)
         .doc("STRLEN key", "the length of the value, 0 if there is none"),
     command("append", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)],
         append)
         .doc("APPEND key value", "add to the end of the value, its new length"),
-    logged("getrange").below_level_7(getrange),
-    logged("substr").below_level_7(getrange),
-    logged("setrange").below_level_7(|args| invoke_or(args, edits::edit)),
-    logged("getbit").below_level_7(getbit),
-    logged("setbit").below_level_7(|args| invoke_or(args, edits::edit)),
-    logged("bitcount").below_level_7(bitcount),
+    logged("getrange"),
+    logged("substr"),
+    logged("setrange"),
+    logged("getbit"),
+    logged("setbit"),
+    logged("bitcount"),
     command("lcs", at_least(2), NoMulti, "readonly @read @string @slow", &[key(0, Read), key(1, Read)],
         longest_common)
         .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
@@ -78,7 +77,7 @@ const ROWS: &[Row] = &[
     command("decrby", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         decrby)
         .doc("DECRBY key n", "subtract n from a number, the result"),
-    logged("incrbyfloat").below_level_7(|args| invoke_or(args, edits::edit)),
+    logged("incrbyfloat"),
 ];
 
 fn set(args: &mut Args<'_>) -> Parsed {
@@ -143,18 +142,10 @@ fn get(args: &mut Args<'_>) -> Parsed {
     ask(Request::Get { key: key.into() }, Shape::Plain)
 }
 
-fn mget(args: &mut Args<'_>) -> Parsed {
-    read(ReadOp::Values(shared(args.rest())), Shape::Plain)
-}
-
 fn mset(args: &mut Args<'_>) -> Parsed {
     let pairs = Blobs::to_bytes(args.pairs()?.iter().copied());
     let pairs = Blobs::new(&pairs).map_err(|malformed| format!("ERR {malformed}"))?;
     write(WriteOp::PutMany { pairs }, Shape::Plain)
-}
-
-fn msetnx(args: &mut Args<'_>) -> Parsed {
-    ask(edits::put_absent(args.pairs()?, args.limits)?, Shape::Committed)
 }
 
 fn strlen(args: &mut Args<'_>) -> Parsed {
@@ -164,31 +155,6 @@ fn strlen(args: &mut Args<'_>) -> Parsed {
 fn append(args: &mut Args<'_>) -> Parsed {
     let [key, value] = args.take()?;
     write(WriteOp::Append { key, value, bytes_max: args.limits.value_bytes_max }, Shape::Plain)
-}
-
-fn getrange(args: &mut Args<'_>) -> Parsed {
-    let [key, first, last] = args.take()?;
-    read_only_part(args, key, Part::Bytes(integer(first)?, integer(last)?))
-}
-
-fn getbit(args: &mut Args<'_>) -> Parsed {
-    let [key, offset] = args.take()?;
-    read_only_part(args, key, Part::Bit(parts::bit_offset(offset)?))
-}
-
-fn bitcount(args: &mut Args<'_>) -> Parsed {
-    let [key] = args.take()?;
-    let range = parts::bit_range(args.rest())?;
-    read_only_part(args, key, Part::BitCount(range))
-}
-
-/// Below level 9 the answer has the whole value, and the client's node cuts the part out of it.
-fn read_only_part(args: &mut Args<'_>, key: &[u8], part: Part) -> Parsed {
-    if args.scope.agreed_level >= LEVEL_9 { invoke(args) } else { read_part(key, part) }
-}
-
-pub(super) fn read_part(key: &[u8], part: Part) -> Parsed {
-    read(ReadOp::Values(vec![key.into()]), Shape::Part(part))
 }
 
 fn longest_common(args: &mut Args<'_>) -> Parsed {

@@ -4,7 +4,6 @@ use super::prelude::*;
 use crate::kv::{Command, Request, RequestId};
 use crate::protocol::redis::ScriptCall;
 use crate::protocol::redis::table::Call;
-use crate::protocol::redis::{Scope, Support};
 
 pub(super) const FAMILY: Family = Family { group: "transactions", reported_flags: &[], rows: ROWS };
 
@@ -54,13 +53,7 @@ fn session(args: &mut Args<'_>) -> Parsed {
         number.ok_or_else(|| NOT_AN_INTEGER.to_owned())
     };
     let id = RequestId { session: positive(session)?, sequence: positive(sequence)? };
-    let call = Call::new(words)?;
-    let mut action = call.action_in(args.scope, args.limits);
-    // A session remembers one entry, so the command takes the form that it has in a transaction.
-    if matches!(action, Action::Edit(_)) && args.scope.support == Support::Possible {
-        action = call.action_in(Scope { is_queued: true, ..args.scope }, args.limits);
-    }
-    match action {
+    match Call::new(words)?.action_in(args.scope, args.limits) {
         Action::Store { request: Request::Write { command }, format } => {
             let Ok(Command::Write { request: None, op }) = Command::decode(&command) else {
                 return Err(NOT_IN_A_SESSION.to_owned());
@@ -73,7 +66,6 @@ fn session(args: &mut Args<'_>) -> Parsed {
         Action::Script(call) => Ok(Action::Script(ScriptCall { request: Some(id), ..call })),
         Action::Local(Local::Error(error)) => Err(error),
         Action::Store { .. }
-        | Action::Edit(_)
         | Action::Index(_)
         | Action::Scan { .. }
         | Action::Transaction(_)

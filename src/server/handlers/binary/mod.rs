@@ -1,25 +1,22 @@
 //! A client that speaks the binary protocol. Its requests take effect in the order in which they came,
 //! and are answered in any order, by their ids.
 
-mod older_backup;
-mod older_restore;
-
 use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
 use super::users::{Login, LoginError, NotAllowed, USERS_IN_DOUBT};
 use crate::kv::redis::flush_all;
-use crate::kv::{Answer, Command, Failure, FailureCode, Machine, Opcode, Request, WriteOp};
-use crate::node::{BINARY_CLIENT, RequestKind, Routing, Sequence};
+use crate::kv::{
+    Answer, Command, EntryKind, FLOOR_LEVEL, Failure, FailureCode, Opcode, Request, WriteOp,
+};
+use crate::node::{BINARY_CLIENT, Node, RequestKind, Routing, Sequence};
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::binary::frame::{self, FrameStep, Skip};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
-use older_backup::OlderBackup;
-use older_restore::OlderRestore;
 
 #[derive(Debug)]
 pub struct BinaryClient {
@@ -35,16 +32,13 @@ pub struct BinaryClient {
     pub login: Login,
     /// The rest of a frame that is too long.
     skip: Option<Skip>,
-    /// Only for a client of an older release.
-    older_backup: Option<OlderBackup>,
-    older_restore: Option<OlderRestore>,
+    /// The version of the protocol that the client speaks.
+    protocol: u16,
 }
 
 impl BinaryClient {
     /// `all_kept`: bytes that are kept for all clients.
-    /// `protocol`: the version that the client speaks.
     pub fn new(all_kept: &Total, login: Login, protocol: u16) -> Self {
-        let older_backup = OlderBackup::for_client(protocol, all_kept);
         let owed = Owed::default();
         BinaryClient {
             sequence: Sequence::default(),
@@ -54,28 +48,7 @@ impl BinaryClient {
             kept: Charge::new(all_kept),
             login,
             skip: None,
-            older_backup,
-            older_restore: OlderRestore::for_client(protocol),
-        }
-    }
-
-    /// An answer of the node in a form that this client can read.
-    pub fn as_understood(&mut self, mut answer: Answer, machine: &Machine) -> Answer {
-        // An older program compares the digest with that of a backup, which ignores the order of lists.
-        if let Answer::Digest { digest, keys, index, .. } = &mut answer
-            && self.older_backup.as_ref().is_some_and(OlderBackup::needs_old_digest)
-            && !machine.is_applying()
-        {
-            *digest = machine.store().digests().old;
-            *keys = machine.store().total_keys() as u64;
-            *index = machine.applied_revision();
-        }
-        if matches!(&answer, Answer::Written { outcome, .. } if outcome.is_wrong_type()) {
-            return Answer::Failed(Failure::wrong_type());
-        }
-        match &mut self.older_backup {
-            Some(backup) => backup.answer(answer, machine.store().has_documents()),
-            None => answer,
+            protocol,
         }
     }
 
@@ -92,7 +65,7 @@ impl BinaryClient {
     }
 
     pub fn kept_bytes(&self) -> usize {
-        self.kept.bytes() + self.older_backup.as_ref().map_or(0, OlderBackup::held_bytes)
+        self.kept.bytes()
     }
 }
 
@@ -207,17 +180,7 @@ impl BinaryClient {
                 reply(context, id, ReplyBody::Answer(answer))
             }
             RequestBody::Ask(mut request) => {
-                if let (Request::Backup(step), Some(backup)) =
-                    (&mut request, &mut self.older_backup)
-                {
-                    match backup.request(*step) {
-                        Ok(converted) => *step = converted,
-                        Err(answer) => return reply(context, id, ReplyBody::Answer(answer)),
-                    }
-                }
-                if let Some(restore) = &mut self.older_restore
-                    && let Err(failure) = restore.check(&request, context.node.users())
-                {
+                if let Err(failure) = check_protocol(self.protocol, &request, context.node) {
                     return reply_failed(context, id, failure);
                 }
                 widen_flush(&mut request);
@@ -267,6 +230,26 @@ impl BinaryClient {
         };
         reply_failed(context, id, Failure { code, message, leader: None })
     }
+}
+
+/// A backup has the formats of the cluster's level, which the client must know. A `cltraft` from before
+/// the floor would restore by rules that no longer hold.
+fn check_protocol(protocol: u16, request: &Request, node: &Node) -> Result<(), Failure> {
+    let (needed, what) = match request {
+        Request::Backup(_) => (node.level().max(FLOOR_LEVEL), "a backup"),
+        Request::Write { command } if EntryKind::of(command) == EntryKind::Load => {
+            (FLOOR_LEVEL, "a restore or an import")
+        }
+        _ => return Ok(()),
+    };
+    if protocol >= needed {
+        return Ok(());
+    }
+    let message = format!(
+        "{what} needs protocol version {needed}, and this client speaks {protocol}: upgrade cltraft; \
+         nothing was done"
+    );
+    Err(Failure { code: FailureCode::NotPossible, message, leader: None })
 }
 
 /// These clients know no databases, and their flush promises to remove all keys.

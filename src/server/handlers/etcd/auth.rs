@@ -13,7 +13,7 @@ use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{Login, LoginError, NotAllowed, uses_legacy_tokens};
+use crate::server::handlers::users::{Login, LoginError, NotAllowed};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -157,8 +157,7 @@ impl EtcdCalls<'_> {
             return Err(RpcStatus::AUTH_FAILED);
         }
         let known = users.get(user).ok_or(RpcStatus::AUTH_FAILED)?;
-        let legacy = acl::token_of(user, known).filter(|_| uses_legacy_tokens(node));
-        legacy.or_else(|| acl::seal_token(user, known, password.as_bytes())).ok_or_else(|| {
+        acl::seal_token(user, known, password.as_bytes()).ok_or_else(|| {
             RpcStatus::invalid(format!(
                 "a token holds a password of at most {} bytes: give the user a shorter one",
                 acl::TOKEN_PASSWORD_BYTES_MAX

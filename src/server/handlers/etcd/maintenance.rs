@@ -89,15 +89,14 @@ impl EtcdClient {
                 put_members(context.node, &self.urls, 2, &mut answer);
             }
             Method::Status => put_status(context, &mut answer),
-            // Below feature level 4 there are no revisions, and only the present state has a hash.
-            Method::HashKv if context.node.machine().counts_versions() => {
+            Method::HashKv => {
                 let revision = match requests::requested_number(message)? as i64 {
                     ..=0 => context.newest_revision(),
                     revision => revision as u64,
                 };
                 return context.shared.etcd.hashes.begin(context.conn, id, revision);
             }
-            Method::Hash | Method::HashKv => {
+            Method::Hash => {
                 answers::put_hash(
                     &mut answer,
                     hashes::folded(context.node.machine().digest()),

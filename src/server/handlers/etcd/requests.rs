@@ -9,7 +9,7 @@ use crate::kv::{
     Command, EndedLeases, EtcdTxn, Found, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp,
     Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
 };
-use crate::node::{Feature, Node, Routing};
+use crate::node::{Node, Routing};
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
@@ -150,9 +150,6 @@ impl EtcdClient {
         let profile = Profile::of_txn(txn);
         if !profile.writes {
             return self.read_here(context, id, request_of_txn(context, txn)?, profile);
-        }
-        if !context.node.has(Feature::LongEtcdAnswers) {
-            return self.ask_when_read(context, id, request_of_txn(context, txn)?);
         }
         check_txn(context, txn)?;
         let mut tag = 0;

@@ -3,12 +3,10 @@
 use super::watch_queue::DEFERRED_ANSWER_BYTES;
 use super::watches::{Wanted, Watch, WatchedKeys};
 use super::{CallId, DispatchResult, Dispatched, EtcdClient};
-use crate::kv::EtcdError;
-use crate::node::Feature;
 use crate::protocol::acl;
 use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
 use crate::protocol::etcd::requests::{WatchCreate, WatchRequest};
-use crate::protocol::etcd::{RpcStatus, status_of, status_of_failure};
+use crate::protocol::etcd::{RpcStatus, status_of_failure};
 use crate::server::handlers::context::Context;
 
 /// The memory of a watch besides its keys.
@@ -67,10 +65,6 @@ impl EtcdClient {
             || context.newest_revision() > context.node.machine().store().revision();
         if !context.node.has_state() || (wanted.start_revision == 0 && !knows_present) {
             return Err(RpcStatus::CATCHING_UP);
-        }
-        if !context.node.has(Feature::Revisions) {
-            // The store has no revisions, so the watch would stay silent.
-            return Err(status_of(EtcdError::NoVersions));
         }
         if wanted.start_revision < 0 {
             return refuse_watch(context, &RpcStatus::COMPACTED.message);

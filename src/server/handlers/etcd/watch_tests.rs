@@ -4,7 +4,7 @@
 use super::watch_response::Piece;
 use super::watch_scan::{MERGED_EVENTS_BYTES_MAX, WORK_PER_TURN};
 use super::watches::{CallPlace, Feed, Outlet, Watch, WatchPlace, WatchedKeys, Watches};
-use crate::kv::{Blobs, Command, FreeBudget, Machine, USERS_LEVEL, WriteOp};
+use crate::kv::{Blobs, Command, FLOOR_LEVEL, FreeBudget, Machine, WriteOp};
 use crate::net::ConnId;
 use crate::protocol::etcd::queue::parts;
 use crate::protocol::etcd::{Responder, number_in, revision_in, txn_of_put};
@@ -123,7 +123,7 @@ impl Bench {
             watches: Watches::default(),
             clients: Clients::default(),
         };
-        let membership = Membership { level: USERS_LEVEL, ..Membership::default() };
+        let membership = Membership { level: FLOOR_LEVEL, ..Membership::default() };
         bench.apply(Payload::Members(membership.into()));
         bench
     }

@@ -279,13 +279,11 @@ impl Withdrawals {
         let response = match answer {
             Answer::Written { outcome: Outcome::Etcd(Ok(response)), .. } => response,
             Answer::Failed(failure)
-                if is_transient(failure.code) || failure.code == FailureCode::ShuttingDown =>
-            {
-                return self.failed.push(id);
-            }
-            // A leader that has just restarted may not have applied the feature level yet.
-            Answer::Failed(failure)
-                if failure.code == FailureCode::NotPossible && node.machine().counts_versions() =>
+                if is_transient(failure.code)
+                    || matches!(
+                        failure.code,
+                        FailureCode::ShuttingDown | FailureCode::NotPossible
+                    ) =>
             {
                 return self.failed.push(id);
             }

@@ -6,7 +6,6 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
-use super::scripts::leader_takes_notes;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use super::transactions::effects::Conclusion;
 use crate::kv::following::READ_ONLY_REPLICA;
@@ -16,7 +15,7 @@ use crate::node::{Node, RequestKind, Service};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
-    Support, TransactionCommand,
+    TransactionCommand,
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
@@ -221,7 +220,7 @@ impl RedisHandler {
         if let Err(error) = self.check_command(context, &call, allowed) {
             return self.refuse_command(context, words, &error);
         }
-        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        let mut action = call.action_in(self.scope(), &context.node.cluster_limits().limits);
         let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();
         if (is_gated || call.command.has(redis::Flag::NoAuth))
             && let Some(step) = self.pass_gate(context, words, call.row.name, &action)
@@ -337,23 +336,9 @@ impl RedisHandler {
     }
 
     #[inline]
-    pub fn scope(&self, context: &Context<'_>) -> Scope {
-        let support = match context.node.has_collections_level() {
-            true => Support::InUse,
-            false if context.node.has_older_member() => Support::Older,
-            false => Support::Possible,
-        };
+    pub fn scope(&self) -> Scope {
         let db = self.collected.queued_db().unwrap_or(self.info.db);
-        // A read runs on the applied state, which refuses a level that is only in the log so far.
-        let applied_level = context.node.machine().store().agreed_level();
-        let agreed_level = context.node.raft().membership().level.min(applied_level);
-        Scope {
-            db,
-            version: self.version(),
-            support,
-            agreed_level,
-            is_queued: self.collected.is_queueing(),
-        }
+        Scope { db, version: self.version(), is_queued: self.collected.is_queueing() }
     }
 
     /// The command is used up, whether it succeeds or not.
@@ -434,15 +419,8 @@ impl RedisHandler {
                 let request = Request::Read(ReadOp::page(self.info.db, cursor, range, only));
                 self.ask_store(context, request, Shape::Plain.into())
             }
-            Action::Edit(edit) => self.begin_edit(context, call, edit),
             Action::Index(command) => self.index_command(context, command),
-            Action::Script(script) => {
-                // An older leader does not tell which keys the script has read.
-                if self.info.is_tracked() && !leader_takes_notes(context.node) {
-                    context.shared.redis.tracking.track_read(context.conn, call.keys());
-                }
-                self.begin_script(context, script)
-            }
+            Action::Script(script) => self.begin_script(context, script),
             Action::Local(Local::Wait { replicas, timeout }) => {
                 self.wait_for_replicas(context, replicas, timeout)
             }

@@ -190,7 +190,7 @@ impl RedisHandler {
             Action::Local(local) => is_about_node(local),
             // After a refused `MULTI`, the rest of its pipeline would run outside the transaction.
             Action::Transaction(command) => matches!(command, Multi | Discard | Unwatch),
-            Action::Edit(_) | Action::Script(_) | Action::Index(_) => false,
+            Action::Script(_) | Action::Index(_) => false,
         }
     }
 

@@ -62,7 +62,7 @@ impl RedisState {
         let events = (events, self.notifications());
         lacks_events |=
             !self.pubsub.take_applied(events, messages.unwrap_or_default(), spare_bytes);
-        if !self.logs_messages(node) {
+        if !self.logs_messages() {
             return;
         }
         if has_skipped {

@@ -9,7 +9,6 @@ pub(super) mod admin;
 pub mod blocking;
 pub mod clients;
 pub mod commands;
-pub mod edits;
 pub(crate) mod frequencies;
 mod gate;
 mod get_runs;

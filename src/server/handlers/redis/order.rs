@@ -35,12 +35,12 @@ impl RedisHandler {
         use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
         match action {
             Action::Transaction(Exec(id)) => {
-                Some(self.collected.kind_of_exec(self.scripts.kind_of_next(*id, context.node)))
+                Some(self.collected.kind_of_exec(self.scripts.kind_of_next(*id)))
             }
             Action::Local(Local::Quit | Local::Reset) => Some(RequestKind::Alone),
             _ if self.collected.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),
-            Action::Script(call) => Some(self.scripts.kind_of_next(call.request, context.node)),
+            Action::Script(call) => Some(self.scripts.kind_of_next(call.request)),
             Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it))
                 if it.wanted && self.may_subscribe_early(context) =>
             {
@@ -52,9 +52,7 @@ impl RedisHandler {
             Action::Local(local) if self.follows_messages(local, context) => {
                 Some(RequestKind::Search)
             }
-            Action::Local(Local::Publish { .. })
-                if context.shared.redis.logs_messages(context.node) =>
-            {
+            Action::Local(Local::Publish { .. }) if context.shared.redis.logs_messages() => {
                 Some(RequestKind::Write)
             }
             Action::Transaction(Watch(_)) => Some(RequestKind::Read),
@@ -144,9 +142,7 @@ impl RedisHandler {
                 lacks_own_write && self.info.read_only && !request.is_write()
             }
             Action::Scan { .. } => lacks_own_write && self.info.read_only,
-            Action::Edit(_) | Action::Script(_) | Action::Index(_) | Action::Transaction(_) => {
-                false
-            }
+            Action::Script(_) | Action::Index(_) | Action::Transaction(_) => false,
             // A subscription begins after the writes that this node has answered, applied or not.
             Action::Local(Local::Subscribe(_) | Local::ShardSubscribe(_)) => false,
             Action::Local(Local::PubSub(_) | Local::ShardPubSub(_)) => {

@@ -10,7 +10,6 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 use super::blocking::WaiterId;
-use super::edits::Editing;
 use super::get_runs::GetRun;
 use super::indexes::Dropping;
 use super::scripts::pipeline::PendingScript;
@@ -57,8 +56,6 @@ pub enum Pending {
     Exec(Box<PendingExec>),
     /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
     Script(Box<PendingScript>),
-    /// A read and then a conditional write, repeated if the key has changed between them.
-    Edit(Box<Editing>),
     /// The answer has the reply, and the prefixes that its user must be allowed to read.
     IndexRead,
     DropIndex(Box<Dropping>),
@@ -104,7 +101,6 @@ impl Pending {
             | Pending::Disk
             | Pending::Rdb
             | Pending::Watch(_)
-            | Pending::Edit(_)
             | Pending::IndexRead
             | Pending::DropIndex(_)
             | Pending::Blocked { .. } => 0,
@@ -128,7 +124,6 @@ impl Pending {
             Pending::Watch(watch) => watch.bytes(),
             Pending::Exec(exec) => exec.kept_bytes(),
             Pending::Script(script) => script.exec().map_or(0, PendingExec::kept_bytes),
-            Pending::Edit(editing) => editing.bytes(),
             Pending::Blocked { bytes, .. } => *bytes,
         };
         PENDING_BYTES + contents
@@ -202,10 +197,6 @@ impl RedisHandler {
             Pending::Script(mut script) => {
                 let progress = self.resume_script(context, &mut script, &answer, form);
                 self.proceed(context, Pending::Script(script), progress);
-            }
-            Pending::Edit(mut editing) => {
-                let progress = editing.resume(&answer, form, &context.node.cluster_limits().limits);
-                self.proceed(context, Pending::Edit(editing), progress);
             }
             Pending::IndexRead => self.finish_index_read(context, answer, form),
             Pending::DropIndex(dropping) => self.continue_dropping(context, dropping, answer, form),

@@ -8,7 +8,7 @@ use super::pending::Pending;
 use super::slots::SlotId;
 use crate::kv::Request;
 use crate::net::{ConnId, Net};
-use crate::node::{Feature, RequestKind};
+use crate::node::RequestKind;
 use crate::protocol::redis::Format;
 use crate::protocol::redis::resp::put_integer;
 use crate::raft::Index;
@@ -41,7 +41,7 @@ impl RedisHandler {
         timeout: Option<Duration>,
     ) -> Step {
         let sure = i64::from(sure_replicas(context.node));
-        if replicas <= sure || !context.node.has(Feature::DurableIndexes) {
+        if replicas <= sure {
             // The answer to a read proves that this connection's earlier writes are committed.
             let format = Format::with(move |_, _, out| put_integer(out, sure));
             return self.ask_store(context, Request::Digest, format);

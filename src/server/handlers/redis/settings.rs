@@ -1,17 +1,13 @@
 //! `CONFIG SET`. The settings of notifications, eviction and scripts are an entry of the log, and the
-//! others stay at this node. Below feature level 10, the members tell each other the former instead
-//! ([`SharedSetting`], [`CacheSettings`]).
+//! others stay at this node.
 
 use super::pending::Pending;
 use super::{FileSaves, RedisHandler, RedisState};
 use crate::config::Config;
 use crate::kv::redis::DATABASES;
-use crate::kv::{ClusterSetting, Override, Request, SettingChange, Settings};
-use crate::node::{
-    AppendFsync, CacheSettings, Configured, Feature, LfuSettings, Node, RequestKind, store_share,
-};
+use crate::kv::{ClusterSetting, Override, Request, SettingChange};
+use crate::node::{AppendFsync, LfuSettings, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
-use crate::protocol::binary::message::SharedSetting;
 use crate::protocol::redis::known_settings::{self, is_secret};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk};
 use crate::protocol::redis::stock_settings::is_stock_line;
@@ -24,8 +20,7 @@ use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::users::Access;
 use crate::server::handlers::{Handler, Handlers};
-use crate::util::stamp::unix_ms;
-use log::{info, warn};
+use log::warn;
 use std::time::Duration;
 
 const NAMES_PER_LINE: usize = 16;
@@ -157,9 +152,7 @@ impl RedisHandler {
                 return context.say_error(self, error);
             }
         }
-        if !context.node.has(Feature::LoggedSettings) {
-            report_settings(context, settings);
-        } else if let Some(request) = entry_of(settings, context) {
+        if let Some(request) = entry_of(settings, context) {
             self.submit(context, Pending::Configure(settings.into()), RequestKind::Alone, request);
             return Ok(());
         }
@@ -251,47 +244,6 @@ fn entry_of(settings: &[Setting], context: &Context<'_>) -> Option<Request> {
         .then(|| Request::Write { command: SettingChange::to_entry(&changes).into() })
 }
 
-/// Changes the settings of a cluster whose log cannot have them.
-fn report_settings(context: &mut Context<'_>, settings: &[Setting]) {
-    let (state, mut cache) = (&mut context.shared.redis, context.node.cache_settings());
-    for setting in settings {
-        match *setting {
-            Setting::Notifications(notifications) => {
-                // It replaces the present one, even if that came from a clock that is ahead.
-                let set_at_ms = unix_ms().max(state.setting.set_at_ms.saturating_add(1));
-                state.adopt_setting(SharedSetting { set_at_ms, notifications });
-            }
-            Setting::MaxMemory(bytes) => {
-                cache.maxmemory = Some(Configured::after(cache.maxmemory, bytes, unix_ms()));
-            }
-            Setting::Policy(policy) => {
-                cache.policy = Some(Configured::after(cache.policy, policy, unix_ms()));
-            }
-            Setting::ScriptTime(ms) => {
-                cache.script_time_ms = Some(Configured::after(cache.script_time_ms, ms, unix_ms()));
-            }
-            _ => {}
-        }
-    }
-    adopt_cache_settings(context.node, cache, context.config);
-}
-
-/// Takes the settings of a client or a member, and logs a change.
-pub(crate) fn adopt_cache_settings(node: &mut Node, settings: CacheSettings, config: &Config) {
-    let before = (node.maxmemory(), node.eviction_policy());
-    if node.adopt_cache_settings(settings) {
-        node.follow_cache_settings(config.store_bytes_max, config.memory_limit);
-    }
-    if before != (node.maxmemory(), node.eviction_policy()) {
-        info!(
-            "after CONFIG SET, maxmemory is {} and maxmemory-policy is {}. That holds until all nodes \
-             are down at once; the flags of the same names make it permanent",
-            node.maxmemory().unwrap_or(0),
-            node.eviction_policy().name()
-        );
-    }
-}
-
 impl RedisState {
     /// Takes those of the settings that stay at this node.
     pub(super) fn configure_node(
@@ -341,37 +293,8 @@ impl RedisState {
         }
     }
 
-    pub(crate) fn follow_logged(&mut self, settings: Settings, config: &Config) {
-        self.logged_settings = settings;
-        if settings.get(ClusterSetting::Notifications).is_some() {
-            self.setting =
-                SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events };
-        }
-    }
-
     pub(crate) fn notifications(&self) -> Notifications {
         let logged = self.logged_settings.get(ClusterSetting::Notifications);
-        logged.map_or(self.setting.notifications, |bits| Notifications(bits as u16))
-    }
-
-    pub fn setting(&self) -> SharedSetting {
-        self.setting
-    }
-
-    /// Takes this setting, unless a newer one is known.
-    pub fn adopt_setting(&mut self, setting: SharedSetting) {
-        if setting <= self.setting
-            || self.logged_settings.get(ClusterSetting::Notifications).is_some()
-        {
-            return;
-        }
-        if setting.notifications != self.setting.notifications {
-            info!(
-                "a client has set notify-keyspace-events to '{}'. That holds until all nodes are down \
-                 at once; --notify-keyspace-events makes it permanent",
-                setting.notifications
-            );
-        }
-        self.setting = setting;
+        logged.map_or(self.notifications_of_flag, |bits| Notifications(bits as u16))
     }
 }

@@ -15,7 +15,7 @@ use super::tracking::Tracking;
 use crate::config::Config;
 use crate::net::{ConnId, Net, Port};
 use crate::node::Node;
-use crate::protocol::binary::message::SharedSetting;
+use crate::protocol::redis::Notifications;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
 use crate::server::handlers::table::RedisClients;
@@ -31,7 +31,7 @@ pub struct RedisState {
     /// When the node began to listen.
     pub(super) opened_at: std::time::Instant,
     pub(in crate::server::handlers) pubsub: PubSub,
-    pub(super) setting: SharedSetting,
+    pub(super) notifications_of_flag: Notifications,
     /// Those of the state, as of the end of the last turn.
     pub logged_settings: crate::kv::Settings,
     pub(super) listening: Listening,
@@ -71,7 +71,7 @@ impl RedisState {
             successor: None,
             opened_at: crate::host::now(),
             pubsub: PubSub::new(kept, config.request_timeout),
-            setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
+            notifications_of_flag: config.notify_keyspace_events,
             logged_settings: Default::default(),
             listening: Listening::default(),
             has_direct_messages: false,

@@ -115,7 +115,6 @@ impl RedisHandler {
         let rest = match (self.slots.get(slot)?, answer) {
             (Pending::Shape(Shape::Plain), Answer::Value { .. })
             | (Pending::Shape(Shape::First), _) => 0..value.len(),
-            (Pending::Shape(Shape::Part(part)), _) => part.byte_range(value.len())?,
             _ => return None,
         };
         let head = format!("${}\r\n", rest.len()).into_bytes();

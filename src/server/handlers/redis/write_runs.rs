@@ -79,7 +79,7 @@ impl RedisHandler {
     ) -> bool {
         let users = self.info.login.authority(context.node);
         let Some(run) = context.node.begin_write_run(self.info.id, users) else { return false };
-        let (scope, awaited_before) = (self.scope(context), context.shared.requests.awaited_bytes);
+        let (scope, awaited_before) = (self.scope(), context.shared.requests.awaited_bytes);
         if self.sequence.must_wait(RequestKind::Write, Some(run.order_token))
             || !self.take_write(context, &run, scope, first, bytes)
         {

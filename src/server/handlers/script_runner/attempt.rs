@@ -3,16 +3,17 @@
 use super::UNAPPLIED_KEYS_MAX;
 use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
 use super::transaction;
-use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
+use crate::kv::redis::{Db, RedisOp, Writing};
 use crate::kv::{
-    BUFFER_BYTES_MIN, Command, Found, Functions, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX,
-    StepBuffer, StepOutcome, Store, Users, WatchedBuffer,
+    BUFFER_BYTES_MIN, Command, Found, Functions, Held, Outcome, Request, RequestId,
+    SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Store, TimedOp, Transaction, Users,
+    WatchedBuffer, WriteOp,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, LeaseUse};
 use crate::protocol::binary::scripts::{Body, Call, Eval, Notes, WantedNotes};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{self, DisabledCommands, Local, Published, Support, transaction_once};
+use crate::protocol::redis::{self, DisabledCommands, Local, Published};
 use crate::raft::Bytes;
 use crate::script::{
     Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, Scripts, Seen,
@@ -36,9 +37,6 @@ const COLLECTION_BYTES: usize = 1024;
 pub(super) const UNAPPLIED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How often the steps or the reply of a script are copied on their way to the disk and the client.
 const ENTRY_FORMS: usize = 6;
-/// The time of a script below feature level 8. Older members would elect another leader during a long
-/// one.
-const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
 /// What each command adds to the time of its transaction, so that very many short scripts fit.
 const QUEUED_COMMAND_TIME: Duration = Duration::from_micros(30);
 /// Refusals of one script that `ACL LOG` shows.
@@ -76,15 +74,13 @@ pub struct Attempt {
 /// What an attempt runs on.
 pub struct Site<'a> {
     pub node: &'a Node,
-    /// `None`: this node does not lead.
-    pub unapplied: Option<&'a Unapplied>,
+    pub unapplied: &'a Unapplied,
     pub scripts: &'a mut Scripts,
     pub pubsub: &'a PubSub,
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
     pub disabled_commands: &'a DisabledCommands,
-    /// `None`: the script cannot ask about the node.
-    pub answers: Option<&'a NodeAnswers>,
+    pub answers: &'a NodeAnswers,
     /// Empty between attempts.
     pub scratch: &'a mut Store,
     /// It differs for each attempt.
@@ -109,7 +105,7 @@ struct NodeHost<'a> {
     wanted: WantedNotes,
     notes: Notes,
     read_keys: ReadKeys,
-    answers: Option<&'a NodeAnswers>,
+    answers: &'a NodeAnswers,
     question: Option<Box<NodeQuestion>>,
 }
 
@@ -160,8 +156,7 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn ask_node(&mut self, words: &[&[u8]], what: Local, version: Version) -> Option<Vec<u8>> {
-        let answers = self.answers?;
-        let known = answers.find(words, version);
+        let known = self.answers.find(words, version);
         if known.is_none() && self.question.is_none() {
             self.question = Some(Box::new(NodeQuestion::new(words, what, version)));
         }
@@ -218,7 +213,6 @@ impl Site<'_> {
     fn setting(&self, call: &Call<'_>) -> Setting {
         let Site { node, seed, time, .. } = *self;
         let time = match &call.body {
-            _ if !node.allows_large_requests() => time.min(OLDER_SCRIPT_TIME_MAX),
             Body::Script(_) => time,
             Body::Transaction { parts, .. } => {
                 time.saturating_add(QUEUED_COMMAND_TIME * parts.len() as u32)
@@ -229,10 +223,8 @@ impl Site<'_> {
             // The entry gets the same time, so keys expire there as they did here.
             now_ms: node.now_ms(),
             seed,
-            support: if node.may_have_collections() { Support::InUse } else { Support::Unused },
-            may_search: self.unapplied.is_some(),
-            // An older leader decides itself whether it has space.
-            is_full: self.unapplied.is_some() && node.is_store_full(),
+            may_search: true,
+            is_full: node.is_store_full(),
             time,
             memory_bytes: node.script_memory_bytes().unwrap_or(usize::MAX / 8),
             process: process_memory(node),
@@ -262,7 +254,7 @@ impl Attempt {
             answers,
             question: None,
         };
-        let known = KnownKeys::All { store: node.machine().store(), unapplied };
+        let known = KnownKeys::All { store: node.machine().store(), unapplied: Some(unapplied) };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
         let mut scratch = Scratch::new(setting, known, scratch, pulse);
         let reply = match &call.body {
@@ -373,7 +365,7 @@ impl Attempt {
         let short = &self.end.reply[..self.end.reply.len().min(SESSION_VALUE_BYTES_MAX)];
         let remembered = call.request.map(|request| (request, [&id, short].concat()));
         let once = remembered.as_ref().map(|(request, reply)| (*request, &reply[..]));
-        entry_of(transaction_once(once, &watched, steps, &node.cluster_limits().limits))
+        entry_of(once, &watched, steps, node)
     }
 
     /// The memory that it keeps until its entry is applied.
@@ -396,14 +388,20 @@ impl Attempt {
 /// The command for a script that writes nothing, but whose reply has to be in the log.
 pub fn empty_command(node: &Node) -> Bytes {
     let (watched, steps) = Default::default();
-    entry_of(transaction_once(None, &watched, &steps, &node.cluster_limits().limits))
+    entry_of(None, &watched, &steps, node)
 }
 
-fn entry_of(transaction: Request) -> Bytes {
-    let Request::Write { mut command } = transaction else { unreachable!("it is a write") };
-    // Nobody looks at the outcomes of its steps.
-    Command::stamp(&mut command, MAY_BE_LOWERED);
-    command
+/// The steps run unless a watched key has changed. With `once`, a session remembers the reply.
+fn entry_of(
+    once: Option<(RequestId, &[u8])>,
+    watched: &WatchedBuffer,
+    steps: &StepBuffer,
+    node: &Node,
+) -> Bytes {
+    let answer_bytes_max = node.cluster_limits().limits.answer_bytes_max() as u32;
+    let (watched, steps, (request, reply)) = (watched.watched(), steps.steps(), once.unzip());
+    let op = TimedOp::Transaction(Transaction { watched, answer_bytes_max, steps, reply });
+    Command::Write { request, op: WriteOp::Timed { stamp: 0, op } }.to_bytes().into()
 }
 
 fn encoded(outcome: &Outcome) -> Vec<u8> {

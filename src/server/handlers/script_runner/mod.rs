@@ -20,7 +20,6 @@ mod attempt;
 mod backlog;
 mod builders;
 mod notes;
-mod older_leader;
 mod replay;
 mod transaction;
 mod turn;
@@ -28,12 +27,12 @@ mod turn;
 use crate::config::Config;
 use crate::host;
 use crate::kv::{
-    Answer, Cause, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    Answer, Cause, Failure, FailureCode, Found, Outcome, ReadOp, Request, STEPS_MAX, Store,
     UsedKey, WATCHED_KEYS_MAX,
 };
 use crate::node::{
-    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, Feature, LEFT_OUT, Node, RequestSource, ScriptRequest,
-    ScriptSite, Ticket,
+    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT, Node, RequestSource, ScriptRequest, ScriptSite,
+    Ticket,
 };
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::DisabledCommands;
@@ -46,7 +45,6 @@ use crate::util::stamp::unix_time;
 use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
 use backlog::Backlog;
 use notes::{NodeAnswers, NodeQuestion};
-use older_leader::CatchUp;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -84,14 +82,11 @@ pub struct RunnerContext<'a> {
 #[derive(Debug)]
 struct Job {
     request: ScriptRequest,
-    arrived: Instant,
     /// Its place among the waiting scripts of its group, while the queue is being interleaved.
     round: usize,
     runs: u32,
     /// When its last run has met a due key, in milliseconds of Unix time.
     met_due_key_at: Option<u64>,
-    /// Under an older leader: the keys that its last run has used.
-    keys: Vec<Key>,
     answers: NodeAnswers,
 }
 
@@ -131,7 +126,6 @@ pub struct ScriptRunner {
     barrier: Ticket,
     /// Where scripts ran in the last turn.
     site: ScriptSite,
-    catch_up: Option<CatchUp>,
     /// No batch begins before this time.
     paused_until: Option<Instant>,
     tick: Duration,
@@ -156,7 +150,6 @@ impl ScriptRunner {
             reads: BTreeMap::new(),
             barrier: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
-            catch_up: None,
             paused_until: None,
             tick: config.tick(),
             heartbeat: config.heartbeat,
@@ -224,7 +217,6 @@ impl ScriptRunner {
                     || (node.queue().defers_writes() && (!may_run || has_writes))
                     || self.reads.keys().any(|source| node.queue().has_lane(*source))
             }
-            ScriptSite::UnderOlderLeader => may_run && self.has_work_under_older_leader(node),
             ScriptSite::Elsewhere => !self.queue.is_empty() && !node.raft().is_leader(),
         }
     }
@@ -233,7 +225,7 @@ impl ScriptRunner {
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (host::now(), Vec::new());
         self.share_time(began);
-        self.take_arrived(context.node, began);
+        self.take_arrived(context.node);
         self.follow(context.node);
         if context.node.is_stalled() && context.node.raft().is_leader() {
             for job in std::mem::take(&mut self.queue) {
@@ -256,9 +248,6 @@ impl ScriptRunner {
         match self.site {
             ScriptSite::Leader(term) if may_run => {
                 self.run_with_lanes(term, context, &mut published);
-            }
-            ScriptSite::UnderOlderLeader if may_run => {
-                self.run_under_older_leader(context, &mut published);
             }
             // During a leadership transfer, scripts wait for its outcome.
             _ => {
@@ -284,14 +273,12 @@ impl ScriptRunner {
         published
     }
 
-    fn take_arrived(&mut self, node: &mut Node, arrived: Instant) {
+    fn take_arrived(&mut self, node: &mut Node) {
         self.queue.extend(node.take_scripts().map(|request| Job {
             request,
-            arrived,
             round: 0,
             runs: 0,
             met_due_key_at: None,
-            keys: Vec::new(),
             answers: NodeAnswers::default(),
         }));
     }
@@ -316,7 +303,7 @@ impl ScriptRunner {
             if !context.node.queue().has_scripts() {
                 return;
             }
-            self.take_arrived(context.node, context.until);
+            self.take_arrived(context.node);
         }
     }
 
@@ -354,7 +341,6 @@ impl ScriptRunner {
         if std::mem::replace(&mut self.site, site) == site {
             return;
         }
-        self.catch_up = None;
         // A leader that begins a transfer still answers its reads.
         let led = node.raft().is_leader().then(|| node.raft().term());
         let is_void =
@@ -516,8 +502,7 @@ impl ScriptRunner {
             Awaited::Read { term, versions }
         };
         // A follower answers the reads before a script when it applies the script's entry.
-        let may_follow_reads =
-            call.is_pipelined && source.0.is_some() && node.has(Feature::PipelinedScripts);
+        let may_follow_reads = call.is_pipelined && source.0.is_some();
         let (end, form) = (attempt.end, ReplyForm::of(call));
         self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits });
         if may_follow_reads {
@@ -549,7 +534,7 @@ impl ScriptRunner {
 
     /// The last run of the script has had no effect. It keeps its place among those that wait.
     fn run_again(&mut self, job: Job, node: &mut Node) {
-        if job.request.is_placed() && self.site != ScriptSite::UnderOlderLeader {
+        if job.request.is_placed() {
             return refuse(node, job, "the script would have to run again, after later commands");
         }
         self.requeue(job);
@@ -559,7 +544,6 @@ impl ScriptRunner {
     pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Messages {
         self.forget_applied(node);
         let Some(InFlight { job, end, form, awaits, .. }) = self.remove_in_flight(ticket) else {
-            self.caught_up(ticket, answer, node);
             return Vec::new();
         };
         let end = match (awaits, &answer) {
@@ -620,19 +604,18 @@ impl ScriptRunner {
         job.runs += 1;
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let time_max = self.time_max(node);
-        let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
         let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
         let (time, pulse, monitors) = (time_max, context.pulse, &mut *context.monitors);
         let logs_messages = context.logs_messages;
         let site = Site {
             node,
-            unapplied,
+            unapplied: &self.unapplied,
             scripts,
             pubsub,
             logs_messages,
             monitors,
             disabled_commands: context.disabled_commands,
-            answers: unapplied.map(|_| &job.answers),
+            answers: &job.answers,
             scratch,
             seed,
             time,
@@ -692,8 +675,7 @@ fn logged_reply(request: &ScriptRequest, end: &mut ScriptEnd, node: &mut Node) -
         node.withhold_next_entry();
     }
     request.is_traced().then(|| {
-        end.is_reply_logged =
-            end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX && node.has(Feature::LoggedReplies);
+        end.is_reply_logged = end.reply.len() > FORWARDED_OUTCOME_BYTES_MAX;
         let reply =
             if end.is_reply_logged { std::mem::take(&mut end.reply) } else { end.reply.clone() };
         to_outcome(reply, &end.notes)

@@ -5,7 +5,6 @@ use super::{ScriptRunner, UNAPPLIED_KEYS_MAX};
 use crate::kv::redis::Bounds;
 use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
 use crate::node::Node;
-use crate::protocol::redis::Support;
 use crate::raft::Index;
 use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting};
 
@@ -90,7 +89,6 @@ impl ScriptRunner {
             limits: node.cluster_limits().limits,
             now_ms,
             seed: 0,
-            support: Support::InUse,
             may_search: false,
             is_full: false,
             time: self.tick,

@@ -21,7 +21,7 @@ impl Handlers {
         admission: &mut Admission,
     ) {
         let Handlers { script_runner, redis, .. } = self;
-        let logs_messages = redis.logs_messages(node);
+        let logs_messages = redis.logs_messages();
         let RedisState { scripts, pubsub, oversight, node_settings, .. } = redis;
         let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
         let published = script_runner.run(&mut RunnerContext {

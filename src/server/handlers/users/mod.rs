@@ -122,9 +122,7 @@ impl Login {
 
     /// `None`: the token is not valid, or no longer.
     pub fn of_token(token: &str, node: &Node) -> Option<Self> {
-        let users = node.users();
-        let legacy = || acl::user_of_token(users, token).filter(|_| uses_legacy_tokens(node));
-        let (name, user) = acl::open_token(users, token).or_else(legacy)?;
+        let (name, user) = acl::open_token(node.users(), token)?;
         let named = Some(NamedUser::new(name, user));
         Some(Login { named, is_of_etcd: true, ..Login::default() })
     }
@@ -309,12 +307,6 @@ impl Login {
             |start: [u8; 8]| !user.password_hashes().iter().any(|it| it.starts_with(&start));
         !user.needs_no_password() && self.password.is_some_and(is_gone)
     }
-}
-
-/// Clients take a token from one node to the others, so all use the old kind while an older member runs.
-/// That member would accept a forged one anyway.
-pub fn uses_legacy_tokens(node: &Node) -> bool {
-    node.has_member_before(acl::SEALED_TOKENS_VERSION)
 }
 
 /// Why a request is refused.

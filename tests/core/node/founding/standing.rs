@@ -3,7 +3,6 @@
 use super::*;
 use crate::support::common::core::{HEARTBEAT_TICKS, append};
 use raftkv::kv::{FIRST_LEVEL, NEWEST_LEVEL};
-use raftkv::node::STANDING_VERSION;
 use raftkv::raft::Distrust;
 
 /// The node of this number, as it introduces itself.
@@ -72,11 +71,9 @@ fn an_empty_node_hears_of_a_cluster_that_is_founded_without_it() {
 #[test]
 fn a_node_says_its_standing_once_and_again_when_it_has_changed() {
     let mut node = empty_node(3, 1, true);
-    for (number, version) in [(1, VERSION_MAX), (2, STANDING_VERSION), (4, STANDING_VERSION - 1)] {
-        node.peer_connected(Peer { version, ..peer(number, Standing::Empty) });
-    }
+    [1, 2].into_iter().for_each(|number| node.peer_connected(peer(number, Standing::Empty)));
     let all = |standing| vec![(id_of(1), standing), (id_of(2), standing)];
-    assert_eq!(told(&mut node), all(Standing::Empty), "version 0.1.0 would not understand it");
+    assert_eq!(told(&mut node), all(Standing::Empty));
     (0..5).for_each(|_| assert_eq!(told(&mut node), []));
     let standing = Standing::Member { cluster_id: 9 };
     node.receive(id_of(1), NodeMessage::Standing { question: 0, standing })

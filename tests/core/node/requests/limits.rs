@@ -15,9 +15,6 @@ fn meets(node: &mut Node, number: u64, limits: Option<(u32, u32)>) {
 fn a_write_beyond_another_members_limits_is_refused_and_names_it() {
     let mut node = leader();
     let value = vec![0; 1000];
-    meets(&mut node, 2, None);
-    assert_eq!(node.cluster_limits().limits.value_bytes_max, 1 << 20, "the default of 0.1.0");
-    assert_eq!(node.cluster_limits().trouble(&Limits::default()), None, "an upgrade is no problem");
     let usual = Some((4096, Limits::default().value_bytes_max));
     meets(&mut node, 2, usual);
     meets(&mut node, 3, usual);

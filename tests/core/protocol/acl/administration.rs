@@ -5,7 +5,7 @@ use crate::protocol::action_of;
 use raftkv::kv::{Command, Limits, Request, UsersChange, hex};
 use raftkv::protocol::acl::{
     AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, names_in, put_rules, put_user,
-    put_users, token_of, user_of, user_of_token,
+    put_users, user_of,
 };
 use raftkv::protocol::redis::resp::Version;
 use raftkv::protocol::redis::{self, Action, Local, PasswordChange, Shape};
@@ -167,36 +167,6 @@ fn a_client_becomes_the_user_whose_password_it_knows() {
             Action::Local(Local::Auth(Credentials { name, password })),
             "{line}"
         );
-    }
-}
-
-#[test]
-fn a_token_is_worth_something_for_its_user_and_password_only() {
-    let (one, two) = (password("one"), password("two"));
-    let same = format!("on {one}");
-    let before = users(&[("me", &same), ("other", &same), ("nobody", "on")]);
-    let token = token_of("me", before.get("me").expect("it is there")).expect("it has a password");
-    assert_eq!(token_of("nobody", before.get("nobody").expect("it is there")), None);
-    let user_of = |changes: &[(&str, &str)], token: &str| {
-        user_of_token(&users(changes), token).map(|(name, _)| name.to_owned())
-    };
-    let me = Some("me".to_owned());
-    for (changes, expected) in [
-        (&[("me", &*same), ("other", &same)][..], me.clone()),
-        (&[("me", &same), ("me", &two)], me),
-        (&[("me", &same), ("me", "off")], None),
-        (&[("me", &same), ("me", "resetpass"), ("me", &two)], None),
-        // It was deleted, and somebody made it again.
-        (&[("other", &same), ("me", &same)], None),
-        (&[("other", &same)], None),
-    ] {
-        assert_eq!(user_of(changes, &token), expected, "{changes:?}");
-    }
-    let (digits, _) = token.split_once('.').expect("the name stands after a dot");
-    for wrong in
-        [&format!("{digits}.other"), &format!("{}.me", &digits[2..]), digits, "xy.me", ".me", ""]
-    {
-        assert_eq!(user_of(&[("me", &same), ("other", &same)], wrong), None, "{wrong}");
     }
 }
 

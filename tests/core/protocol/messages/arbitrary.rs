@@ -15,7 +15,6 @@ use raftkv::protocol::binary::forward::of_fields;
 use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
 use raftkv::protocol::binary::peer::NUMBER_MAX;
 use raftkv::protocol::binary::proof::Nonce;
-use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{AppendOutcome, Entry, INDEX_MAX, Member, Membership, Message, Payload};
 use std::rc::Rc;
 use std::time::Duration;
@@ -297,12 +296,6 @@ pub fn peer_message() -> impl Strategy<Value = NodeMessage> {
         (1..NUMBER_MAX, 0..NUMBER_MAX, 0..NUMBER_MAX).prop_map(|(leader_term, index, term)| {
             NodeMessage::Acknowledged { leader_term, index, term }
         }),
-        (vec(any::<u8>(), 0..=CHANNEL_BYTES_MAX), vec(any::<u8>(), 0..100)).prop_map(
-            |(channel, message)| NodeMessage::Published {
-                channel: channel.into(),
-                message: message.into(),
-            }
-        ),
         (prop::sample::select(&DiskSpace::ALL[..]), any::<u16>()).prop_map(|(disk, http_port)| {
             NodeMessage::NodeStatus { disk, http_port, stays_learner: false }
         }),

@@ -3,7 +3,6 @@
 use super::payload_of;
 use raftkv::node::{NodeMessage, Standing};
 use raftkv::protocol::binary::peer::{self, NUMBER_MAX};
-use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{Entry, Message, Payload};
 use std::rc::Rc;
 
@@ -98,16 +97,10 @@ fn a_count_of_entries_beyond_the_bytes_is_refused_before_anything_is_reserved() 
 }
 
 #[test]
-fn a_channel_has_a_longest_name_and_a_member_a_cluster() {
-    let channel = |bytes| NodeMessage::Published {
-        channel: vec![b'c'; bytes].into(),
-        message: b"news"[..].into(),
-    };
+fn a_member_has_a_cluster() {
     let standing = |standing| NodeMessage::Standing { question: 1, standing };
     let member = |cluster_id| standing(Standing::Member { cluster_id });
     for (message, is_valid) in [
-        (channel(CHANNEL_BYTES_MAX), true),
-        (channel(CHANNEL_BYTES_MAX + 1), false),
         (standing(Standing::Empty), true),
         (standing(Standing::Contacted), true),
         (standing(Standing::Lost), true),

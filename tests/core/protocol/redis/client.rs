@@ -1,17 +1,12 @@
 //! A client of a store. There is no node between them.
-//!
-//! `parse` gives the requests for a cluster with an older member. Each command also goes to a second
-//! store as a node of the newest level would send it, and must get the same reply there.
 
 use super::*;
 use raftkv::kv::{Budget, Machine, NEWEST_LEVEL};
 use raftkv::protocol::redis::resp::error_reply;
-use raftkv::protocol::redis::{Edit, Edited};
 use raftkv::raft::{Entry, Membership, Payload};
 
 pub struct Client {
     machine: Machine,
-    newest: Machine,
     /// In milliseconds of Unix time.
     pub now_ms: u64,
     pub version: Version,
@@ -25,10 +20,10 @@ pub fn said(reply: &[u8]) -> String {
 impl Default for Client {
     fn default() -> Self {
         let members = Membership { level: NEWEST_LEVEL, ..Membership::of_voters([1]) };
-        let mut newest = Machine::default();
+        let mut machine = Machine::default();
         let entry = Entry { term: 1, index: 1, payload: Payload::Members(members.into()) };
-        newest.apply(&entry).expect("it knows the level");
-        Client { machine: Machine::default(), newest, now_ms: 0, version: Version::Resp2 }
+        machine.apply(&entry).expect("it knows the level");
+        Client { machine, now_ms: 0, version: Version::Resp2 }
     }
 }
 
@@ -57,50 +52,15 @@ impl Client {
         Client { now_ms, ..Client::default() }
     }
 
-    /// The reply at the newest level, in the shape of the typed form. `None`: it needs no store.
-    pub fn ask_newest(&mut self, line: &str, shape: Shape) -> Option<String> {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let answer = execute(&mut self.newest, redis::store_request(0, &words)?, self.now_ms);
-        Some(said(&reply_to(&answer, Reply { shape, version: self.version })))
-    }
-
-    fn steps(&mut self, request: Request) -> Option<Vec<StepOutcome>> {
-        match execute(&mut self.machine, request, self.now_ms) {
-            Answer::Written { outcome: Outcome::Transaction(steps), .. } => steps,
-            other => panic!("not a transaction: {other:?}"),
-        }
-    }
-
-    /// The reply to a command in steps, if the keys stay the same between them. `others` are commands of
-    /// other clients meanwhile.
-    pub fn edit(&mut self, edit: &Edit, others: &[&str]) -> Option<Vec<u8>> {
-        let limits = Limits::default();
-        let read = self.steps(edit.read(&limits)).expect("a read watches nothing");
-        others.iter().for_each(|line| drop(self.ask(line)));
-        match edit.go_on(&read, &limits).expect("the answer to the read") {
-            Edited::Reply(reply) => Some(reply),
-            Edited::Write { request, reply } => self.steps(request).map(|_| reply),
-        }
-    }
-
     pub fn ask(&mut self, line: &str) -> String {
-        let (reply, shape) = match parse(line) {
+        said(&match parse(line) {
             Action::Store { request, format: Format::Shape(shape) } => {
                 let answer = execute(&mut self.machine, request, self.now_ms);
-                (reply_to(&answer, Reply { shape, version: self.version }), shape)
+                reply_to(&answer, Reply { shape, version: self.version })
             }
-            Action::Edit(edit) => {
-                (self.edit(&edit, &[]).expect("there is no other client"), Shape::Plain)
-            }
-            Action::Local(Local::Error(error)) => (error_reply(&error), Shape::Plain),
+            Action::Local(Local::Error(error)) => error_reply(&error),
             other => panic!("{line} needs more than a store: {other:?}"),
-        };
-        let reply = said(&reply);
-        match self.ask_newest(line, shape) {
-            Some(newest) => assert_eq!(newest, reply, "{line} at the newest level"),
-            None => assert!(reply.starts_with('-'), "{line} is refused at the newest level"),
-        }
-        reply
+        })
     }
 
     /// Sends each command, and compares its reply.

@@ -23,7 +23,7 @@ fn each_command_is_understood_in_any_case() {
         ("DECRBY n 7", increment(-7)),
         ("INCRBY n -9223372036854775808", increment(i64::MIN)),
         ("DIGEST", ask(Request::Digest, Shape::Plain)),
-        ("DBSIZE", ask(Request::Digest, Shape::KeyCount)),
+        ("DBSIZE", ask(Request::Read(ReadOp::Digest), Shape::KeyCount)),
         ("PING", Action::Local(Local::Ping(None))),
         ("PING hi", Action::Local(Local::Ping(Some(b"hi".to_vec())))),
         ("ECHO hi", Action::Local(Local::Echo(b"hi".to_vec()))),
@@ -84,20 +84,6 @@ fn each_write_is_one_operation_however_many_keys_it_has() {
 }
 
 #[test]
-fn reads_of_several_keys_are_one_read() {
-    let keys = || vec![b"a"[..].into(), b"b"[..].into()];
-    let one = || vec![b"a"[..].into()];
-    for (line, op, shape) in [
-        ("MGET a b", ReadOp::Values(keys()), Shape::Plain),
-        ("EXISTS a b", ReadOp::Lengths(keys()), Shape::Count),
-        ("STRLEN a", ReadOp::Lengths(one()), Shape::Length),
-        ("TYPE a", ReadOp::Lengths(one()), Shape::Type),
-    ] {
-        assert_eq!(parse(line), ask(Request::Read(op), shape), "{line}");
-    }
-}
-
-#[test]
 fn patterns_and_options_make_a_range() {
     let shared = |text: &str| -> Rc<[u8]> { text.as_bytes().into() };
     let all = Range {
@@ -129,8 +115,8 @@ fn patterns_and_options_make_a_range() {
         ),
         ("SCAN 0 MATCH a[b]", scan(0, fitting("a", "b", "a[b]"))),
         ("SCAN 0 TYPE string", of_type(Type::String, all.clone())),
-        ("SCAN 0 TYPE hash", of_type(Type::Hash, Range { end: Some(shared("")), ..all.clone() })),
-        ("KEYS *", plain(every.clone())),
+        ("SCAN 0 TYPE hash", of_type(Type::Hash, all.clone())),
+        ("SCAN 0 TYPE none", scan(0, Range { end: Some(shared("")), ..all.clone() })),
         (
             "RANGE a b",
             plain(Range { start: shared("a"), end: Some(shared("b")), ..valued.clone() }),
@@ -138,7 +124,6 @@ fn patterns_and_options_make_a_range() {
         ("RANGE a  rev limit 3", {
             plain(Range { start: shared("a"), reverse: true, keys_max: 3, ..valued.clone() })
         }),
-        ("RANDOMKEY", ask(Request::Read(ReadOp::RandomKey), Shape::First)),
     ] {
         assert_eq!(parse(line), expected, "{line}");
     }
@@ -188,10 +173,8 @@ fn a_session_names_writes_transactions_and_scripts() {
         assert_eq!(parse(line), expected, "{line}");
     }
     // A lease has an id of its own, and a named command has one already.
-    for command in
-        ["LEASE GRANT 30", "SESSION 7 2 INCR n", "SESSION OPEN", "SETRANGE a 0 x", "GET a", "MULTI"]
-    {
-        let error = error_below_level_7(&format!("SESSION 7 1 {command}"));
+    for command in ["LEASE GRANT 30", "SESSION 7 2 INCR n", "SESSION OPEN", "GET a", "MULTI"] {
+        let error = error(&format!("SESSION 7 1 {command}"));
         assert_eq!(error, "ERR SESSION takes a command that writes, EXEC or a script", "{command}");
     }
 }
@@ -199,21 +182,26 @@ fn a_session_names_writes_transactions_and_scripts() {
 #[test]
 fn everything_is_removed_at_once_or_in_the_background() {
     for line in ["FLUSHALL", "FLUSHALL ASYNC", "FLUSHDB sync"] {
-        assert_eq!(parse(line), write(WriteOp::Flush), "{line}");
+        Client::default().expect(&[("SET a 1", "+OK"), (line, "+OK"), ("DBSIZE", ":0")]);
     }
     for line in ["FUNCTION FLUSH", "FUNCTION flush async", "FUNCTION FLUSH SYNC"] {
         assert_eq!(parse(line), Action::Local(Local::Functions(FunctionCommand::Flush)), "{line}");
     }
 }
 
+#[test]
+fn searches_see_the_keys_of_all_types() {
+    Client::default().expect(&[("RPUSH a 1", ":1"), ("KEYS *", "*1 $1 a"), ("RANDOMKEY", "$1 a")]);
+}
+
 /// An exclusive bound of the range must not leave out a key, whatever its bytes are.
 #[test]
 fn a_pattern_finds_keys_with_the_highest_byte() {
     for (pattern, end) in [(&b"a\xff*"[..], Some(&b"b"[..])), (b"\xff\xff?", None)] {
-        let Action::Store { request: Request::Read(ReadOp::Range(range)), .. } =
-            action_of(&[b"KEYS", pattern], &Limits::default())
+        let Action::Scan { range, .. } =
+            action_of(&[b"SCAN", b"0", b"MATCH", pattern], &Limits::default())
         else {
-            panic!("KEYS reads a range")
+            panic!("SCAN reads a range")
         };
         assert_eq!(&*range.start, &pattern[..2]);
         assert_eq!(range.end.as_deref(), end);

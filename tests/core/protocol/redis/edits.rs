@@ -1,7 +1,6 @@
 //! Commands that read a value, and write what they make of it, with the replies of Redis 7.2.
 
 use super::*;
-use raftkv::protocol::redis::Edit;
 
 const TOO_LONG: &str = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
@@ -108,48 +107,4 @@ fn a_copy_leaves_its_source_and_replaces_only_if_asked() {
         ("COPY a b OVER 0", "-ERR syntax error"),
         ("COPY a a", "-ERR source and destination objects are the same"),
     ]);
-}
-
-/// Otherwise it would undo what the other client has written.
-#[test]
-fn nothing_is_written_if_another_client_has_changed_a_key_meanwhile() {
-    for (line, other, is_done) in [
-        ("SETRANGE a 0 x", "SET a 9", false),
-        ("SETBIT a 0 1", "DEL a", false),
-        ("INCRBYFLOAT a 1", "INCR a", false),
-        ("RENAME a b", "SET a 9", false),
-        ("RENAMENX a b", "SET b 9", false),
-        ("COPY a b", "SET b 9", false),
-        ("SETRANGE a 0 x", "SET b 9", true),
-        ("COPY a b", "SET c 9", true),
-    ] {
-        let mut client = Client::default();
-        client.ask("SET a 1");
-        let reply = client.edit(&edit(line), &[other]);
-        assert_eq!(reply.is_some(), is_done, "{line}, and meanwhile {other}");
-        if !is_done {
-            let (key, _) = other[4..].split_once(' ').unwrap_or((&other[4..], ""));
-            let mut alone = Client::default();
-            alone.ask("SET a 1");
-            alone.ask(other);
-            assert_eq!(client.ask(&format!("GET {key}")), alone.ask(&format!("GET {key}")));
-        }
-    }
-}
-
-/// Another node has answered, perhaps one that lies.
-#[test]
-fn a_wrong_answer_to_the_read_is_an_error() {
-    let step = StepOutcome::Written(Outcome::Put);
-    for steps in [vec![], vec![step.clone()], vec![step.clone(), step.clone(), step]] {
-        let error = edit("SETBIT a 0 1").go_on(&steps, &Limits::default());
-        assert_eq!(error, Err("ERR the leader has answered something else".to_owned()));
-    }
-}
-
-fn edit(line: &str) -> Edit {
-    match parse(line) {
-        Action::Edit(edit) => edit,
-        other => panic!("{line}: {other:?}"),
-    }
 }

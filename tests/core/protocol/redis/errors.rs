@@ -127,8 +127,6 @@ fn a_number_that_cannot_be_is_refused() {
     ] {
         assert_eq!(error(line), "ERR value is not an integer or out of range", "{line}");
     }
-    // From level 7 on, it looks at its key first, as Redis does.
-    assert_eq!(error_below_level_7("GETEX a EX 0"), "ERR invalid expire time in 'getex' command");
     for (line, command) in [
         ("SET a 1 EX 0", "set"),
         ("SET a 1 PX -1", "set"),

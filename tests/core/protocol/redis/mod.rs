@@ -39,20 +39,13 @@ fn parse(line: &str) -> Action {
     action_of(&args, &Limits::default())
 }
 
-fn error_below_level_7(line: &str) -> String {
-    match parse(line) {
-        Action::Local(Local::Error(error)) => error,
-        other => panic!("{line}: {other:?}"),
-    }
-}
-
-/// What is wrong with the command. If the newest level leaves that to the store, it must say the same.
+/// What is wrong with the command, whether its handler or an empty store finds that.
 fn error(line: &str) -> String {
-    let error = error_below_level_7(line);
-    if let Some(reply) = Client::default().ask_newest(line, Shape::Plain) {
-        assert_eq!(reply, format!("-{error}"), "{line} at the newest level");
+    if let Action::Local(Local::Error(error)) = parse(line) {
+        return error;
     }
-    error
+    let reply = Client::default().ask(line);
+    reply.strip_prefix('-').unwrap_or_else(|| panic!("{line}: {reply}")).to_owned()
 }
 
 fn write(op: WriteOp<'_>) -> Action {

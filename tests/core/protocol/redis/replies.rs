@@ -33,11 +33,8 @@ fn the_same_outcome_is_answered_as_the_command_wants_it() {
         (changed(false, None), Shape::Flag, ":0\r\n", ":0\r\n"),
         (changed(true, None), Shape::Old, "$-1\r\n", "_\r\n"),
         (changed(false, Some("x")), Shape::Old, "$1\r\nx\r\n", "$1\r\nx\r\n"),
-        (lengths(&[Some(0), None, Some(5)]), Shape::Count, ":2\r\n", ":2\r\n"),
         (lengths(&[Some(5)]), Shape::Length, ":5\r\n", ":5\r\n"),
         (lengths(&[None]), Shape::Length, ":0\r\n", ":0\r\n"),
-        (lengths(&[Some(0)]), Shape::Type, "+string\r\n", "+string\r\n"),
-        (lengths(&[None]), Shape::Type, "+none\r\n", "+none\r\n"),
         (values, Shape::Plain, "*2\r\n$1\r\nx\r\n$-1\r\n", "*2\r\n$1\r\nx\r\n_\r\n"),
         (digest, Shape::KeyCount, ":3\r\n", ":3\r\n"),
     ] {
@@ -159,12 +156,10 @@ fn a_transaction_is_answered_with_its_steps_or_with_nothing() {
     let steps = vec![StepOutcome::Written(Outcome::Put), StepOutcome::Found(length)];
     let planned = [ExecPart::Step(Shape::Plain.into()), ExecPart::Step(Shape::Length.into())];
     for (steps, resp2, resp3) in [(Some(steps), "*2 +OK :1", "*2 +OK :1"), (None, "*-1", "_")] {
-        let is_done = if steps.is_some() { ":1" } else { ":0" };
         let answer = written(Outcome::Transaction(steps));
         for (version, expected) in [(Version::Resp2, resp2), (Version::Resp3, resp3)] {
             let reply = |shape| said(&reply_to(&answer, Reply { shape, version }));
             assert_eq!(reply(Shape::Plain), expected);
-            assert_eq!(reply(Shape::Committed), is_done);
             let mut out = Vec::new();
             exec_to_resp(&answer, &planned, Reply { version, ..Reply::default() }, &mut out);
             assert_eq!(said(&out), expected);

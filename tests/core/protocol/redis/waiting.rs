@@ -1,27 +1,15 @@
 //! What commands take while they wait or work: both are limited.
 
 use super::*;
-use raftkv::protocol::redis::Edit;
 
 #[test]
-fn a_command_that_takes_several_steps_counts_with_all_that_it_keeps() {
-    let (word, key, edit) = (size_of::<Vec<u8>>(), size_of::<Rc<[u8]>>(), size_of::<Edit>());
-    let words = |line: &str| Blobs::to_bytes(line.split(' ').map(str::as_bytes)).len();
-    for (line, expected) in [
-        ("EVAL return 2 a bcd xy", 6 + 2 * key + 1 + 3 + word + 2),
-        ("EVALSHA 0123 0", 4),
-        ("SETRANGE key 7 value", edit + words("setrange key 7 value") + 3),
-        ("SETBIT key 7 1", edit + words("setbit key 7 1") + 3),
-        ("INCRBYFLOAT key 1", edit + words("incrbyfloat key 1") + 3),
-        ("RENAME key other", edit + words("rename key other") + 3 + 5),
-        ("COPY key other", edit + words("copy key other") + 3 + 5),
-    ] {
-        let bytes = match parse(line) {
-            Action::Script(call) => call.bytes(),
-            Action::Edit(edit) => edit.bytes(),
-            other => panic!("{other:?}"),
-        };
-        assert_eq!(bytes, expected, "{line}");
+fn a_script_counts_with_all_that_it_keeps() {
+    let (word, key) = (size_of::<Vec<u8>>(), size_of::<Rc<[u8]>>());
+    for (line, expected) in
+        [("EVAL return 2 a bcd xy", 6 + 2 * key + 1 + 3 + word + 2), ("EVALSHA 0123 0", 4)]
+    {
+        let Action::Script(call) = parse(line) else { panic!("{line} is a script") };
+        assert_eq!(call.bytes(), expected, "{line}");
     }
 }
 

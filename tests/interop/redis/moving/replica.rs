@@ -42,7 +42,6 @@ fn only_the_import_writes_and_only_until_the_promotion() {
     for line in ["put a 2", "restore copy", "restore copy --merge", "import --from-rdb copy.rdb"] {
         moving.expect(&format!("cltraft {line}"), 3, "READONLY");
     }
-    moving.expect("cltraft member level 8", 3, "cut over first");
     let mut ours = moving.ours();
     assert_eq!(contents(&mut ours, false), contents(&mut redis, false));
 

@@ -14,7 +14,7 @@ use crate::cltraft::backup::indexes::index_in_words;
 use crate::kv::redis::{DATABASES, Db, dumped_libraries};
 use crate::kv::{Command, Definitions, DetachedStore, IndexChange, Limits, PRODUCERS, Request};
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{Action, Call, Local, Scope, Support, find};
+use crate::protocol::redis::{Action, Call, Local, Scope, find};
 
 /// Only the final keys have to be within the limits of the cluster.
 const REDIS_LIMITS: Limits = Limits { key_bytes_max: 512 << 20, value_bytes_max: 512 << 20 };
@@ -127,7 +127,7 @@ impl Replay {
     }
 
     fn write(&mut self, db: Db, words: &[&[u8]], now_ms: u64) -> Result<(), String> {
-        let scope = Scope { db, support: Support::InUse, ..Scope::default() };
+        let scope = Scope { db, ..Scope::default() };
         let (command, format) = match Call::new(words)?.action_in(scope, &REDIS_LIMITS) {
             Action::Store { request: Request::Write { command }, format } => (command, format),
             // Redis logs a `PFCOUNT` that has updated its cache.

@@ -31,7 +31,6 @@ use super::snapshot::{self, Counts, RdbSource};
 use super::words::{deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, check_complete, dry_run};
 use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::indexes::check_indexes;
 use crate::cltraft::backup::load::{Loading, write_all};
 use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::cltraft::command_line::units::format_bytes;
@@ -39,7 +38,7 @@ use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::kv::following::FollowStep;
-use crate::kv::{LEVEL_9, Load, LoadStep};
+use crate::kv::{Load, LoadStep};
 use crate::util::json::Object;
 use backlog::{Backlog, Lag, StreamEnd};
 use link::{Link, OTHER_HISTORY};
@@ -130,10 +129,8 @@ pub(in crate::cltraft::import) fn follow(
 ) -> Result<Exit, CliError> {
     let info = RedisConnection::open(source).and_then(|mut redis| master_info(&mut redis));
     let (info, target) = (info.map_err(nothing_done)?, Target::for_redis(client, plan)?);
-    if target.capacity.feature_level().is_none_or(|level| level < LEVEL_9) {
-        let why =
-            "--follow needs feature level 9 (cltraft member level 9), and a user who may run INFO";
-        return Err(nothing_done(why.to_owned()));
+    if !target.capacity.has_status() {
+        return Err(nothing_done("--follow needs a user who may run INFO".to_owned()));
     }
     check_backlog(&info).map_err(nothing_done)?;
     pause::warn_of_permissions(source);
@@ -156,9 +153,6 @@ pub(in crate::cltraft::import) fn follow(
         return dry_run::report(&following.target, &copy.counts, Some(&info), to);
     }
     check_complete(copy.counts.refused, plan)?;
-    if !plan.is_partial {
-        check_indexes(&following.target.capacity, &copy.counts.indexes)?;
-    }
     let session = following.begin(client, &copy)?;
     let keys = match following.run(copy, session) {
         Ok(keys) => keys,

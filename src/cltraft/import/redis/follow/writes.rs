@@ -414,8 +414,6 @@ impl Writes {
                 Some([b' ', attempt @ ..]) => {
                     self.cut_over_attempt = number(attempt).map(|it| it as u64)
                 }
-                // Release 0.4.0 does not number its attempts.
-                Some([]) => self.cut_over_attempt = Some(0),
                 _ => {}
             },
             // The subscribers are at Redis.

@@ -19,6 +19,7 @@ use super::prelude::*;
 use crate::kv::Stay;
 use crate::kv::collections::scored;
 use crate::kv::redis::context::Change;
+use crate::kv::rules::{LARGE_RESTORES, RESTORED_CBOR, RESTORED_LATE_FIELDS};
 use crate::kv::store::EventClass;
 use input::{BAD_FORMAT, Input, Packed, Packing, Parsed};
 use output::Output;
@@ -251,7 +252,8 @@ fn layout_of(kind: u8) -> Parsed<Option<Layout>> {
 
 async fn read_value(cx: &Context, input: &mut Input<'_>, kind: u8) -> Parsed<Data> {
     if kind == documents::MODULE_VALUE && cx.level >= LEVEL_12 {
-        let document = Box::pin(documents::read(cx, input, cx.agreed_level >= LEVEL_13)).await?;
+        let document =
+            Box::pin(documents::read(cx, input, cx.agreed_level >= RESTORED_CBOR)).await?;
         return document.map(Data::Collection).map_err(|_| BAD_FORMAT);
     }
     let Some(layout) = layout_of(kind)? else {
@@ -306,7 +308,7 @@ async fn read_members(
 fn build(cx: &Context, bytes: usize) -> Parsed<()> {
     cx.build(bytes);
     cx.add_work(bytes as u64);
-    match cx.built_bytes.get() > RESTORED_BYTES_MAX && cx.agreed_level < LEVEL_8 {
+    match cx.built_bytes.get() > RESTORED_BYTES_MAX && cx.agreed_level < LARGE_RESTORES {
         true => Err("ERR the payload expands to more than 64 MiB; nothing was done"),
         false => Ok(()),
     }
@@ -357,7 +359,9 @@ impl Member {
     fn add_to(&self, cx: &Context, collection: &mut Collection) -> Parsed<()> {
         let Member { name, value, score, expires_at } = self;
         build(cx, name.len() + value.len())?;
-        if score.is_nan() || (*expires_at > EXPIRES_AT_MAX && cx.agreed_level < LEVEL_8) {
+        if score.is_nan()
+            || (*expires_at > EXPIRES_AT_MAX && cx.agreed_level < RESTORED_LATE_FIELDS)
+        {
             return Err(BAD_FORMAT);
         }
         // Valkey allows later times than Redis, whose last one is in the year 4199.

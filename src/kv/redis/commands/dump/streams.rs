@@ -13,6 +13,7 @@ use crate::kv::redis::commands::groups::GROUP_NAME_BYTES_MAX;
 use crate::kv::redis::commands::groups::{entries_up_to, first_entry};
 use crate::kv::redis::commands::prelude::*;
 use crate::kv::redis::commands::streams::NODE_ENTRIES;
+use crate::kv::rules::RESTORED_UNOWNED_ENTRIES;
 use crate::util::resp::{put_array, put_bulk};
 
 const IS_DELETED: u64 = 1;
@@ -280,7 +281,7 @@ async fn read_group(
     }
     // The newest type lists the entries that were given back with `XNACK`, which have no owner.
     for _ in 0..if kind == STREAM_5 { input.length()? } else { 0 } {
-        if cx.agreed_level < LEVEL_8 {
+        if cx.agreed_level < RESTORED_UNOWNED_ENTRIES {
             return Err(BAD_FORMAT);
         }
         let (id, _, deliveries) = take_listed(cx, input, unowned)?;

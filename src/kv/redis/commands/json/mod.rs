@@ -13,6 +13,7 @@ use crate::kv::Stay;
 use crate::kv::json::{Compact, DEPTH_MAX, Edits, Pace, Path, PathRules, TOO_DEEP, Value, compact};
 use crate::kv::redis::context::PART_BYTES;
 use crate::kv::redis::signature::between;
+use crate::kv::rules::CURRENT_PATH_FILTERS;
 use reads::Question;
 use std::cell::Cell;
 
@@ -301,7 +302,7 @@ impl<'a> Meter<'a> {
     }
 
     async fn select<'d>(&self, path: &Path, text: &'d [u8]) -> Result<Vec<Value<'d>>, String> {
-        let is_current = self.cx.is_read || self.cx.agreed_level >= LEVEL_13;
+        let is_current = self.cx.is_read || self.cx.agreed_level >= CURRENT_PATH_FILTERS;
         let rules = if is_current { PathRules::Current } else { PathRules::Level12 };
         path.select(text, rules, self).await.map_err(|error| error.to_string())
     }

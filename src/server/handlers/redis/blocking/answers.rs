@@ -1,11 +1,11 @@
 //! What the answer to a waiter's request leads to.
 
-use super::settling::{self, Dispatch};
+use super::settling::Dispatch;
 use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::is_null;
 use crate::kv::{Answer, Cause, Failure, FailureCode};
 use crate::net::Net;
-use crate::node::{Feature, Node};
+use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::redis::slots::SlotId;
@@ -44,7 +44,7 @@ impl Waking<'_> {
             && let Some(reply) =
                 outcome.as_reply().filter(|it| !is_null(it) && !it.starts_with(b"-"))
         {
-            self.settle_pop(id, *index, reply, node, net.woke());
+            self.settle_pop(id, *index, reply, node);
         }
         if self.blocking.departed.remove(&id).is_none()
             && let Some(end) = self.blocking.note_answer(id, recipient.arrived, answer, net.woke())
@@ -54,25 +54,14 @@ impl Waking<'_> {
     }
 
     /// A held pop has taken elements in the entry with this index.
-    fn settle_pop(
-        &mut self,
-        id: WaiterId,
-        index: Index,
-        reply: &[u8],
-        node: &mut Node,
-        now: Instant,
-    ) {
+    fn settle_pop(&mut self, id: WaiterId, index: Index, reply: &[u8], node: &Node) {
         let Blocking { waiters, departed, settlements, .. } = &mut *self.blocking;
         let (pop, dispatch) = match (waiters.get(&id), departed.get(&id)) {
             (Some(waiter), _) => (waiter.command.as_request(), Dispatch::Sent),
             (None, Some(pop)) => (pop, Dispatch::Unsent),
             (None, None) => return,
         };
-        if dispatch == Dispatch::Unsent
-            && let Some(change) = node.return_at_level_9(pop, index, reply)
-        {
-            settling::propose(&change, node, self.requests, now);
-        } else if pop.is_write() {
+        if pop.is_write() {
             settlements.note(index, dispatch, node.is_kept_elsewhere(pop, reply));
         }
     }
@@ -118,13 +107,8 @@ impl Waking<'_> {
 
 impl Blocking {
     /// The answer to an entry that settles or returns parked pops.
-    pub fn note_settlement(&mut self, answer: &Answer, node: &Node) {
-        let Answer::Failed(failure) = answer else { return };
-        self.settlements.has_failed = true;
-        if !node.has(Feature::Deliveries) {
-            let what = "could not put back what it has popped for a client that has left";
-            log::warn!("{} {what}: {}", node.config().name, failure.message);
-        }
+    pub fn note_settlement(&mut self, answer: &Answer) {
+        self.settlements.has_failed |= matches!(answer, Answer::Failed(_));
     }
 
     /// Returns how the command ends, unless its client goes on waiting.

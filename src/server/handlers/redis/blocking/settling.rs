@@ -6,7 +6,7 @@
 
 use crate::kv::{Grant, QueuesChange, Request};
 use crate::net::ConnId;
-use crate::node::{Feature, Node, Routing, WaiterId};
+use crate::node::{Node, Routing, WaiterId};
 use crate::raft::Index;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use std::collections::BTreeMap;
@@ -112,7 +112,7 @@ impl Settlements {
         if std::mem::take(&mut self.has_ticked) {
             self.compare_with_state(node);
         }
-        if !node.reaches_leader() || !node.has(Feature::Deliveries) {
+        if !node.reaches_leader() {
             return;
         }
         let deliveries = node.machine().queues().deliveries();
@@ -134,12 +134,7 @@ impl Settlements {
     }
 }
 
-pub(super) fn propose(
-    change: &QueuesChange,
-    node: &mut Node,
-    requests: &mut Requests,
-    now: Instant,
-) {
+fn propose(change: &QueuesChange, node: &mut Node, requests: &mut Requests, now: Instant) {
     let request = Request::Write { command: change.to_bytes().into() };
     let ticket = requests.enter(Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, now), &request);
     node.request_as(

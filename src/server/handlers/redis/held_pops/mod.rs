@@ -13,10 +13,10 @@ pub use settling::SETTLE_TICKET;
 
 use super::RedisHandler;
 use crate::host;
-use crate::kv::redis::{Invocation, RedisOp, Writing};
+use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Answer, Cause, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop,
-    may_be_known_schedule, may_pop_known_job,
+    Answer, Cause, Command, FailureCode, Holder, Protected, Request, is_pop, may_be_known_schedule,
+    may_pop_known_job,
 };
 use crate::net::{ConnId, Net};
 use crate::node::Node;
@@ -231,7 +231,7 @@ impl RedisHandler {
         let is_protected = is_known
             || call.keys().any(|key| queues.rule_of(key).is_some())
             || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
-        if !is_protected || self.collected.is_queueing() || !node.traces_requests() {
+        if !is_protected || self.collected.is_queueing() {
             return false;
         }
         self.consumer.is_worker |= taker == Taker::Worker;
@@ -318,7 +318,7 @@ fn add_holder(request: &mut Request, holder: &[u8; 32]) {
     let Request::Write { command } = request else { return };
     let Ok(Command::Write { request: None, op }) = Command::decode(command) else { return };
     let Some((db, pop)) = op.command() else { return };
-    let pop = Invocation { holder: Some(holder), level: pop.level.max(LEVEL_8), ..pop };
+    let pop = pop.held_by(holder);
     let op = RedisOp::to_write(db, Writing::Command(pop));
     *command = Command::Write { request: None, op }.to_bytes().into();
 }

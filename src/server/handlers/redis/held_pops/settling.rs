@@ -3,7 +3,7 @@
 use super::HeldPops;
 use crate::kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Recorder, Request};
 use crate::net::Net;
-use crate::node::{Feature, Node, Routing, Ticket};
+use crate::node::{Node, Routing, Ticket};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::table::RedisClients;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +85,7 @@ impl HeldPops {
 
     fn missing_patterns(&self, node: &Node) -> Option<QueuesChange> {
         let is_missing = self.configured.iter().any(|it| !node.machine().queues().has(it));
-        let is_due = is_missing && node.raft().is_leader() && node.traces_requests();
+        let is_due = is_missing && node.raft().is_leader();
         is_due.then(|| QueuesChange::Protect(self.configured.clone()))
     }
 
@@ -140,7 +140,7 @@ impl HeldPops {
             |it: &Holder| self.receipts.get(&it.connection).is_some_and(|it| it.is_refused);
         let blameless: Vec<_> =
             returned.iter().copied().filter(|it| is_full || is_refused(it)).collect();
-        if !blameless.is_empty() && node.has(Feature::BlamelessReturns) {
+        if !blameless.is_empty() {
             return Some(QueuesChange::Release(blameless));
         }
         let is_needed = !confirmed.is_empty() || !returned.is_empty();

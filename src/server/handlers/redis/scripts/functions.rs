@@ -7,7 +7,7 @@ use crate::kv::following::FollowStep;
 use crate::kv::{
     AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, Library, Request, too_many_functions,
 };
-use crate::node::{Feature, RequestKind};
+use crate::node::RequestKind;
 use crate::protocol::redis::{FunctionCommand, Shape};
 use crate::script::NO_FUNCTION;
 use crate::server::admission::Step;
@@ -33,9 +33,7 @@ impl RedisHandler {
                 return context.said(self, reply);
             }
             // Libraries of clients send it to clean up, also where no entry could say it.
-            FunctionCommand::Flush
-                if functions.is_empty() && (is_queued || !context.node.has(Feature::Functions)) =>
-            {
+            FunctionCommand::Flush if functions.is_empty() && is_queued => {
                 return context.say_ok(self);
             }
             FunctionCommand::Flush if is_queued => Err(IN_TRANSACTION.to_owned()),

@@ -16,7 +16,7 @@ use super::transactions::pending::PendingExec;
 use crate::host;
 use crate::kv::redis::Db;
 use crate::kv::{Request, RequestId};
-use crate::node::{Feature, Node, RequestKind};
+use crate::node::{Node, RequestKind};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
@@ -24,7 +24,7 @@ use crate::protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
 use crate::raft::Bytes;
-use crate::script::{NO_FUNCTION, Script, declares_no_writes};
+use crate::script::{Script, declares_no_writes};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::util::sorting;
@@ -50,20 +50,12 @@ pub fn resolve_script(context: &mut Context<'_>, name: ScriptName) -> Result<Rc<
             load_script(context, &script).map(|()| script)
         }
         ScriptName::Hash(hash) => {
-            let Some(script) = scripts.find(&hash) else { return resolve_function(context, &hash) };
+            let Some(script) = scripts.find(&hash) else {
+                // Only the leader looks a function up: this node may not have applied its library yet.
+                return Script::of_function(&hash).ok_or_else(|| NO_SCRIPT.to_owned());
+            };
             context.shared.redis.scripts.load(&script).map(|()| script)
         }
-    }
-}
-
-/// Only the leader looks a function up, because this node may not have applied its library yet.
-fn resolve_function(context: &Context<'_>, hash: &str) -> Result<Rc<Script>, String> {
-    let function = Script::of_function(hash).ok_or(NO_SCRIPT)?;
-    // An older leader would take it for a script.
-    if context.node.has_member_before(Feature::Functions.level()) {
-        Err(NO_FUNCTION.to_owned())
-    } else {
-        Ok(function)
     }
 }
 
@@ -143,9 +135,8 @@ impl RedisHandler {
         let (version, caller, node) = (self.version(), self.info.login.caller(), &*context.node);
         let is_monitored = !context.shared.redis.oversight.monitors.is_empty();
         let wanted = WantedNotes {
-            reads: (self.info.is_tracked() || self.info.skips_own_writes)
-                && leader_takes_notes(node),
-            commands: is_monitored && follows_leader(node) && leader_takes_notes(node),
+            reads: self.info.is_tracked() || self.info.skips_own_writes,
+            commands: is_monitored && follows_leader(node),
         };
         let is_pipelined = !self.sequence.is_empty();
         Call { is_pipelined, version, wanted, request, caller, body, holder }.to_bytes().into()
@@ -241,11 +232,6 @@ impl RedisHandler {
             }
         }
     }
-}
-
-/// Whether a call may ask for [`WantedNotes`].
-pub(super) fn leader_takes_notes(node: &Node) -> bool {
-    node.has(Feature::ScriptNotes)
 }
 
 fn follows_leader(node: &Node) -> bool {

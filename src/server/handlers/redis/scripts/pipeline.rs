@@ -1,14 +1,14 @@
 //! The scripts of one connection between their submission and their replies.
 //!
-//! From feature level 9 on, the leader keeps a script in order with the writes around it, so a script
+//! The leader keeps a script in order with the writes around it, so a script
 //! is pipelined like a write. `EVALSHA` sends only the hash once the leader has run the script for this
 //! node. If the leader has forgotten it, the call is sent again with its text, but only if that cannot
 //! change the order of the connection's commands. A transaction always has its texts.
 
 use super::NO_SCRIPT;
 use crate::kv::{Answer, Failure, FailureCode, Outcome, RequestId};
-use crate::node::{Feature, Node, RequestKind};
-use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome, submission_of};
+use crate::node::{RequestKind, Submission};
+use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Reply, answer_to_resp};
 use crate::raft::{Bytes, Index, Term};
@@ -57,10 +57,9 @@ impl ScriptPipeline {
     }
 
     /// The kind of the next script. One in a session may have to run again, so nothing follows it.
-    pub fn kind_of_next(&self, session: Option<RequestId>, node: &Node) -> RequestKind {
+    pub fn kind_of_next(&self, session: Option<RequestId>) -> RequestKind {
         let unanswered_max = (PIPELINED_REPLY_BYTES / self.reply_bytes).max(PIPELINED_SCRIPTS_MIN);
-        let is_ordered = session.is_none() && node.has(Feature::PipelinedScripts);
-        if is_ordered && self.unanswered < unanswered_max {
+        if session.is_none() && self.unanswered < unanswered_max {
             RequestKind::Write
         } else {
             RequestKind::Alone
@@ -128,8 +127,8 @@ impl RedisHandler {
             command = with_texts(call, scripts);
             script.taught_in = Some(term);
         }
-        let (kind, slot) = (self.scripts.kind_of_next(session, node), self.slots.next_id());
-        self.submit(context, Pending::Script(Box::new(script)), kind, submission_of(command));
+        let (kind, slot) = (self.scripts.kind_of_next(session), self.slots.next_id());
+        self.submit(context, Pending::Script(Box::new(script)), kind, Submission::Script(command));
         self.scripts.unanswered += 1;
         self.scripts.repeatable = Some(slot);
     }
@@ -150,7 +149,7 @@ impl RedisHandler {
             && let Some((call, scripts)) = script.without_text.take()
         {
             self.sequence.close();
-            return Progress::Ask(submission_of(with_texts(&call, &scripts)));
+            return Progress::Ask(Submission::Script(with_texts(&call, &scripts)));
         }
         let ended = outcome.and_then(from_outcome);
         let reply = match (&mut script.exec, &ended) {

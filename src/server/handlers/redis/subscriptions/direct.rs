@@ -1,5 +1,5 @@
-//! Messages that bypass the log: below feature level 9, and with `--direct-messages`. Such a message
-//! goes to all members, and each tells the clients that have subscribed there, at most once.
+//! Messages that bypass the log, with `--direct-messages`. Such a message goes to all members, and each
+//! tells the clients that have subscribed there, at most once.
 //!
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 

@@ -51,7 +51,7 @@ impl RedisHandler {
     ) -> bool {
         self.sequence.must_wait(RequestKind::Search, None)
             && self.scripts.is_empty()
-            && context.shared.redis.logs_messages(context.node)
+            && context.shared.redis.logs_messages()
     }
 
     /// How the barrier of a subscription joins the unanswered requests. `None`: it would have to wait.
@@ -75,7 +75,7 @@ impl RedisHandler {
         };
         follows
             && !self.subscriptions.is_empty()
-            && redis.logs_messages(context.node)
+            && redis.logs_messages()
             && redis.pubsub.names(context.conn).any(|it| it.1 || !is_own_channel(it.0))
     }
 

@@ -11,7 +11,7 @@ use super::{
 use crate::kv::redis::RedisOp;
 use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::Net;
-use crate::node::{Feature, Node, RequestKind};
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
 use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
@@ -70,11 +70,7 @@ impl RedisHandler {
         }
         let (node, mut reply) = (&*context.node, Vec::new());
         let redis = &context.shared.redis;
-        if command.wanted
-            && concerns_log(&command)
-            && node.is_cut_off()
-            && redis.logs_messages(node)
-        {
+        if command.wanted && concerns_log(&command) && node.is_cut_off() && redis.logs_messages() {
             return Err(Pause::Close(Loss::NoLeader.reason().into()));
         }
         let index = redis.pubsub.known_commit.max(redis.pubsub.sequencer.newest_seen());
@@ -117,7 +113,7 @@ impl RedisHandler {
             Ok(audience) => audience,
             Err(failure) => return context.say_failed(self, failure),
         };
-        if redis.logs_messages(context.node) {
+        if redis.logs_messages() {
             // Nobody can ever get such a message, and no write of this client has to come before it.
             if audience.receivers.is_empty()
                 && self.sequence.is_empty()
@@ -146,13 +142,13 @@ impl RedisHandler {
 impl RedisState {
     /// Whether a message becomes a step of an entry.
     #[inline]
-    pub(in crate::server::handlers) fn logs_messages(&self, node: &Node) -> bool {
-        !self.has_direct_messages && node.has(Feature::LoggedMessages)
+    pub(in crate::server::handlers) fn logs_messages(&self) -> bool {
+        !self.has_direct_messages
     }
 
     /// Whether numbers of subscribers may be on their way between this node and its leader.
     pub(in crate::server::handlers::redis) fn counts_lag(&self, node: &Node) -> bool {
-        self.logs_messages(node) && !node.raft().is_leader() && !node.is_cut_off()
+        self.logs_messages() && !node.raft().is_leader() && !node.is_cut_off()
     }
 
     /// Finds who would get a message, at the publisher's expense.

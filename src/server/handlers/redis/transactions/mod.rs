@@ -16,12 +16,12 @@ pub mod queue;
 mod scripted;
 
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
+use crate::kv::redis::{Db, RedisOp, Writing};
 use crate::kv::{
-    Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
-    Transaction, TransactionStep, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
+    Command, Counts, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, StepBuffer, TimedOp,
+    Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
-use crate::node::{Feature, RequestKind};
+use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{error_reply, put_array, put_integer, put_simple};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
@@ -79,17 +79,12 @@ impl RedisHandler {
     }
 
     fn watch_keys(&mut self, context: &mut Context<'_>, keys: Vec<Rc<[u8]>>) -> Step {
-        let watched = self.collected.watches() + self.collected.keys_asked + keys.len();
         let bytes = self.collected.bytes() + keys.iter().map(|key| key.len()).sum::<usize>();
-        let are_many = watched > WATCHED_KEYS_MAX && !context.node.allows_large_requests();
-        if are_many || bytes > transaction_bytes_max(context) {
+        let limit = transaction_bytes_max(context);
+        if bytes > limit {
             self.collected.watch_has_failed = true;
-            let limit = match are_many {
-                true => WATCHED_KEYS_MAX.to_string(),
-                false => format!("{} bytes", transaction_bytes_max(context)),
-            };
             let error = format!(
-                "ERR too many keys are watched, the limit is {limit}: UNWATCH, and watch fewer"
+                "ERR too many keys are watched, the limit is {limit} bytes: UNWATCH, and watch fewer"
             );
             return context.say_error(self, &error);
         }
@@ -106,7 +101,7 @@ impl RedisHandler {
             |key: &Rc<[u8]>| ([&[db], &**key].concat().into(), store.watch_creation(db, key));
         let pending = PendingWatch::begin(keys.iter().map(watch).collect(), &mut self.collected);
         // Also of a connection that takes old values: what it would watch is the newest.
-        let request = Request::Read(self.scope(context).read_here(ReadOp::Versions(keys)));
+        let request = Request::Read(self.scope().read_here(ReadOp::Versions(keys)));
         self.submit(context, Pending::Watch(Box::new(pending)), RequestKind::Read, request);
         Ok(())
     }
@@ -126,7 +121,7 @@ impl RedisHandler {
         }
         let mut logged = None;
         if let Action::Local(Local::Publish { channel, message }) = &action
-            && context.shared.redis.logs_messages(context.node)
+            && context.shared.redis.logs_messages()
         {
             logged = Some((Rc::clone(channel), context.shared.redis.pattern_listeners(channel)));
             action = publishing_step(channel, message);
@@ -135,7 +130,7 @@ impl RedisHandler {
             && let Some(words) = call.as_queued_script(self.version())
         {
             let script = Call::new(&words).expect("`EVAL_RO` takes any arguments");
-            action = script.action_in(self.scope(context), &context.node.cluster_limits().limits);
+            action = script.action_in(self.scope(), &context.node.cluster_limits().limits);
         }
         let bytes = command_bytes(&action, call.words);
         let allocated = allocated_bytes(&action, call.words) + words_bytes;
@@ -161,7 +156,6 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         let queue = self.collected.queue.as_mut().expect("MULTI came before");
-        queue.has_collections_level |= context.node.has_collections_level();
         queue.note_row(call.row);
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
@@ -227,9 +221,8 @@ impl RedisHandler {
             self.submit_ordered(context, request, &ordered, (&watched, &queue.steps), exec)
         } else {
             let (watched, steps) = split_watched(&watched, queue.steps);
-            let stamp = if queue.has_collections_level { 0 } else { MAY_BE_LOWERED };
             exec.published = ordered.into_published();
-            self.submit_steps(context, request, (&watched, &steps, stamp), exec)
+            self.submit_steps(context, request, (&watched, &steps), exec)
         };
         // The next command depends on the outcome, for example for its database.
         if has_effects && !self.sequence.is_empty() {
@@ -243,7 +236,7 @@ impl RedisHandler {
         &mut self,
         context: &mut Context<'_>,
         request: Option<RequestId>,
-        (watched, steps, stamp): (&WatchedBuffer, &StepBuffer, u64),
+        (watched, steps): (&WatchedBuffer, &StepBuffer),
         mut exec: PendingExec,
     ) -> Step {
         let steps = steps.steps();
@@ -263,16 +256,14 @@ impl RedisHandler {
                 }
             });
         }
-        let mut longest = context.node.cluster_limits().limits.answer_bytes_max();
-        // This node then makes a long outcome itself, so no frame between nodes has to hold it.
-        if context.node.has(Feature::LoggedReplies) {
-            longest = longest.max(EXEC_REPLY_BYTES_MAX);
-        }
+        // This node makes a long outcome itself, so no frame between nodes has to hold it.
+        let longest =
+            context.node.cluster_limits().limits.answer_bytes_max().max(EXEC_REPLY_BYTES_MAX);
         let answer_bytes_max =
             longest.min(context.node.allowance_bytes().unwrap_or(longest)) as u32;
         let watched = watched.watched();
         let transaction = Transaction { watched, answer_bytes_max, steps, reply: None };
-        let op = WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) };
+        let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) };
         let command = Command::Write { request, op }.to_bytes().into();
         // The notifications of later writes must not overtake its messages.
         let kind = if exec.published.is_empty() { RequestKind::Write } else { RequestKind::Alone };
@@ -367,8 +358,7 @@ fn push_queued(
 ) -> Result<(), String> {
     let bytes_left = transaction_bytes_max(context).saturating_sub(collected.bytes());
     let limits = &context.node.config().limits;
-    let steps_max = if context.node.allows_large_requests() { usize::MAX } else { STEPS_MAX };
-    let commands_max = steps_max.min(limits.answer_bytes_max() / STEP_ANSWER_BYTES);
+    let commands_max = limits.answer_bytes_max() / STEP_ANSWER_BYTES;
     let queue = collected.queue.as_mut().expect("MULTI came before");
     let count = queue.commands.len();
     let check_size = || match bytes <= bytes_left && count < commands_max {
@@ -387,7 +377,7 @@ fn push_queued(
     }
     queue.commands.push(match action {
         Action::Store { request, format } => {
-            let checked = limits.check_with(&request, context.node.counts());
+            let checked = limits.check_with(&request, Counts::Unlimited);
             checked.map_err(|failure| format!("ERR {}", failure.message))?;
             let step = step_of(&request).ok_or(NOT_ALLOWED)?;
             // Steps beside scripts reach the leader in a call, which this node does not check again.
@@ -414,7 +404,7 @@ fn push_queued(
             queue.has_scripts = true;
             Queued::Script(db, Box::new(script))
         }
-        Action::Edit(_) | Action::Scan { .. } | Action::Index(_) | Action::Transaction(_) => {
+        Action::Scan { .. } | Action::Index(_) | Action::Transaction(_) => {
             return Err(NOT_ALLOWED.to_owned());
         }
     });

@@ -74,8 +74,6 @@ pub(super) struct Queue {
     pub(super) has_dependent_commands: bool,
     /// A queued command changes the connection or the node ([`super::effects`]).
     pub(super) has_effects: bool,
-    /// A command was queued while this node knew of feature level 7, so its step has only one form.
-    pub(super) has_collections_level: bool,
     /// The leader has to run it.
     pub(super) has_scripts: bool,
     /// A queued command that needs the whole store, which scripts do not have.
