@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds the releases that the stage `upgrade` runs, and prints their directory.
+# Builds the release that the stage `upgrade` runs, and prints the directory of the releases.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
 
-running_releases | xargs scripts/releases.sh
+scripts/releases.sh "$(previous_release)"

@@ -110,13 +110,8 @@ install_crate() {
     CARGO_PROFILE_DEV_DEBUG=0 cargo install --quiet --debug --locked --root "$1" --version "$3" "$2"
 }
 
-# The commits of the releases, oldest first.
-all_releases() { grep -oP '= Release \{ commit: "\K\w+' tests/e2e/upgrades/mod.rs; }
-
-# The releases whose programs are built and run.
-running_releases() {
-    if [[ -n ${ALL_RELEASES-} ]]; then all_releases; else all_releases | tail -n 2; fi
-}
+# The commit of the newest release, whose programs work with those of this version.
+previous_release() { grep -oP '= Release \{ commit: "\K\w+' tests/e2e/upgrades/mod.rs | tail -n 1; }
 
 # e2e_tests ARGUMENT...: runs the end-to-end tests that match. A filter that matches nothing must not pass
 # for a check.

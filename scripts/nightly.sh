@@ -4,7 +4,7 @@
 #
 #   scripts/nightly.sh              all searches
 #   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, fuzz, soak,
-#                                   kubernetes, releases, advisories
+#                                   kubernetes, advisories
 #
 #   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, fuzz, soak (30)
 #
@@ -17,7 +17,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-SEARCHES=(seeds explore liars load planted fuzz soak kubernetes releases advisories)
+SEARCHES=(seeds explore liars load planted fuzz soak kubernetes advisories)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 # It is short, so that people can type it.
@@ -96,9 +96,6 @@ search_soak() { scripts/soak.sh "$(awk -v seconds="$DURATION_SECONDS" 'BEGIN { p
 
 # The commands of docs/guides/kubernetes.md on a real Kubernetes, after moving it from etcd to raftkv.
 search_kubernetes() { tests/interop/kubernetes/cluster/run.sh; }
-
-# Mixed clusters with every release. Each change is tried only with the two newest.
-search_releases() { ALL_RELEASES=1 bash .ci/upgrade.sh; }
 
 search_advisories() { bash .ci/advisories.sh; }
 

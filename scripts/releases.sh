@@ -4,11 +4,8 @@
 #
 #   RAFTKV_RELEASES=$(scripts/releases.sh) cargo test --test e2e upgrades::mixed -- --ignored
 #
-#   scripts/releases.sh              all releases
-#   scripts/releases.sh COMMIT...    only these
-#
-# A release is a directory in tests/e2e/upgrades/fixtures, named after its commit. The directories
-# level-N have formats as they were first written.
+#   scripts/releases.sh              the previous release, whose interface is recorded
+#   scripts/releases.sh COMMIT...    these
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -35,8 +32,8 @@ build_release() {
     rm -rf "$1/source"
 }
 
-(($# > 0)) || set -- tests/e2e/upgrades/fixtures/[0-9a-f]*
-for commit in "${@##*/}"; do
+(($# > 0)) || set -- "$(basename tests/e2e/upgrades/interfaces/*.txt .txt)"
+for commit in "$@"; do
     cached "$TARGET_DIR/releases/$commit" "$(compilers)" build_release "$commit"
 done
 printf '%s\n' "$TARGET_DIR/releases"

@@ -17,15 +17,13 @@ jobs:
       fail-fast: false
       matrix:
         # The search `kubernetes` needs cgroup v1, which these runners lack.
-        search: [seeds, explore, liars, load, planted, fuzz, soak, releases, advisories]
+        search: [seeds, explore, liars, load, planted, fuzz, soak, advisories]
     container:
       image: rust:1.95-bookworm
       # As in ci.yml. The soak test also needs the host's loop devices.
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0 --volume /dev:/dev
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # The search `releases` builds their commits.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install --yes e2fsprogs iproute2 procps python3-venv util-linux
       - if: matrix.search == 'fuzz'

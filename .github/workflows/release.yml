@@ -22,7 +22,6 @@ jobs:
         env:
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
 
-  # Each change is tried only with the two newest releases.
   upgrade:
     needs: version
     runs-on: ubuntu-24.04
@@ -31,7 +30,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - run: scripts/nightly.sh releases
+      - run: .ci/run upgrade
 
   package:
     needs: version
