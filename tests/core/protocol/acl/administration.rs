@@ -119,7 +119,11 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
                 let request = Request::Write { command };
                 if rule == format!(">{short}") {
                     let short_for = Some("me".to_owned());
-                    Action::Local(Local::SetPassword(PasswordChange { request, short_for }))
+                    Action::Local(Local::SetPassword(PasswordChange {
+                        request,
+                        short_for,
+                        required: None,
+                    }))
                 } else {
                     Action::Store { request, format: Shape::Plain.into() }
                 }
