@@ -34,7 +34,12 @@ fn members(voters: &[u64], learners: &[u64]) -> Membership {
     };
     let voters = voters.iter().map(|at| member(*at, true));
     let all = voters.chain(learners.iter().map(|at| member(*at, false)));
-    Membership { cluster_id: OLD, members: all.collect(), ..Membership::default() }
+    Membership {
+        cluster_id: OLD,
+        members: all.collect(),
+        level: raftkv::kv::NEWEST_LEVEL,
+        ..Membership::default()
+    }
 }
 
 fn put(term: Term, index: Index) -> Entry {

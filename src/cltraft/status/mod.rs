@@ -9,7 +9,6 @@ use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
 use crate::kv::Cause;
-use crate::kv::NEWEST_LEVEL;
 use crate::util::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use survey::Survey;
@@ -308,20 +307,19 @@ fn level_held_back(answered: &[StatusFields<'_>]) -> Option<String> {
     let (level, older) =
         (fields.get("feature_level_max"), fields.get("feature_level_held_back_by"));
     Some(line(&format!(
-        "the feature level cannot rise above {level}, because of older versions: {}; upgrade them, and \
-         then run: cltraft member level {NEWEST_LEVEL}",
+        "the feature level cannot rise above {level}, because of older versions: {}; upgrade them",
         older.replace(' ', ", ")
     )))
 }
 
-/// Replacing the programs does not raise the level, and operators forget that step.
+/// The level is held, or a member is not connected.
 fn level_not_raised(answered: &[StatusFields<'_>]) -> Option<String> {
     let leader = answered.iter().find(|fields| fields.get("raft_role") == "leader")?;
     let (level, highest) = (leader.number("feature_level")?, leader.number("feature_level_max")?);
     (level < highest).then(|| {
         format!(
-            "the feature level is {level}; once you no longer want to go back to an older release, \
-             run: cltraft member level {highest}"
+            "the feature level is {level}; once all members run, and you no longer want to go back \
+             to the previous release, run: cltraft member level {highest}"
         )
     })
 }

@@ -188,14 +188,12 @@ fn members_that_nobody_asked_and_removed_nodes_are_notes() {
 #[test]
 fn members_that_hold_the_feature_level_back_are_a_note() {
     let mut leader = node(0, "leader", 0);
-    set(&mut leader, "feature_level_max", "2");
+    set(&mut leader, "feature_level_max", "12");
     set(&mut leader, "feature_level_held_back_by", "raft-1 raft-2");
     let reports = [leader, node(1, "follower", 0), node(2, "follower", 0)];
     assert_eq!(warnings(&reports), Vec::<String>::new());
-    let note = format!(
-        "the feature level cannot rise above 2, because of older versions: raft-1, raft-2; upgrade \
-         them, and then run: cltraft member level {NEWEST_LEVEL}"
-    );
+    let note = "the feature level cannot rise above 12, because of older versions: raft-1, raft-2; \
+                upgrade them";
     assert_eq!(notes(&reports), [note]);
 }
 

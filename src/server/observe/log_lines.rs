@@ -8,7 +8,7 @@ use super::recovery_advice::{waits_beside_recovered, waits_for_lost_disks, waits
 use super::why;
 use crate::config::Config;
 use crate::net::{Net, seconds};
-use crate::node::{Node, Standing};
+use crate::node::{BELOW_FLOOR, Node, Standing};
 use crate::raft::{Index, Member, Membership, NodeId, Raft, Role, TERM_MAX, Term, quorum};
 use crate::server::peers::Peers;
 use log::{info, warn};
@@ -238,6 +238,9 @@ impl LogLines {
                 self.tell(EventKind::Members, format!("{} is removed", member.name));
             }
         }
+        if before.level != after.level {
+            self.tell(EventKind::Members, format!("the feature level is {} now", after.level));
+        }
         info!("members: {}", in_words(after));
     }
 
@@ -291,6 +294,7 @@ pub fn waits_for(config: &Config, node: &Node, peers: &Peers) -> Option<String> 
     }
     if node.raft().is_founded() {
         return waits_for_a_term(node)
+            .or_else(|| waits_for_level(node))
             .or_else(|| waits_for_lost_disks(config, node))
             .or_else(|| waits_for_sure_voter(config, node));
     }
@@ -306,6 +310,11 @@ pub fn waits_for(config: &Config, node: &Node, peers: &Peers) -> Option<String> 
         true => "for the initial member with the lowest number to found the cluster".to_string(),
         false => format!("for all initial members to have an empty disk: {}", names.join(", ")),
     })
+}
+
+fn waits_for_level(node: &Node) -> Option<String> {
+    let is_waiting = node.is_below_floor() && node.has_caught_up_once();
+    is_waiting.then(|| format!("and serves no clients, because {BELOW_FLOOR}"))
 }
 
 /// Version 0.1.0 took over any term that it was sent, also the last one.

@@ -120,6 +120,7 @@ fn a_leader_that_differs_from_its_followers_steps_down_and_drops_its_state() {
     assert!(!replica.node().raft().is_leader());
     assert!(replica.node().raft().is_damaged());
     replica.inputs().request(POINT, Request::Get { key: b"k"[..].into() }, Routing::Redirect);
+    (0..replica.node().config().forward_timeout_ticks).for_each(|_| replica.inputs().tick());
     let answers = turn(&mut replica).answers;
     assert!(matches!(answers[..], [(POINT, Answer::Failed(_))]), "it serves nothing: {answers:?}");
 }

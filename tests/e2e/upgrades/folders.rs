@@ -4,12 +4,12 @@
 use super::packed::{pack, unpack};
 use super::{
     ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, RELEASES, Release,
-    Version, etcd_call,
+    Version, await_field, etcd_call,
 };
-use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, Info, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
-use raftkv::kv::USERS_LEVEL;
+use raftkv::kv::{FLOOR_LEVEL, FeatureLevel, NEWEST_LEVEL, USERS_LEVEL};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +23,8 @@ const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
 for_each_release!(
     a_stopped_cluster_of_the_previous_release_goes_on,
     a_killed_cluster_of_the_previous_release_has_all_that_was_answered,
+    a_majority_of_a_stopped_cluster_serves_and_the_last_member_raises_the_level,
+    a_killed_cluster_loses_nothing_if_it_is_killed_again_while_its_level_rises,
     a_backup_of_the_previous_release_is_restored,
 );
 
@@ -31,15 +33,28 @@ pub(super) fn kept(release: Release, name: &str) -> PathBuf {
     fixtures.join(release.commit).join(name)
 }
 
-/// Starts this version on the data directories of a release.
-fn opened(release: Release, state: &str) -> Cluster {
-    let mut cluster = Cluster::stopped(3, &STEADY);
+fn unpacked(release: Release, state: &str) -> Cluster {
+    let cluster = Cluster::stopped(3, &STEADY);
     for node in ALL {
         unpack(&kept(release, &format!("{state}/raft-{node}")), &cluster.data_dir(node));
-        cluster.start_node(node);
     }
-    await_replayed(&cluster);
     cluster
+}
+
+/// Starts this version on the data directories of a release.
+fn opened(release: Release, state: &str) -> Cluster {
+    let mut cluster = unpacked(release, state);
+    ALL.iter().for_each(|node| cluster.start_node(*node));
+    await_level(&cluster, &ALL, NEWEST_LEVEL);
+    cluster
+}
+
+fn await_level(cluster: &Cluster, nodes: &[usize], level: FeatureLevel) {
+    for node in nodes {
+        await_field(cluster, *node, "feature_level", &level.to_string());
+    }
+    cluster.await_leader_among(nodes);
+    cluster.await_same_applied();
 }
 
 /// A node refuses requests that arrive before it has applied the changes of users in its log.
@@ -348,6 +363,16 @@ fn check_settings(release: Release, cluster: &Cluster) {
     }
 }
 
+fn check_levels(release: Release, cluster: &Cluster) {
+    check_level_7(release, cluster, &[SAVED, LOADED, LOGGED]);
+    check_level_8(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_9(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_10(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_11(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_12(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_settings(release, cluster);
+}
+
 fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     let mut cluster = opened(release, "stopped");
     for node in ALL {
@@ -356,17 +381,10 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
         client.expect(&[("GET added", "later")]);
         let info = cluster.info(node).expect("it answers");
         assert_eq!(info["raft_damaged"], "0");
-        assert_eq!(info["feature_level"], release.level.to_string());
         assert!(info["raft_snapshot_index"] != "0", "it has read a snapshot");
         check_level_4(release, &cluster, node);
     }
-    check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
-    check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_12(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_settings(release, &cluster);
+    check_levels(release, &cluster);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
     // It was carried out by the previous release.
@@ -384,18 +402,48 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     client.expect(&[("GET colour", "green"), ("GET counter", "43")]);
 }
 
+fn a_majority_of_a_stopped_cluster_serves_and_the_last_member_raises_the_level(release: Release) {
+    let mut cluster = unpacked(release, "stopped");
+    [0, 1].into_iter().for_each(|node| cluster.start_node(node));
+    await_level(&cluster, &[0, 1], FLOOR_LEVEL);
+    check_contents(&mut Resp::connect(&cluster, 1));
+    check_level_4(release, &cluster, 1);
+    check_levels(release, &cluster);
+    Resp::connect(&cluster, 0).expect(&[("RPUSH missed a", ":1")]);
+    cluster.start_node(2);
+    await_level(&cluster, &ALL, NEWEST_LEVEL);
+    check_level_4(release, &cluster, 2);
+    Resp::connect(&cluster, 2).expect(&[("LPOP missed", "a")]);
+}
+
 fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: Release) {
-    let cluster = opened(release, "killed");
-    let mut client = Resp::connect(&cluster, 0);
+    check_killed(release, &opened(release, "killed"));
+}
+
+/// All nodes are killed as soon as one leads, and again as soon as a log has a higher level.
+fn a_killed_cluster_loses_nothing_if_it_is_killed_again_while_its_level_rises(release: Release) {
+    let mut cluster = unpacked(release, "killed");
+    let leads = |info: &Info| info["raft_role"] == "leader";
+    let has_risen = |info: &Info| {
+        info["feature_level_agreed"].parse::<FeatureLevel>().expect("a number") > release.level
+    };
+    for is_due in [&leads as &dyn Fn(&Info) -> bool, &has_risen] {
+        ALL.iter().for_each(|node| cluster.start_node(*node));
+        await_condition("the level to rise", || {
+            ALL.iter().any(|node| cluster.info(*node).is_some_and(|info| is_due(&info)))
+        });
+        ALL.iter().for_each(|node| cluster.kill(*node));
+    }
+    ALL.iter().for_each(|node| cluster.start_node(*node));
+    await_level(&cluster, &ALL, NEWEST_LEVEL);
+    check_killed(release, &cluster);
+}
+
+fn check_killed(release: Release, cluster: &Cluster) {
+    let mut client = Resp::connect(cluster, 0);
     check_contents(&mut client);
-    check_level_4(release, &cluster, 0);
-    check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
-    check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_9(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_10(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_11(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_level_12(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
-    check_settings(release, &cluster);
+    check_level_4(release, cluster, 0);
+    check_levels(release, cluster);
     if release.level >= LEVEL_11 {
         client.expect(&[("GET unsynced", "kept")]);
     }

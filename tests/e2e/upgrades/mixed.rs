@@ -1,11 +1,11 @@
 //! Clusters whose nodes are of a release and of this version, with real processes. Writers and
 //! `cltraft verify` work meanwhile, so a lost or doubled write shows.
 
-use super::{ALL, PREVIOUS, Version};
+use super::{ALL, PREVIOUS, Version, await_field};
 use crate::support::load::{await_progress, check_told, with_writers};
-use crate::support::processes::{Cluster, STEADY, await_condition, wait_for_exit};
+use crate::support::processes::{Cluster, STEADY, wait_for_exit};
 use crate::support::resp::Resp;
-use raftkv::kv::MemberRequest;
+use raftkv::kv::{FLOOR_LEVEL, MemberRequest, NEWEST_LEVEL};
 use raftkv::wal::LEAVE_FILE;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Read;
@@ -34,7 +34,7 @@ fn started_with(timeouts: [&str; 4], version: Version) -> Cluster {
     cluster
 }
 
-/// Nodes of an older release can join a new cluster only if its members say so.
+/// Waits until the logs and the states need no higher level.
 fn agree(cluster: &Cluster, level: u16) {
     cluster.client().member(MemberRequest::Level { level }).expect("all members know it");
     ALL.iter().for_each(|node| await_field(cluster, *node, "feature_level", &level.to_string()));
@@ -89,6 +89,22 @@ impl Mixed<'_> {
         self.goes_on();
     }
 
+    fn roll_with_trouble(&mut self, from: Version, to: Version) {
+        self.change(0, to);
+        self.trouble(to);
+        self.change(1, to);
+        self.trouble(from);
+        self.all_lead();
+        self.change(2, to);
+    }
+
+    fn await_level(&self, level: u16) {
+        for node in ALL {
+            await_field(self.cluster, node, "feature_level_agreed", &level.to_string());
+        }
+        self.goes_on();
+    }
+
     /// Leadership goes to each node in turn, so both versions lead the other.
     fn all_lead(&self) {
         for node in ALL {
@@ -125,22 +141,13 @@ fn check_verified(mut verify: Child) {
     println!("{said}");
 }
 
-/// From one version to the other, node by node, with trouble in between.
-fn changes_under_load(from: Version, to: Version) {
-    let mut cluster = started_with(SHORT_TIMEOUTS, from);
-    if let Version::Released(release) = to {
-        agree(&cluster, release.level);
-    }
-    let judge = verify(&cluster, from);
-    let told = with_writers(&mut cluster, |cluster| {
-        let mut mixed = Mixed { cluster, versions: [from; 4] };
-        mixed.change(0, to);
-        mixed.trouble(to);
-        mixed.change(1, to);
-        mixed.trouble(from);
-        mixed.all_lead();
-        mixed.change(2, to);
-    });
+/// Starts the previous release at this level, and does this to it while clients work.
+fn under_load(level: u16, work: impl Fn(&mut Mixed<'_>)) {
+    let mut cluster = started_with(SHORT_TIMEOUTS, RELEASED);
+    agree(&cluster, level);
+    let judge = verify(&cluster, RELEASED);
+    let told =
+        with_writers(&mut cluster, |cluster| work(&mut Mixed { cluster, versions: [RELEASED; 4] }));
     check_verified(judge);
     check_told(&cluster, &told);
     cluster.await_same_applied();
@@ -150,13 +157,54 @@ fn changes_under_load(from: Version, to: Version) {
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn nodes_are_upgraded_one_by_one_under_load() {
-    changes_under_load(RELEASED, Version::Current);
+    under_load(FLOOR_LEVEL, |mixed| {
+        mixed.roll_with_trouble(RELEASED, Version::Current);
+        mixed.await_level(NEWEST_LEVEL);
+    });
 }
 
+/// The hold outlasts leaders of the previous release, and their changes of the members.
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn nodes_go_back_one_by_one_under_load() {
-    changes_under_load(Version::Current, RELEASED);
+    under_load(FLOOR_LEVEL, |mixed| {
+        ALL.iter().for_each(|node| mixed.change(*node, Version::Current));
+        mixed.await_level(NEWEST_LEVEL);
+        agree(mixed.cluster, FLOOR_LEVEL);
+        mixed.roll_with_trouble(Version::Current, RELEASED);
+        ALL.iter().for_each(|node| mixed.change(*node, Version::Current));
+        mixed.all_lead();
+        mixed.await_level(FLOOR_LEVEL);
+    });
+}
+
+/// Its first new node waits for the operator at level 6, and at level 11 until it leads.
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn a_cluster_below_the_floor_is_upgraded_and_goes_back_under_load() {
+    for (level, request) in [
+        (6, MemberRequest::Level { level: FLOOR_LEVEL }),
+        (11, MemberRequest::Transfer { to: Some("raft-0".to_owned()) }),
+    ] {
+        under_load(level, |mixed| {
+            assert!(mixed.cluster.terminate(0).success());
+            let leader = mixed.cluster.await_leader();
+            mixed.versions[0] = Version::Current;
+            mixed.start_node(0);
+            let step = "run `cltraft member level 12`";
+            mixed.cluster.await_log(0, step);
+            let refusal = Resp::connect(mixed.cluster, 0).ask("SET a 1");
+            assert!(refusal.starts_with("-LOADING") && refusal.contains(step), "{refusal}");
+            await_progress(mixed.cluster, leader);
+            mixed.cluster.client().member(request.clone()).expect("all members run");
+            mixed.await_level(FLOOR_LEVEL);
+            Resp::connect(mixed.cluster, 0).expect(&[("SET a 1 NX", "+OK")]);
+            [1, 2].into_iter().for_each(|node| mixed.change(node, Version::Current));
+            mixed.await_level(NEWEST_LEVEL);
+            agree(mixed.cluster, FLOOR_LEVEL);
+            ALL.iter().for_each(|node| mixed.change(*node, RELEASED));
+        });
+    }
 }
 
 /// Once as a follower and once as the leader.
@@ -225,10 +273,4 @@ fn scripts_count_exactly_whichever_version_leads() {
     assert_eq!(sums, (1..=3 * 9 * RUNS).collect::<Vec<_>>());
     cluster.await_same_applied();
     check_logs(&cluster);
-}
-
-fn await_field(cluster: &Cluster, node: usize, name: &str, value: &str) {
-    await_condition(&format!("{name} of raft-{node} to be {value:?}"), || {
-        cluster.info(node).is_some_and(|info| info.get(name).is_some_and(|is| is == value))
-    });
 }

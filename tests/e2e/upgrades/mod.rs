@@ -45,7 +45,7 @@ mod packed;
 mod previous_cltraft;
 mod program;
 
-use crate::support::processes::Cluster;
+use crate::support::processes::{Cluster, await_condition};
 use raftkv::kv::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -138,4 +138,10 @@ fn etcd_call(cluster: &Cluster, node: usize, path: &str, body: &str) -> String {
     stream.read_to_string(&mut response).expect("the node answers");
     assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
     response
+}
+
+fn await_field(cluster: &Cluster, node: usize, name: &str, value: &str) {
+    await_condition(&format!("{name} of raft-{node} to be {value:?}"), || {
+        cluster.info(node).is_some_and(|info| info.get(name).is_some_and(|is| is == value))
+    });
 }

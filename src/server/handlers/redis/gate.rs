@@ -10,7 +10,7 @@ use super::RedisHandler;
 use super::commands::Words;
 use super::subscriptions::pubsub::concerns_log;
 use crate::kv::{FailureCode, following, is_pop};
-use crate::node::{Node, Service};
+use crate::node::{BELOW_FLOOR, Node, Service};
 use crate::protocol::acl::{AclQuery, Credentials};
 use crate::protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
 use crate::server::admission::{Pause, Step};
@@ -136,6 +136,11 @@ impl RedisHandler {
             return Some(context.last_words(self, DISK_IS_FULL));
         }
         let raft = context.node.raft();
+        if raft.leader().is_some() && context.node.is_below_floor() {
+            return Some(
+                context.last_words(self, &format!("LOADING {BELOW_FLOOR}; nothing was done")),
+            );
+        }
         if raft.leader().is_some() || subscribes_to_log(action) {
             return Some(context.last_words(self, LOADING));
         }

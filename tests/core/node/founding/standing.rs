@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::common::core::{HEARTBEAT_TICKS, append};
-use raftkv::kv::{FIRST_LEVEL, NEWEST_LEVEL};
+use raftkv::kv::{FLOOR_LEVEL, NEWEST_LEVEL};
 use raftkv::raft::Distrust;
 
 /// The node of this number, as it introduces itself.
@@ -216,17 +216,12 @@ fn a_node_answers_the_question_whether_it_is_empty() {
     }
 }
 
-/// Nodes of version 0.1.0 cannot be asked, so what they said when they connected counts.
 #[test]
 fn a_new_cluster_has_the_newest_level_that_all_founders_understand() {
     for (versions, level) in [
         ([NEWEST_LEVEL, NEWEST_LEVEL], NEWEST_LEVEL),
         ([NEWEST_LEVEL + 1, NEWEST_LEVEL], NEWEST_LEVEL),
-        ([NEWEST_LEVEL, 7], 7),
-        ([NEWEST_LEVEL, 5], 4),
-        ([NEWEST_LEVEL, 3], 3),
-        ([FIRST_LEVEL, NEWEST_LEVEL], 0),
-        ([FIRST_LEVEL, FIRST_LEVEL], 0),
+        ([NEWEST_LEVEL, FLOOR_LEVEL], FLOOR_LEVEL),
     ] {
         let mut node = empty_node(0, 1, true);
         for (number, version) in (1..).zip(versions) {

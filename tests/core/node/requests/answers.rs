@@ -15,9 +15,9 @@ fn a_write_is_answered_once_it_is_committed() {
 
 /// Promise: "Not done" is reported only when it is certain.
 #[test]
-fn a_write_is_unknown_as_soon_as_leadership_is_lost() {
+fn a_redirected_write_is_unknown_as_soon_as_leadership_is_lost() {
     let mut node = leader();
-    ask(&mut node, 7, put(b"a"));
+    node.request(7, put(b"a"), Routing::Redirect);
     turn(&mut node);
     hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
     assert_eq!(failures(&turn(&mut node)), [(7, FailureCode::OutcomeUnknown)]);
@@ -31,7 +31,7 @@ fn a_write_is_unknown_as_soon_as_leadership_is_lost() {
 fn a_write_whose_log_index_has_another_entry_is_unknown() {
     for payload in [Payload::Noop, Payload::Command(Command::OpenSession.to_bytes().into())] {
         let mut node = leader();
-        ask(&mut node, 7, put(b"a"));
+        node.request(7, put(b"a"), Routing::Redirect);
         turn(&mut node);
         let entry = Entry { term: 2, index: 2, payload };
         hear(&mut node, node_of(3), append(2, (1, 1), 2, vec![entry]));
@@ -53,9 +53,9 @@ fn a_write_that_a_new_leader_commits_is_answered() {
 }
 
 #[test]
-fn a_read_is_not_done_once_leadership_is_lost() {
+fn a_redirected_read_is_not_done_once_leadership_is_lost() {
     let mut node = leader();
-    ask(&mut node, 7, get());
+    node.request(7, get(), Routing::Redirect);
     turn(&mut node);
     hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
     assert_eq!(failures(&turn(&mut node)), [(7, FailureCode::NotLeader)]);

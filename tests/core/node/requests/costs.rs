@@ -1,6 +1,5 @@
 //! Requests that take long.
 
-use super::levels::leader_at_newest_level;
 use super::*;
 use raftkv::kv::LeaseChange;
 use raftkv::raft::{Position, SnapshotChunk};
@@ -76,20 +75,6 @@ fn writes_that_would_take_too_long_together_wait_at_the_gate() {
     assert_eq!(node.raft().log().last().index, last + 1, "the write that has waited");
 }
 
-/// Promise: A command too expensive to apply is refused before it is proposed.
-#[test]
-fn an_entry_that_would_keep_a_turn_too_long_is_refused_before_it_is_proposed() {
-    let mut node = leader();
-    let keys: Vec<String> = (0..100_000).map(|key| key.to_string()).collect();
-    let keys = Blobs::to_bytes(keys.iter().map(String::as_bytes));
-    let op = WriteOp::DeleteMany { keys: Blobs::new(&keys).expect("keys") };
-    let command = Command::Write { request: None, op }.to_bytes().into();
-    let last = node.raft().log().last();
-    ask(&mut node, 1, Request::Write { command });
-    assert_eq!(failures(&turn(&mut node)), [(1, FailureCode::TooLarge)]);
-    assert_eq!(node.raft().log().last(), last);
-}
-
 /// Other requests are answered between them.
 #[test]
 fn a_turn_carries_out_only_a_part_of_expensive_searches() {
@@ -124,11 +109,9 @@ fn delete(steps: usize) -> Request {
 }
 
 #[test]
-fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
+fn all_pending_entries_may_cost_a_billion_steps() {
     const ENTRY: usize = 48_000_000;
     let mut node = leader();
-    let too_long = refusal(&mut node, delete(ENTRY + 1)).expect("a refusal");
-    assert_eq!(too_long.code, FailureCode::TooLarge);
     let longest = delete(ENTRY);
     for _ in 0..20 {
         assert_eq!(refusal(&mut node, longest.clone()), None);
@@ -250,7 +233,7 @@ fn etcd_txn(kind: u64, key: &[u8]) -> Request {
 fn transactions_of_etcd_and_leases_count_as_pending_work() {
     let grant = Command::Lease(LeaseChange::Grant { id: 0, ttl_ms: 1000 });
     for request in [etcd_txn(PUT, b"new"), Request::Write { command: grant.to_bytes().into() }] {
-        let mut node = leader_at_newest_level();
+        let mut node = leader();
         let longest = delete(40_000_000);
         (0..24).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
         assert_eq!(refusal(&mut node, delete(40_000_000 - 1)), None);
@@ -267,7 +250,7 @@ fn transactions_of_etcd_and_leases_count_as_pending_work() {
 
 #[test]
 fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
-    let mut node = leader_at_newest_level();
+    let mut node = leader();
     node.limit_store(Some(2));
     assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
     assert_eq!(refusal(&mut node, put(b"v")), None);
@@ -283,7 +266,7 @@ fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
 /// The caller sets that much memory aside.
 #[test]
 fn the_length_of_the_answer_to_a_transaction_of_etcd_is_known_before() {
-    let mut node = leader_at_newest_level();
+    let mut node = leader();
     ask(&mut node, 1, put(&[7; 10_000]));
     commit(&mut node);
     let known = node.request(2, etcd_txn(RANGE, b"k"), Routing::Redirect);

@@ -1,6 +1,5 @@
 //! No request meets a key whose time has come: its removal is in the log first.
 
-use super::levels::leader_at_newest_level;
 use super::*;
 use raftkv::kv::EXPIRED_PER_ENTRY_MAX;
 
@@ -156,7 +155,7 @@ fn with_backlog(mut node: Node) -> Node {
 /// Promise: One turn removes a bounded number of expired keys.
 #[test]
 fn amid_very_many_due_keys_a_request_waits_only_for_its_own() {
-    let mut node = with_backlog(leader_at_newest_level());
+    let mut node = with_backlog(leader());
     ask(&mut node, 2, increment(b"k"));
     assert_eq!(outcome(&answers(&mut node, 1)[0]), &Outcome::Counter(1));
     assert!(node.machine().store().len() > MANY / 2, "the others go in the background");
@@ -165,19 +164,13 @@ fn amid_very_many_due_keys_a_request_waits_only_for_its_own() {
 }
 
 #[test]
-fn below_level_8_and_for_a_search_all_due_keys_go_first_in_entries_that_every_release_knows() {
-    let search = Request::Read(ReadOp::RandomKey);
-    for (node, request) in [(leader(), get()), (leader_at_newest_level(), search)] {
-        let mut node = with_backlog(node);
-        let before = last_index(&node);
-        ask(&mut node, 2, request);
-        assert_eq!(last_index(&node), before + 4, "three bounded entries, and one for the rest");
-        match &answers(&mut node, 1)[0] {
-            Answer::Found { found, .. } => assert_eq!(*found, Found::Values(vec![None])),
-            answer => assert_eq!(value(answer), None),
-        }
-        assert_eq!(node.level(), node.raft().membership().level.max(FIRST_LEVEL));
-    }
+fn for_a_search_all_due_keys_go_first_in_bounded_entries() {
+    let mut node = with_backlog(leader());
+    let before = last_index(&node);
+    ask(&mut node, 2, Request::Read(ReadOp::RandomKey));
+    assert_eq!(last_index(&node), before + 4, "three bounded entries, and one for the rest");
+    let answer = answers(&mut node, 1).remove(0);
+    assert!(matches!(&answer, Answer::Found { found, .. } if *found == Found::Values(vec![None])));
 }
 
 /// Promise: One turn removes a bounded number of expired keys.

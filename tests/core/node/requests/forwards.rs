@@ -5,22 +5,18 @@ use super::*;
 /// A forwarded write may be carried out whatever happens next. A read without an answer was not.
 #[test]
 fn a_forwarded_write_without_an_answer_is_unknown_and_a_read_not_done() {
-    let by_time = |node: &mut Node| (0..FORWARD_TIMEOUT_TICKS).for_each(|_| node.tick());
-    let by_connection = |node: &mut Node| node.peer_unreachable(node_of(2));
-    for end in [&by_time as &dyn Fn(&mut Node), &by_connection] {
-        let mut node = follower();
-        ask(&mut node, 7, put(b"a"));
-        ask(&mut node, 8, get());
-        let ids = forwarded(&turn(&mut node));
-        let [(to, first), (to_as_well, second)] = ids[..] else { panic!("{ids:?}") };
-        assert_eq!((to, to_as_well), (node_of(2), node_of(2)));
-        assert_ne!(first, second);
-        end(&mut node);
-        let outgoing = turn(&mut node);
-        let expected = [(7, FailureCode::OutcomeUnknown), (8, FailureCode::NoLeader)];
-        assert_eq!(failures(&outgoing), expected);
-        assert_eq!((forwarded(&outgoing), node.requests_pending()), (Vec::new(), 0));
-    }
+    let mut node = follower();
+    ask(&mut node, 7, put(b"a"));
+    ask(&mut node, 8, get());
+    let ids = forwarded(&turn(&mut node));
+    let [(to, first), (to_as_well, second)] = ids[..] else { panic!("{ids:?}") };
+    assert_eq!((to, to_as_well), (node_of(2), node_of(2)));
+    assert_ne!(first, second);
+    (0..FORWARD_TIMEOUT_TICKS).for_each(|_| node.tick());
+    let outgoing = turn(&mut node);
+    let expected = [(7, FailureCode::OutcomeUnknown), (8, FailureCode::NoLeader)];
+    assert_eq!(failures(&outgoing), expected);
+    assert_eq!((forwarded(&outgoing), node.requests_pending()), (Vec::new(), 0));
 }
 
 /// Elections are short, and clients need not notice them. If no leader got a write, it was certainly not
@@ -48,7 +44,9 @@ fn a_request_waits_a_moment_for_the_next_leader() {
     assert_eq!(failures(&outgoing), [(7, FailureCode::NoLeader)]);
     assert_eq!(forwarded(&outgoing), []);
     ask(&mut node, 8, put(b"b"));
-    assert_eq!(failures(&turn(&mut node)), [(8, FailureCode::NoLeader)], "nobody waits any more");
+    assert_eq!(turn(&mut node).answers, [], "a later one waits out its timeout");
+    (0..FORWARD_TIMEOUT_TICKS).for_each(|_| node.tick());
+    assert_eq!(failures(&turn(&mut node)), [(8, FailureCode::NoLeader)]);
 }
 
 /// Promise: A forwarded command executes once, and never loops.
@@ -162,9 +160,8 @@ fn a_request_is_not_done_if_a_later_one_of_its_client_was_done_before_it() {
 #[test]
 fn a_request_that_waits_for_a_failed_one_continues() {
     let by_time = |node: &mut Node, _| (0..FORWARD_TIMEOUT_TICKS).for_each(|_| node.tick());
-    let by_connection = |node: &mut Node, _| node.peer_unreachable(node_of(2));
     let not_sent = |node: &mut Node, id| node.forward_not_sent(id);
-    for end in [&by_time as &dyn Fn(&mut Node, u64), &by_connection, &not_sent] {
+    for end in [&by_time as &dyn Fn(&mut Node, u64), &not_sent] {
         let mut node = follower();
         ask(&mut node, 1, put(b"a"));
         let (_, ids) = passed_on(&turn(&mut node));
@@ -258,7 +255,9 @@ fn a_request_that_never_left_for_the_leader_is_not_done() {
     assert_eq!(failures(&turn(&mut node)), [(7, FailureCode::NoLeader)]);
     node.peer_unreachable(node_of(2));
     node.forward_not_sent(sent[1].1);
-    assert_eq!(failures(&turn(&mut node)), [(8, FailureCode::OutcomeUnknown)], "once");
+    assert_eq!(turn(&mut node).answers, []);
+    follow_another(&mut node);
+    assert_eq!(passed_on(&turn(&mut node)).0, [(node_of(3), put(b"b"))], "it can be repeated");
 }
 
 /// Promise: Clients cannot cost a follower its connection to the leader.

@@ -6,13 +6,11 @@ use std::time::Duration;
 const NOW: Duration = Duration::from_secs(1);
 const PROMISE: Duration = Duration::from_millis(200);
 
-/// Node 2 knows promises. Node 3 is of an older release.
 fn leader_with_the_option() -> Node {
     let mut node = leader();
     node.enable_lease_reads(PROMISE);
     node.set_clock(NOW);
-    node.peer_connected(Peer { version: 7, ..peer(2) });
-    node.peer_connected(Peer { version: 6, ..peer(3) });
+    (2..=3).for_each(|number| node.peer_connected(peer(number)));
     turn(&mut node);
     node
 }
@@ -26,13 +24,6 @@ fn tickets_with_values(outgoing: &TurnOutput) -> Vec<Ticket> {
     let values =
         outgoing.answers.iter().filter(|(_, answer)| matches!(answer, Answer::Value { .. }));
     values.map(|(ticket, _)| *ticket).collect()
-}
-
-#[test]
-fn older_releases_are_not_asked_for_promises() {
-    let mut messages = tick(&mut leader_with_the_option(), &[]).messages;
-    messages.retain(|(_, message)| matches!(message, NodeMessage::RequestPromise { .. }));
-    assert_eq!(messages, [(node_of(2), NodeMessage::RequestPromise { term: 1, asked_at: NOW })]);
 }
 
 #[test]
@@ -98,7 +89,8 @@ fn a_lease_read_fails_with_the_write_that_it_waits_for() {
     let after = node.raft().log().last().index;
     node.request(2, get(), Routing::Forward { client: 1, after });
     let mut answers = Vec::new();
-    while node.raft().is_leader() {
+    while node.requests_pending() > 0 {
+        assert!(node.now_ticks() < 1000, "they wait for ever");
         answers.extend(tick(&mut node, &[]).answers);
     }
     let failed = answers.iter().filter(|(_, answer)| matches!(answer, Answer::Failed(_)));

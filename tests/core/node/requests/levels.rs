@@ -1,132 +1,146 @@
-//! The feature level: what the members have agreed on, and which nodes can join.
+//! The feature level: how it rises, what waits for it, and which nodes can join.
 
 use super::*;
 use crate::support::common::core::ELECTION_TICKS_MAX;
+use raftkv::raft::Membership;
 
-/// A leader whose followers speak these versions.
-fn leader_of(versions: [u16; 2]) -> Node {
-    let mut node = leader();
-    for (number, version) in (2..).zip(versions) {
-        node.peer_connected(Peer { version, ..peer(number) });
-    }
-    tick(&mut node, &[node_of(2)]);
+const NEW: u16 = NEWEST_LEVEL;
+const OLD: u16 = FLOOR_LEVEL;
+
+/// Node 1 of a cluster that was founded at this level.
+fn member_at(level: u16) -> Node {
+    let members =
+        Membership { cluster_id: 7, level, ..Membership::of_voters((1..=3).map(node_of)) };
+    let restored = Restored {
+        hard_state: HardState { term: 1, voted_for: None },
+        entries: vec![Entry { term: 1, index: 1, payload: Payload::Members(members.into()) }],
+        ..Restored::default()
+    };
+    let mut config = node().config().clone();
+    config.forward_timeout_ticks = 500;
+    Node::new(config, restored, Machine::default())
+}
+
+fn connect(node: &mut Node, number: u64, version: u16) {
+    let standing = Standing::Member { cluster_id: 7 };
+    node.peer_connected(Peer { version, standing, ..peer(number) });
+}
+
+/// Node 2 accepts all that the leader sends. Returns the answers.
+fn settle(node: &mut Node) -> Vec<(Ticket, Answer)> {
+    (0..2 * ELECTION_TICKS_MAX).flat_map(|_| tick(node, &[node_of(2)]).answers).collect()
+}
+
+/// The leader of such a cluster. Its connected followers speak these versions.
+fn leader_at(level: u16, versions: &[u16]) -> Node {
+    let mut node = member_at(level);
+    (2..).zip(versions).for_each(|(number, version)| connect(&mut node, number, *version));
+    win(&mut node, 2);
     node
+}
+
+fn settled_at(level: u16, versions: &[u16]) -> Node {
+    let mut node = leader_at(level, versions);
+    settle(&mut node);
+    node
+}
+
+fn agreed(node: &Node) -> u16 {
+    node.machine().membership().level
+}
+
+/// Returns the refusal, if any.
+fn choose(node: &mut Node, level: u16) -> Option<String> {
+    ask(node, 7, Request::Member(MemberRequest::Level { level }));
+    match settle(node).pop() {
+        Some((7, Answer::Member { .. })) => None,
+        Some((7, Answer::Failed(failure))) => Some(failure.message),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_floor_needs_a_majority_and_the_newest_level_all_members() {
+    for first in [0, 6, 11, OLD] {
+        for (versions, level) in
+            [(&[NEW][..], OLD), (&[OLD], OLD), (&[NEW, OLD], OLD), (&[NEW, NEW], NEW)]
+        {
+            assert_eq!(agreed(&settled_at(first, versions)), level, "from {first}, {versions:?}");
+        }
+    }
+}
+
+#[test]
+fn a_write_waits_for_the_entry_of_the_floor() {
+    let mut node = leader_at(6, &[NEW]);
+    ask(&mut node, 1, put(b"v"));
+    assert_eq!((turn(&mut node).answers, node.raft().log().last().index), (vec![], 2));
+    let answers = settle(&mut node);
+    assert!(matches!(answers[..], [(1, Answer::Written { index: 4, .. })]), "{answers:?}");
+}
+
+#[test]
+fn a_follower_below_the_floor_forwards_nothing_and_names_the_step() {
+    let mut node = member_at(11);
+    connect(&mut node, 2, OLD);
+    ask(&mut node, 1, put(b"v"));
+    let mut answers = Vec::new();
+    while answers.is_empty() {
+        assert!(node.now_ticks() < 1000, "it never answers");
+        hear(&mut node, node_of(2), append(1, (1, 1), 1, Vec::new()));
+        let outgoing = tick(&mut node, &[]);
+        assert_eq!(forwarded(&outgoing), []);
+        answers = outgoing.answers;
+    }
+    let [(1, Answer::Failed(failure))] = &answers[..] else { panic!("{answers:?}") };
+    assert!(
+        failure.message.ends_with("`cltraft member level 12`; nothing was done"),
+        "{failure:?}"
+    );
 }
 
 #[test]
 fn members_with_an_older_version_are_named_with_the_level_that_they_allow() {
-    const NEWEST: u16 = NEWEST_LEVEL;
-    let (two, three) = ("node-2", "node-3");
-    for (versions, highest, names) in [
-        ([NEWEST, NEWEST], NEWEST, vec![]),
-        ([NEWEST, 7], 7, vec![three]),
-        ([NEWEST, 5], 4, vec![three]),
-        ([NEWEST, 3], 3, vec![three]),
-        ([3, FIRST_LEVEL], FIRST_LEVEL, vec![two, three]),
-    ] {
-        let mut node = leader_of(versions);
-        node.peer_connected(Peer { version: FIRST_LEVEL, ..peer(9) });
-        assert_eq!(node.level_held_back(), (highest, names), "{versions:?}");
+    for (versions, highest, names) in [([NEW, NEW], NEW, vec![]), ([NEW, OLD], OLD, vec!["node-3"])]
+    {
+        let mut node = leader_at(OLD, &versions);
+        connect(&mut node, 9, OLD);
+        assert_eq!(node.level_held_back(), (highest, names));
     }
 }
 
-/// Membership 0 is that of version 0.1.0, which has no such number.
 #[test]
-fn an_operator_sets_the_level_and_the_first_one_is_written_as_none() {
-    let mut node = leader_of([NEWEST_LEVEL; 2]);
-    for (level, written) in [(8, 8), (7, 7), (6, 6), (4, 4), (3, 3), (2, 0)] {
-        ask(&mut node, 7, Request::Member(MemberRequest::Level { level }));
-        let last = node.raft().log().last().index;
-        tick(&mut node, &[node_of(2)]);
-        let answers = turn(&mut node).answers;
-        assert_eq!(answers, [(7, Answer::Member { index: last, leader: 1 })]);
-        assert_eq!(node.raft().membership().level, written);
+fn an_operator_holds_the_level_until_the_newest_is_chosen() {
+    let mut node = settled_at(OLD, &[NEW, OLD]);
+    assert!(choose(&mut node, NEW).is_some_and(|why| why.contains("has an older version")));
+    node.peer_unreachable(node_of(3));
+    assert!(choose(&mut node, NEW).is_some_and(|why| why.contains("is not connected")));
+    for level in [0, OLD - 1, NEW + 1] {
+        assert!(choose(&mut node, level).is_some_and(|why| why.contains("levels 12 and 13")));
     }
+    assert_eq!(choose(&mut node, OLD), None);
+    connect(&mut node, 3, NEW);
+    settle(&mut node);
+    assert_eq!(agreed(&node), OLD);
+    assert_eq!((choose(&mut node, NEW), agreed(&node)), (None, NEW));
+    assert!(!node.raft().membership().is_level_held());
 }
 
 /// It would stop at the first entry that it cannot apply.
 #[test]
-fn an_older_node_joins_only_if_it_can_apply_all_that_the_log_has() {
-    let joins = |node: &mut Node, version, accepting: &[NodeId]| {
-        node.peer_connected(Peer { version, standing: Standing::Empty, ..peer(9) });
-        (0..2 * ELECTION_TICKS_MAX).for_each(|_| drop(tick(node, accepting)));
+fn a_node_of_the_previous_release_joins_once_a_snapshot_has_replaced_the_newer_log() {
+    let mut node = settled_at(NEW, &[NEW, NEW]);
+    node.peer_connected(Peer { version: OLD, standing: Standing::Empty, ..peer(9) });
+    let has_joined = |node: &mut Node| {
+        settle(node);
         node.raft().membership().contains(node_of(9))
     };
-    let two = [node_of(2)];
-    assert!(joins(&mut leader_of([NEWEST_LEVEL; 2]), FIRST_LEVEL, &two), "nothing is newer");
-
-    // A change of users is newer, whether it is applied or not.
-    let change = UsersChange::Set { name: "default", rules: b"off" };
-    let change = || Request::Write { command: Command::Users(change).to_bytes().into() };
-    for (version, expected) in [(FIRST_LEVEL, false), (3, false), (5, true), (NEWEST_LEVEL, true)] {
-        let mut node = leader_of([NEWEST_LEVEL; 2]);
-        ask(&mut node, 1, change());
-        assert_eq!(joins(&mut node, version, &two), expected, "version {version}");
-    }
-}
-
-/// Only heartbeats are confirmed, so the entry stays uncommitted.
-#[test]
-fn an_older_node_waits_for_a_newer_entry_that_is_under_way_and_for_no_other() {
-    let change = UsersChange::Set { name: "default", rules: b"off" };
-    let change = Request::Write { command: Command::Users(change).to_bytes().into() };
-    for (request, expected) in [(change, false), (put(b"v"), true)] {
-        let mut node = leader_of([NEWEST_LEVEL; 2]);
-        node.peer_connected(Peer { version: FIRST_LEVEL, standing: Standing::Empty, ..peer(9) });
-        ask(&mut node, 1, request);
-        for _ in 0..2 * ELECTION_TICKS_MAX {
-            node.tick();
-            let round =
-                turn(&mut node).messages.into_iter().find_map(|(_, message)| match message {
-                    NodeMessage::Raft(Message::AppendEntries { round, .. }) => Some(round),
-                    _ => None,
-                });
-            if let Some(round) = round {
-                hear(&mut node, node_of(2), accepted_in_round(1, 1, round));
-            }
-        }
-        assert_eq!(node.machine().applied(), 1);
-        assert_eq!(node.raft().membership().contains(node_of(9)), expected);
-    }
-}
-
-/// A leader that takes leases and transactions of etcd's clients.
-pub fn leader_at_newest_level() -> Node {
-    let mut node = leader_of([NEWEST_LEVEL; 2]);
-    ask(&mut node, 7, Request::Member(MemberRequest::Level { level: NEWEST_LEVEL }));
-    assert_eq!(commit(&mut node).len(), 1);
-    node
-}
-
-/// Its state may lack entries that have raised the level, so it cannot tell whether the member matters.
-#[test]
-fn a_new_leader_that_misses_a_member_does_not_refuse_newer_entries_for_good() {
-    let change = UsersChange::Set { name: "default", rules: b"off" };
-    let change = || Request::Write { command: Command::Users(change).to_bytes().into() };
-    let code = |node: &mut Node| refusal(node, change()).map(|failure| failure.code);
-    let mut node = node();
-    win(&mut node, 1);
-    node.peer_connected(Peer { version: NEWEST_LEVEL, ..peer(2) });
-    assert_eq!(code(&mut node), Some(FailureCode::Overloaded));
-    commit(&mut node);
-    assert_eq!(code(&mut node), Some(FailureCode::NotPossible));
-}
-
-/// The way back from level 6, in a cluster that keeps using what level 4 has.
-#[test]
-fn entries_of_a_lower_level_do_not_bring_a_higher_one_back() {
-    let mut node = leader_at_newest_level();
-    ask(&mut node, 7, Request::Member(MemberRequest::Level { level: USERS_LEVEL }));
-    commit(&mut node);
-    assert_eq!((node.level(), node.wants_snapshot()), (NEWEST_LEVEL, true));
+    assert!(!has_joined(&mut node));
+    assert_eq!(choose(&mut node, OLD), None);
+    assert_eq!((has_joined(&mut node), node.level(), node.wants_snapshot()), (false, NEW, true));
     let position = node.begin_snapshot();
     while !node.snapshot_piece(1 << 10).1 {}
     node.snapshot_saved(position);
-    ask(
-        &mut node,
-        8,
-        Request::Write { command: Command::Compact { revision: 1 }.to_bytes().into() },
-    );
-    assert_eq!(commit(&mut node).len(), 1);
-    assert_eq!((node.level(), node.wants_snapshot()), (USERS_LEVEL, false));
+    assert_eq!((has_joined(&mut node), node.level(), node.wants_snapshot()), (true, OLD, false));
+    assert!(node.raft().membership().is_level_held(), "a change of the members keeps the hold");
 }

@@ -49,9 +49,9 @@ fn a_node_joins_as_a_learner_once_it_was_connected_for_an_election_timeout() {
 #[test]
 fn a_learner_becomes_a_voter_once_it_has_the_log_and_says_that_it_wants_to() {
     let id = node_of(9);
-    let becomes_voter = |version, stays_learner: Option<bool>, accepts: bool| {
+    let becomes_voter = |stays_learner: Option<bool>, accepts: bool| {
         let mut node = leader();
-        node.peer_connected(Peer { version, ..newcomer(id) });
+        node.peer_connected(newcomer(id));
         ticks_until(&mut node, &[node_of(2)], |node| has_member(node, id));
         if let Some(stays_learner) = stays_learner {
             says(&mut node, id, stays_learner);
@@ -60,16 +60,13 @@ fn a_learner_becomes_a_voter_once_it_has_the_log_and_says_that_it_wants_to() {
         (0..3 * ELECTION).for_each(|_| drop(tick(&mut node, &accepting)));
         node.raft().membership().is_voter(id)
     };
-    for (version, stays_learner, accepts, expected) in [
-        (NEWEST_LEVEL, Some(false), true, true),
-        (NEWEST_LEVEL, Some(false), false, false),
-        (NEWEST_LEVEL, Some(true), true, false),
-        (NEWEST_LEVEL, None, true, false),
-        // Version 0.1.0 has nothing to say about it.
-        (FIRST_LEVEL, None, true, true),
+    for (stays_learner, accepts, expected) in [
+        (Some(false), true, true),
+        (Some(false), false, false),
+        (Some(true), true, false),
+        (None, true, false),
     ] {
-        let case = (version, stays_learner, accepts);
-        assert_eq!(becomes_voter(version, stays_learner, accepts), expected, "{case:?}");
+        assert_eq!(becomes_voter(stays_learner, accepts), expected, "{stays_learner:?}, {accepts}");
     }
 }
 
@@ -243,9 +240,7 @@ fn an_operator_hears_which_change_of_the_members_is_not_possible_and_why() {
         (MemberRequest::Promote { name: member.clone() }, &member, "is a voter already"),
         (MemberRequest::Remove { name: named("new") }, "new", "is not a member"),
         (MemberRequest::Transfer { to: Some(named("new")) }, "new", "is not a member"),
-        (MemberRequest::Level { level: FIRST_LEVEL - 1 }, "there are the levels", "2, 3, 4, 6"),
-        (MemberRequest::Level { level: 5 }, "there are the levels", "2, 3, 4, 6"),
-        (MemberRequest::Level { level: NEWEST_LEVEL + 1 }, "there are the levels", "2, 3, 4, 6"),
+        (MemberRequest::Level { level: FLOOR_LEVEL - 1 }, "this release", "levels 12 and 13"),
     ] {
         let failure = refusal(&mut node, Request::Member(request.clone())).expect("a refusal");
         assert_eq!(failure.code, FailureCode::NotPossible, "{request:?}");

@@ -23,10 +23,9 @@ mod users;
 
 use crate::support::common::core::{accepted, accepted_in_round, append, config, pre_vote, vote};
 use raftkv::kv::{
-    Answer, Blobs, Command, Condition, Expiry, FIRST_LEVEL, Failure, FailureCode, Found, Limits,
+    Answer, Blobs, Command, Condition, Expiry, FLOOR_LEVEL, Failure, FailureCode, Found, Limits,
     Machine, MemberRequest, NEWEST_LEVEL, Outcome, Range, ReadOp, Request, RequestId, StepBuffer,
-    TimeCondition, TimedOp, Transaction, TransactionStep, USERS_LEVEL, UsersChange, WatchedBuffer,
-    WriteOp,
+    TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
 use raftkv::node::{
     DiskSpace, Forward, NoGrowth, Node, NodeConfig, NodeMessage, Peer, Routing, Standing, Ticket,

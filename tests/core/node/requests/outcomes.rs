@@ -1,4 +1,4 @@
-//! At feature level 8, a node finds the outcome of its clients' writes in its own log.
+//! A node finds the outcome of its clients' writes in its own log.
 
 use super::*;
 use raftkv::raft::Membership;

@@ -95,7 +95,8 @@ fn the_same_question_of_a_client_needs_the_same_proof() {
         tell_index(&mut node, 2, asked[0], 0);
         let answers = turn(&mut node).answers;
         let is_found = matches!(answers[..], [(1, Answer::Found { .. })]);
-        assert!(is_found == (term == 1) && answers.len() == 1, "term {term}: {answers:?}");
+        assert!(is_found == (term == 1) && answers.len() == usize::from(is_found), "{answers:?}");
+        assert_eq!(node.requests_pending(), usize::from(!is_found), "it is asked again");
     }
 }
 

@@ -1,6 +1,7 @@
 //! Whom a node takes in, and whom it refuses.
 
 use super::payload_of;
+use raftkv::kv::{FLOOR_LEVEL, NEWEST_LEVEL};
 use raftkv::node::Standing;
 use raftkv::protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, NAME_BYTES_MAX, Refused, RefusedCode, Speaker, VERSION_MAX,
@@ -91,12 +92,15 @@ fn hellos_that_fit_are_accepted() {
 #[test]
 fn an_older_node_stays_out_while_the_log_has_newer_entries_and_an_older_client_does_not() {
     let peers = known();
-    let raised = WelcomingNode { level: VERSION_MIN + 1, ..us(&peers) };
-    let older = |hello| Hello { version_max: VERSION_MIN, ..hello };
-    let node = older(peer_hello(1, 11, "raft-1"));
-    assert_eq!(judge(&node, &us(&peers)), Ok(VERSION_MIN));
-    assert_eq!(judge(&node, &raised).expect_err("it is too old").code, RefusedCode::Version);
-    assert_eq!(judge(&older(client_hello(0)), &raised), Ok(VERSION_MIN));
+    let raised = WelcomingNode { level: NEWEST_LEVEL, ..us(&peers) };
+    let node = |version_max| Hello { version_max, ..peer_hello(1, 11, "raft-1") };
+    assert_eq!(judge(&node(FLOOR_LEVEL), &us(&peers)), Ok(FLOOR_LEVEL));
+    let refused = judge(&node(FLOOR_LEVEL), &raised).expect_err("it is too old");
+    assert_eq!(refused.code, RefusedCode::Version);
+    let refused = judge(&node(FLOOR_LEVEL - 1), &us(&peers)).expect_err("it is below the floor");
+    assert!(refused.reason.contains("upgrade all nodes to 0.8.0 first"), "{refused:?}");
+    let client = Hello { version_max: VERSION_MIN, ..client_hello(0) };
+    assert_eq!(judge(&client, &raised), Ok(VERSION_MIN));
 }
 
 /// The removal may still be truncated. Until it is committed, the cluster may need the node.
