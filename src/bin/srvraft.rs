@@ -18,7 +18,7 @@ use raftkv::util::environment;
 use raftkv::util::process_title;
 use raftkv::util::stamp;
 use raftkv::version;
-use raftkv::wal::{FileDisk, Identity, WalConfig, WalError};
+use raftkv::wal::{FileDisk, Identity, NodeDisk, WalConfig, WalError};
 use simple_logger::SimpleLogger;
 use std::io::{ErrorKind, Write};
 use std::mem::ManuallyDrop;
@@ -129,7 +129,7 @@ fn recover_on_request(request: &RecoverRequest) -> ExitCode {
 /// Uses the same disk type as the server. Another type would add a second copy of the log's code to the
 /// binary.
 fn recover_folder(request: &RecoverRequest) -> Result<recover::RecoveryReport, RecoverError> {
-    let (disk, _) = TimedDisk::new(FileDisk::open_existing(&request.data_dir)?);
+    let (disk, _) = TimedDisk::new(NodeDisk::Folder(FileDisk::open_existing(&request.data_dir)?));
     let ask: asking::Ask<'_> =
         &|address, hello| asking::over_tcp(&request.resolver, address, hello);
     recover::recover(disk, request, fastrand::u64(1..), ask)
@@ -169,7 +169,7 @@ fn recover_if_asked(config: &Config) {
 /// The contents of a data folder.
 struct Folder {
     identity: Identity,
-    replica: Replica<TimedDisk<FileDisk>>,
+    replica: Replica<TimedDisk<NodeDisk>>,
     opened: Opened,
     syncs: Syncs,
 }
@@ -195,7 +195,10 @@ fn open_when_there_is_room(config: &Config) -> Result<Folder, WalError> {
 }
 
 fn open_folder(config: &Config) -> Result<Folder, WalError> {
-    let (mut disk, syncs) = TimedDisk::new(FileDisk::open(&config.data_dir)?);
+    let (mut disk, syncs) = TimedDisk::new(match config.redis.keeps_nothing {
+        true => NodeDisk::Nowhere(Default::default()),
+        false => NodeDisk::Folder(FileDisk::open(&config.data_dir)?),
+    });
     let identity = Identity::load_or_create(
         &mut disk,
         config::cluster_id(&config.cluster),
@@ -233,6 +236,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
         log::warn!("ps shows the command line, so give passwords in a file or a variable: {error}");
     }
     limit_store(&mut config).map_err(ServerError::Memory)?;
+    raftkv::takeover::decide_on_disk(&mut config);
     config.fit_disk().map_err(ServerError::Files)?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for what in config::unknown_variables(variables) {

@@ -36,13 +36,6 @@ pub(crate) fn segment_bytes_in(directory: &Path) -> u64 {
 }
 
 impl Config {
-    fn saves_redis_files(&self) -> bool {
-        let given = |name| self.redis.settings.iter().find(|it| it.0 == name).map(|it| &it.1);
-        let has_points = given("save").is_none_or(|it| it.contains(|c: char| c.is_ascii_digit()));
-        let appends = given("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
-        self.redis.has_its_defaults && (has_points || appends)
-    }
-
     /// Shrinks the defaults of the log, and sets the size from which a cache evicts for its disk.
     ///
     /// # Errors
@@ -50,13 +43,14 @@ impl Config {
     /// The disk is too small for any data.
     #[cold]
     pub fn fit_disk(&mut self) -> Result<(), String> {
-        let Some(bytes) = disk_bytes(&self.data_dir) else { return Ok(()) };
+        let Some(bytes) = disk_bytes(&self.data_dir).filter(|_| !self.redis.keeps_nothing) else {
+            return Ok(());
+        };
         let disk = format!("the disk of {} has {} MiB", self.data_dir.display(), bytes / MIB);
         if !self.given.contains("segment-bytes") {
             if bytes < DISK_BYTES_MIN {
                 return Err(format!(
-                    "{disk}, but a node needs {} MiB, and four times its data: it writes a log \
-                     even with save \"\"",
+                    "{disk}, but a node needs {} MiB, and four times its data",
                     DISK_BYTES_MIN / MIB
                 ));
             }
@@ -66,7 +60,7 @@ impl Config {
         if !self.given.contains("snapshot-log-bytes") {
             self.snapshot_log_bytes = self.snapshot_log_bytes.min(part(SNAPSHOT_LOG_PART));
         }
-        let times = if self.saves_redis_files() { SAVED_CACHE_PART } else { CACHE_PART };
+        let times = if self.redis.saves_files { SAVED_CACHE_PART } else { CACHE_PART };
         let cache_bytes = part(times);
         self.disk_cache_bytes = Some(cache_bytes);
         let evicts = self.redis.eviction_policy != EvictionPolicy::NoEviction

@@ -51,6 +51,13 @@ impl RedisValues {
         self.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value))
     }
 
+    /// Whether Redis would write `dump.rdb` or the append-only files by itself.
+    pub fn asks_for_files(&self) -> bool {
+        let points = self.given.iter().find(|(name, _)| *name == "save");
+        points.is_none_or(|(_, points)| points.contains(|c: char| c.is_ascii_digit()))
+            || self.is("appendonly", "yes")
+    }
+
     pub fn path(&self, name: &str) -> Option<PathBuf> {
         self.get(name).map(|path| self.dir.join(path))
     }

@@ -22,6 +22,10 @@ pub struct RedisConfig {
     pub(crate) has_its_defaults: bool,
     /// Those of Redis's settings that no flag holds, by name.
     pub(crate) settings: Vec<(&'static str, String)>,
+    /// Redis would write its files by itself.
+    pub(super) saves_files: bool,
+    /// The settings ask for no persistence. The start turns this off if it finds data.
+    pub keeps_nothing: bool,
     pub process: ProcessSettings,
 }
 
@@ -43,6 +47,10 @@ impl RedisConfig {
             warnings: raw.redis.warnings.clone(),
             has_its_defaults: raw.redis.has_its_defaults,
             settings: raw.redis.given.clone(),
+            saves_files: raw.redis.has_its_defaults && raw.redis.asks_for_files(),
+            keeps_nothing: raw.redis.has_its_defaults
+                && !raw.redis.asks_for_files()
+                && ["data-dir", "advertise", "peers"].iter().all(|it| !raw.given.contains(it)),
             process: ProcessSettings::of(&raw.redis, env),
         })
     }

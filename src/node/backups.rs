@@ -39,6 +39,8 @@ pub(super) struct Backups {
     /// Until this tick, clients are assumed to ask for more pieces.
     used_until_ticks: u64,
     reads: Vec<(Origin, BackupRead)>,
+    /// Neither the log nor a snapshot can be read back.
+    keeps_nothing: bool,
 }
 
 /// A piece to read from a snapshot file.
@@ -67,6 +69,16 @@ impl Node {
     /// A snapshot is on disk: taken, received, or found there at the start.
     pub fn snapshot_is_there(&mut self, position: Position, payload_bytes: u64) {
         self.backups.newest = Some((position, payload_bytes));
+    }
+
+    /// The disk drops what it gets. So the node keeps unapplied entries in memory, and serves neither
+    /// backups nor followers.
+    pub fn keep_nothing(&mut self) {
+        self.backups.keeps_nothing = true;
+    }
+
+    pub fn keeps_nothing(&self) -> bool {
+        self.backups.keeps_nothing
     }
 
     /// The index of the newest snapshot on disk, or 0.
@@ -101,6 +113,14 @@ impl Node {
 
     /// Answers *find* and *piece*, which every node can do from its own disk.
     pub(super) fn go_on_with_backup(&mut self, origin: Origin, request: BackupRequest) {
+        if self.keeps_nothing() {
+            let what = "without persistence, this node keeps no snapshot and no log; nothing was done. \
+                        redis-cli --rdb copies its keys";
+            return self.answer(
+                origin,
+                Answer::Failed(failure(FailureCode::NotPossible, what.to_owned())),
+            );
+        }
         if let BackupRequest::Piece { index, term: LOG_TERM, offset } = request {
             if self.answer_archiver(origin, index, offset) {
                 return;

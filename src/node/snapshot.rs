@@ -116,7 +116,12 @@ impl Node {
         // memory is short, or older ones have to be read back anyway, committed entries wait on disk.
         let applied = self.machine.applied();
         let is_behind = self.raft.log().evicted().index > applied;
-        let upto = if is_behind || self.is_short_of_memory() { Index::MAX } else { applied };
+        let may_reread = !self.keeps_nothing();
+        let upto = if may_reread && (is_behind || self.is_short_of_memory()) {
+            Index::MAX
+        } else {
+            applied
+        };
         self.raft.evict(upto.min(self.synced_index()), kept, EVICTED_PER_TURN);
     }
 

@@ -138,7 +138,10 @@ fn save(record: &Path, names: &str) {
         file.sync_all()?;
         fs::rename(&draft, record)
     };
-    if let Err(error) = write() {
+    // A node that keeps nothing on disk has no directory.
+    if let Err(error) = write()
+        && error.kind() != io::ErrorKind::NotFound
+    {
         warn!(
             "{}: {error}; a user that leaves the settings will need ACL DELUSER",
             record.display()

@@ -240,6 +240,9 @@ impl<D: Disk> Server<D> {
         self.records.ready_lines = ReadyLines::of(&self.config);
         self.configure_by_name();
         self.replica.keep_for_undo(self.config.undo_time);
+        if self.config.redis.keeps_nothing {
+            self.replica.inputs().keep_nothing();
+        }
         self.handlers.redis.held_pops.configure(self.config.redis.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = self.config.redis.is_cluster_mode;
         self.handlers.redis.has_direct_messages = self.config.redis.has_direct_messages;

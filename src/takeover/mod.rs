@@ -40,6 +40,28 @@ pub(crate) const RECEIPT_FILE: &str = "takeover";
 /// The status with which `cltraft` forbids the start, after it has printed the cause.
 pub(crate) const EXIT_REFUSED: u8 = 3;
 
+/// Only a new single node goes without a disk. Data that exist are used, whatever the settings say.
+#[cold]
+pub fn decide_on_disk(config: &mut Config) {
+    if !config.redis.keeps_nothing || config.members.len() > 1 || config.subdomain.is_some() {
+        config.redis.keeps_nothing = false;
+        return;
+    }
+    let (own, files) = (&config.data_dir, RedisFiles::of(config));
+    let found =
+        own.symlink_metadata().is_ok().then(|| own.clone()).or_else(|| files.any_existing());
+    config.redis.keeps_nothing = found.is_none();
+    match found {
+        Some(path) => log::info!(
+            "{} exists, so the node keeps its data on disk in spite of save \"\"",
+            path.display()
+        ),
+        None => log::info!(
+            "with save \"\" and appendonly no, the node keeps nothing on disk, and no other can join it"
+        ),
+    }
+}
+
 /// Returns once the node may start.
 ///
 /// # Errors

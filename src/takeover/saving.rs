@@ -18,6 +18,7 @@ use crate::host::aio::SyncKind;
 use rustix::fs::{Advice, fadvise, fstatvfs};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -103,6 +104,8 @@ impl Drop for NewFile {
 
 impl FileSave {
     pub fn begin(files: &RedisFiles, data_dir: &Path, kinds: FileKinds) -> io::Result<Self> {
+        // A node that keeps nothing on disk has no directory for the list yet.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir)?;
         let mut copies = Vec::new();
         for (is_wanted, path) in
             [(kinds.aof, files.part("1.base.rdb")), (kinds.rdb, files.snapshot())]

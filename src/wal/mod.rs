@@ -133,6 +133,7 @@ mod identity;
 mod jobs;
 mod marker;
 mod newest;
+mod node_disk;
 #[cfg(feature = "server")]
 mod reading;
 mod record;
@@ -156,6 +157,7 @@ pub(crate) use identity::{
 };
 pub use identity::{Identity, LEAVE_FILE};
 pub use marker::LOG_BEGINS_ANEW;
+pub use node_disk::NodeDisk;
 #[cfg(feature = "server")]
 pub(crate) use reading::{StoredHistory, StoredSnapshot};
 pub use room::SPARES_MAX;

@@ -176,6 +176,9 @@ impl Node {
     }
 
     pub(super) fn add_applicant(&mut self, applicant: Applicant) {
+        if self.keeps_nothing() {
+            return;
+        }
         self.members.applicants.add(applicant, &self.raft, self.now_ticks);
     }
 

@@ -14,6 +14,7 @@ mod first_lines;
 mod first_minutes;
 mod locks;
 mod moving;
+mod no_persistence;
 mod port;
 mod rdb_transfers;
 mod redis_files;

@@ -10,10 +10,11 @@ fn unshare(script: &str) -> Command {
     command
 }
 
-/// The empty file gives the node Redis's defaults.
+/// The empty file gives the node Redis's defaults, and the directory has it keep a log in any case.
 fn cache_on_tmpfs(cluster: &Cluster, size: &str, save: &str) -> Command {
     let mut command = unshare(&format!(
-        "mount -t tmpfs -o size={size} tmpfs \"$1\" && exec \"$0\" /dev/null --dir \"$1\" \
+        "mount -t tmpfs -o size={size} tmpfs \"$1\" && mkdir \"$1/raftkv\" && \
+         exec \"$0\" /dev/null --dir \"$1\" \
          --bind 127.0.0.1 --port \"$2\" --save '{save}' --maxmemory 64mb \
          --maxmemory-policy allkeys-lru"
     ));

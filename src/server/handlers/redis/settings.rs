@@ -23,6 +23,8 @@ use crate::server::handlers::{Handler, Handlers};
 use log::warn;
 use std::time::Duration;
 
+const NO_LOG_TO_APPEND: &str = "ERR CONFIG SET failed (possibly related to argument 'appendonly') - \
+    this node keeps no log: run SAVE, restart it, and send the command again";
 const NAMES_PER_LINE: usize = 16;
 /// Tools expect `CONFIG GET` to have these settings even if nobody has given them.
 const REDIS_DEFAULTS: [(&str, &str); 6] = [
@@ -150,6 +152,9 @@ impl RedisHandler {
                 && !self.has_setting(context, name, value)
             {
                 return context.say_error(self, error);
+            }
+            if matches!(setting, Setting::AppendOnly(true)) && context.node.keeps_nothing() {
+                return context.say_error(self, NO_LOG_TO_APPEND);
             }
         }
         if let Some(request) = entry_of(settings, context) {

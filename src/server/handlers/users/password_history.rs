@@ -100,7 +100,10 @@ impl PasswordHistory {
     fn save(&mut self) {
         self.has_file = true;
         let text = format!("{TITLE}\nsetting{}\nseen\n", words_of(&self.setting));
-        if let Err(error) = replace_file(&self.path, &text) {
+        // A node that keeps nothing on disk has no directory.
+        if let Err(error) = replace_file(&self.path, &text)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
             let path = self.path.display();
             warn!(
                 "cannot write {path}: {error}; the next start may misjudge a changed --requirepass"
