@@ -7,6 +7,7 @@
 //! They then stay for `--undo-time` like any others (`wal/undo.rs`).
 
 use super::Replica;
+use crate::raft::Index;
 use crate::wal::{Disk, WalError};
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ pub(super) struct PurgeCheck {
     at_ticks: u64,
     /// The segment that was active then.
     segment: Option<u64>,
+    applied: Index,
 }
 
 impl<D: Disk> Replica<D> {
@@ -37,8 +39,8 @@ impl<D: Disk> Replica<D> {
             self.replace_old_files()?;
         }
         self.wal.clear_old_frames()?;
-        let segment = Some(self.wal.active_segment());
-        self.purged = PurgeCheck { at_ticks: self.node.elapsed_ticks(), segment };
+        let (segment, applied) = (Some(self.wal.active_segment()), self.node.machine().applied());
+        self.purged = PurgeCheck { at_ticks: self.node.elapsed_ticks(), segment, applied };
         Ok(())
     }
 
@@ -65,7 +67,9 @@ impl<D: Disk> Replica<D> {
 
     fn replace_old_files(&mut self) -> Result<(), WalError> {
         let newest = self.wal.snapshots().last().map_or(0, |file| file.position.index);
-        if self.node.want_snapshot() > newest {
+        let applied = self.node.want_snapshot();
+        // A follower or an archiver may still lack entries that are younger than the last check.
+        if applied > newest || applied > self.purged.applied {
             return Ok(());
         }
         self.wal.drop_older_snapshot()?;
