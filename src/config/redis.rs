@@ -3,10 +3,11 @@
 use super::Password;
 use super::file;
 use super::flags::{FLAGS, Raw};
-use super::parse::{parse_count, parse_limit};
+use super::parse::parse_limit;
 use super::ports::{BindAddress, parse_optional_port};
 use super::typed::only_value;
 use super::users::DeclaredUser;
+use crate::kv::redis::DATABASES;
 use crate::protocol::redis::known_settings::{
     Meaning, StartSetting, is_secret, memory_value, save_points,
 };
@@ -142,7 +143,11 @@ fn apply_at_start(raw: &mut Raw, setting: StartSetting, values: &[String]) -> Re
         }
         StartSetting::Dir if redis.has_its_defaults => redis.dir.push(value?),
         StartSetting::Dir => raw.data_dir = Some(value?.into()),
-        StartSetting::Databases => drop(parse_count(value?)?),
+        StartSetting::Databases => {
+            if !value?.parse().is_ok_and(|count: usize| (1..=DATABASES).contains(&count)) {
+                return Err(format!("not a number from 1 to {DATABASES}"));
+            }
+        }
         // Redis's default is more than a small node can hold, so the setting only lowers the limit.
         StartSetting::BulkBytesMax => {
             let bytes = memory_value(value?)?;

@@ -30,6 +30,12 @@ pub struct RedisConfig {
 }
 
 impl RedisConfig {
+    /// Redis's setting of that name.
+    pub(crate) fn databases(&self) -> usize {
+        let given = self.settings.iter().find(|it| it.0 == "databases");
+        given.and_then(|it| it.1.parse().ok()).unwrap_or(crate::kv::redis::USUAL_DATABASES)
+    }
+
     #[cold]
     pub(super) fn check(
         raw: &Raw,

@@ -5,7 +5,7 @@
 //! # The state in short
 //!
 //! A [`Machine`] has a [`Store`], the [`Sessions`] that make a retried write happen once, and the
-//! [`Users`]. The store has Redis's 16 databases, each with tables (`table/`) of strings and of lists,
+//! [`Users`]. The store has Redis's databases, each with tables (`table/`) of strings and of lists,
 //! hashes, sets, sorted sets and streams. Database 0 also has what etcd's API needs: leases,
 //! revisions, and a [`History`] of changes. The leader writes the time into an entry, and a key exists
 //! until an entry removes it (`lifetime/`).

@@ -14,9 +14,12 @@
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
-use super::answers::failure;
-use crate::kv::redis::level_not_agreed;
-use crate::kv::{FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL};
+use super::answers::{failure, overloaded};
+use crate::kv::intents::visit_intents;
+use crate::kv::redis::{level_not_agreed, level_of_db};
+use crate::kv::{
+    EntryKind, Envelope, FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, LEVEL_13, NEWEST_LEVEL,
+};
 use crate::raft::{Index, Member, Membership, MembershipChange, NodeId};
 
 /// Why a follower of the previous release's leader does not serve.
@@ -104,9 +107,29 @@ impl Node {
             Some((_, Member { name, .. })) if is_raise => format!(
                 "{name} is not connected, and no older version can do this: start it, or remove it"
             ),
+            _ if level < LEVEL_13 && self.machine.has_further_databases() => {
+                "databases above 15 need level 13: empty them first".to_owned()
+            }
+            _ if level < LEVEL_13 && self.may_get_further_databases() => {
+                return Err(overloaded(
+                    "writes that may need level 13 are not applied yet".to_owned(),
+                ));
+            }
             _ => return Ok(MembershipChange::Agree { level, is_held: level < NEWEST_LEVEL }),
         };
         Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")))
+    }
+
+    /// Whether the rest of the log may bring keys to a database above 15.
+    fn may_get_further_databases(&self) -> bool {
+        let log = self.raft.log();
+        (self.machine.applied() + 1..=log.last().index).any(|index| {
+            let Some(entry) = log.get(index) else { return true };
+            let command = Envelope::command_in(&entry.payload);
+            let mut names_one = EntryKind::of(command) == EntryKind::Load;
+            visit_intents(command, &mut |intent| names_one |= level_of_db(intent.db) > 0);
+            names_one
+        })
     }
 
     /// Refuses a command unless the members have agreed on its level. A follower's log may lack the

@@ -30,6 +30,10 @@ pub trait CallHost {
     fn listeners(&mut self, channel: &[u8]) -> usize;
     /// The script is about to execute the command in this database.
     fn observe(&mut self, _: &Call<'_>, _: Db) {}
+    /// The setting `databases`.
+    fn databases(&self) -> usize {
+        crate::kv::redis::USUAL_DATABASES
+    }
     /// The libraries for `FCALL`.
     fn functions(&self) -> Option<&Functions> {
         None
@@ -89,6 +93,9 @@ impl Commands<'_, '_> {
         let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
         self.host.permit(&call, self.db)?;
         self.host.observe(&call, self.db);
+        if call.is_allowed_in_scripts() && call.names_database_from(|| self.host.databases()) {
+            return Err(crate::kv::redis::DB_OUT_OF_RANGE.to_owned());
+        }
         if call.is_only_logged() && call.is_allowed_in_scripts() {
             return self.execute_logged(&call, version);
         }
@@ -140,7 +147,11 @@ impl Commands<'_, '_> {
             put_null(&mut reply, version);
             return Ok(reply);
         }
-        self.answer_locally(Local::Frequency(db, key.to_vec()), &[b"freq", &[db], key], version)
+        self.answer_locally(
+            Local::Frequency(db, key.to_vec()),
+            &[b"freq", &db.to_be_bytes(), key],
+            version,
+        )
     }
 
     /// Refuses a write that the script, or a full store, does not allow.

@@ -78,7 +78,7 @@ pub(crate) type Written = (Db, Key, Held);
 #[derive(Default)]
 struct Checkpoint {
     seen: usize,
-    flushed: u16,
+    flushed: usize,
     saved: Vec<(usize, Held)>,
 }
 
@@ -103,8 +103,8 @@ pub(super) struct Keys<'a> {
     /// The places of the copies that [`Keys::release_copies`] has not looked at yet.
     copies: Vec<usize>,
     has_released: bool,
-    /// One bit for each database that was emptied.
-    flushed: u16,
+    /// The databases that were emptied. `None` stands for all.
+    flushed: Vec<Option<Db>>,
     checkpoint: Checkpoint,
     pub missing: Vec<Rc<[u8]>>,
     /// Why a command was last refused a key.
@@ -138,7 +138,7 @@ impl<'a> Keys<'a> {
             touched: Vec::new(),
             copies: Vec::new(),
             has_released: false,
-            flushed: 0,
+            flushed: Vec::new(),
             checkpoint: Checkpoint::default(),
             missing: Vec::new(),
             refusal: None,
@@ -194,11 +194,11 @@ impl<'a> Keys<'a> {
     }
 
     pub fn has_flushed(&self) -> bool {
-        self.flushed != 0
+        !self.flushed.is_empty()
     }
 
     fn is_flushed(&self, db: Db) -> bool {
-        self.flushed & (1 << db) != 0
+        self.flushed.iter().any(|it| it.is_none_or(|it| it == db))
     }
 
     fn place(&self, db: Db, key: &[u8]) -> Option<usize> {
@@ -367,12 +367,14 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// The present command empties this database.
-    pub fn touch_all(&mut self, db: Db) -> Result<(), String> {
+    /// The present command empties this database, or all.
+    pub fn touch_all(&mut self, db: Option<Db>) -> Result<(), String> {
         self.adopt_all_again()?;
-        self.flushed |= 1 << db;
+        if !self.flushed.contains(&db) {
+            self.flushed.push(db);
+        }
         for place in 0..self.seen.len() {
-            if self.seen[place].db == db {
+            if db.is_none_or(|db| self.seen[place].db == db) {
                 self.touch_at(place);
             }
         }
@@ -412,14 +414,14 @@ impl<'a> Keys<'a> {
         for (place, _) in self.checkpoint.saved.drain(..) {
             self.seen[place].is_saved = false;
         }
-        (self.checkpoint.seen, self.checkpoint.flushed) = (self.seen.len(), self.flushed);
+        (self.checkpoint.seen, self.checkpoint.flushed) = (self.seen.len(), self.flushed.len());
     }
 
     /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
     pub fn roll_back(&mut self, pulse: &dyn Fn()) {
         self.touched.clear();
         self.recording = Recording::default();
-        self.flushed = self.checkpoint.flushed;
+        self.flushed.truncate(self.checkpoint.flushed);
         for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
             self.seen[place].is_saved = false;
             self.replace(place, held);

@@ -8,7 +8,7 @@ use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::{
-    Bounds, DATABASES, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
+    Bounds, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
 };
 use crate::kv::{
     Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
@@ -489,8 +489,8 @@ impl<'a> Scratch<'a> {
     /// Loads the keys that the step may change.
     fn touch_keys(&mut self, step: &Step<'_>) -> Result<(), String> {
         match step.op {
-            Op::Flush => self.keys.touch_all(step.db)?,
-            Op::FlushAll => (0..DATABASES as Db).try_for_each(|db| self.keys.touch_all(db))?,
+            Op::Flush => self.keys.touch_all(Some(step.db))?,
+            Op::FlushAll => self.keys.touch_all(None)?,
             Op::Command(_) | Op::RemoveExpired { .. } => return Err(NOT_ALLOWED.to_owned()),
             Op::Watch { .. } if step.names_db => return Err(NOT_ALLOWED.to_owned()),
             Op::Read(..) => {}

@@ -12,7 +12,7 @@
 
 use super::keys::{Written, bytes_of};
 use crate::kv::collections::{Collection, Slot};
-use crate::kv::redis::{DATABASES, Db};
+use crate::kv::redis::{ByDb, Db};
 use crate::kv::{Held, Item, Key, UnappliedKeys};
 use crate::raft::{Entry as LogEntry, Index, Term};
 use std::collections::hash_map::Entry;
@@ -40,7 +40,7 @@ pub struct Unapplied {
     /// The term that this node leads.
     term: Term,
     /// Nothing iterates over these, so their random order decides nothing.
-    databases: [HashMap<Key, Version>; DATABASES],
+    databases: ByDb<HashMap<Key, Version>>,
     copied_bytes: usize,
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
@@ -69,7 +69,7 @@ impl Unapplied {
         self.unexecuted.forget_upto(if is_over { Index::MAX } else { applied });
         while self.order.front().is_some_and(|(index, ..)| is_over || *index <= applied) {
             let (index, db, key) = self.order.pop_front().expect("it was just seen");
-            let keys = &mut self.databases[usize::from(db)];
+            let keys = self.databases.of(db);
             if let Entry::Occupied(entry) = keys.entry(key)
                 && entry.get().index == index
             {
@@ -108,7 +108,7 @@ impl Unapplied {
     }
 
     pub(super) fn held(&self, db: Db, key: &[u8]) -> Option<&Held> {
-        self.databases[usize::from(db)].get(key).map(|version| &version.held)
+        self.databases.get(db)?.get(key).map(|version| &version.held)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -159,7 +159,7 @@ impl Unapplied {
             self.order.push_back((index, db, key.clone()));
             let flat_bytes = bytes_of(&key, &held);
             let nothing = Version { index, held: Held::NOTHING, copied_bytes: 0 };
-            let version = self.databases[usize::from(db)].entry(key).or_insert(nothing);
+            let version = self.databases.of(db).entry(key).or_insert(nothing);
             let copied_bytes = match &held {
                 Held::Slot(Slot { collection, .. }) if collection.is_tree() => {
                     let (before, whole) = (version.copied_bytes, collection.heap_bytes());

@@ -73,7 +73,8 @@ pub fn run(config: &Config) -> Result<(), String> {
     other_stores::check(&files.dir, &config.data_dir)?;
     let Some(found) = files.any_existing() else { return Ok(()) };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
-    let why = match execute(&plan::command_line(&program, config, &files)) {
+    let why = match execute(&plan::command_line(&program, config, &files, config.redis.databases()))
+    {
         Ok(Some(0)) => return Ok(()),
         Ok(Some(status)) if status == i32::from(EXIT_REFUSED) => {
             let dir = files.dir.display();

@@ -20,12 +20,18 @@ pub(crate) struct TakeoverPlan {
     pub is_single: bool,
     pub limits: Limits,
     pub memory_limit_bytes: usize,
+    pub databases: usize,
 }
 
 /// Each word ends in a zero byte. [`TakeoverPlan::from_arguments`] reads them in the same order.
-pub(super) fn command_line(program: &Path, config: &Config, files: &RedisFiles) -> Vec<u8> {
+pub(super) fn command_line(
+    program: &Path,
+    config: &Config,
+    files: &RedisFiles,
+    databases: usize,
+) -> Vec<u8> {
     let text = format!(
-        "{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0",
+        "{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{}\0{databases}\0",
         files.dbfilename,
         files.appendonly,
         files.appendfilename,
@@ -68,6 +74,7 @@ impl TakeoverPlan {
                 value_bytes_max: parse_next(words)?,
             },
             memory_limit_bytes: parse_next(words)?,
+            databases: parse_next(words)?,
         })
     }
 }

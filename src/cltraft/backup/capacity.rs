@@ -209,7 +209,12 @@ impl Capacity {
         let key = KeyFootprint::of(saved);
         match &self.cache {
             Some((rules, policy))
-                if rules.covers(*policy, saved.db as u8, &saved.key, saved.stay()) =>
+                if rules.covers(
+                    *policy,
+                    saved.db as crate::kv::redis::Db,
+                    &saved.key,
+                    saved.stay(),
+                ) =>
             {
                 KeyFootprint { store_bytes: 0, ..key }
             }

@@ -300,7 +300,7 @@ Examples:
 pub const IMPORT: &str = "\
 From etcd, it copies one revision: all keys with their revisions and versions, and all leases
 with their ids and the time that they have left. The cluster's revisions go on above those of
-etcd. From Redis, it copies databases 0 to 15 with expiry times and consumer groups, and names
+etcd. From Redis, it copies all databases with expiry times and consumer groups, and names
 the keys that it cannot take. Any node of a Redis Cluster stands for all its shards.
 
 It only reads from the source. Stop the source's clients first, because later writes are not

@@ -5,6 +5,7 @@ use crate::cltraft::backup::history::apply;
 use crate::kv::collections::{Collection, Type};
 use crate::kv::intents::{Intent, IntentKind, visit_intents};
 use crate::kv::redis::Db;
+use crate::kv::redis::level_of_db;
 use crate::kv::{Cause, Envelope, Key, Machine, Outcome, Store, Stored};
 use crate::raft::{Entry, Index};
 use std::collections::BTreeMap;
@@ -85,6 +86,11 @@ impl EntryChange {
     pub fn before(entry: &Entry, store: &Store, is_wanted: &dyn Fn(&Intent<'_>) -> bool) -> Self {
         let mut change = EntryChange::default();
         visit_intents(Envelope::command_in(&entry.payload), &mut |intent| match intent.kind {
+            // A flush of all names every database that there could be.
+            IntentKind::Flush
+                if level_of_db(intent.db) > 0
+                    && store.database(intent.db).is_none()
+                    && intent.command != "swapdb" => {}
             IntentKind::Flush => drop(change.flushed.insert(intent.db, intent.command)),
             IntentKind::RemoveRange => {
                 let end = intent.element.filter(|end| *end != [0]);

@@ -10,8 +10,9 @@ use super::changes::DbKey;
 use super::loss::Loss;
 use super::patches::Pushes;
 use super::spill::SpillFile;
+use crate::kv::redis::{put_db, read_db};
 use crate::util::codec::{
-    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
+    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u64, read_list,
 };
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -52,12 +53,12 @@ pub(super) struct LostKeys {
 }
 
 pub(super) fn put_key(out: &mut Vec<u8>, (db, key): &DbKey) {
-    put_u8(out, *db);
+    put_db(out, *db);
     put_blob(out, key);
 }
 
 pub(super) fn read_key(reader: &mut Reader<'_>) -> Result<DbKey, Malformed> {
-    Ok((reader.u8(WHAT)?, reader.blob(WHAT)?.into()))
+    Ok((read_db(reader)?, reader.blob(WHAT)?.into()))
 }
 
 fn bucket_of((db, key): &DbKey) -> usize {

@@ -17,7 +17,7 @@
 use crate::kv::collections::{Collection, Layout, Slot};
 use crate::kv::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
 use crate::kv::entry::blobs::FIELD_BYTES_MAX;
-use crate::kv::redis::{DATABASES, Db};
+use crate::kv::redis::{Db, put_db, read_db};
 use crate::kv::{Data, EventClass, ITEM_BYTES, Stay, Store, Stored};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
@@ -54,16 +54,13 @@ pub(crate) enum Record<'a> {
 
 impl<'a> Destination<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         put_blob(out, self.key);
         put_u64(out, self.expires_at);
     }
 
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        let db = reader.u8("database")?;
-        if usize::from(db) >= DATABASES {
-            return Err(Malformed("database"));
-        }
+        let db = read_db(reader)?;
         Ok(Destination { db, key: reader.blob("key")?, expires_at: reader.u64("expiry time")? })
     }
 }

@@ -244,6 +244,11 @@ impl<'a> Load<'a> {
         match command.get(1 + size_of::<u64>()) {
             Some(&SKIP_REVISIONS) => super::LEVEL_11,
             Some(&(RECORDS | MISSING_RECORDS | UNDO))
+                if Load::decode(command).is_ok_and(|it| it.has_further_databases()) =>
+            {
+                super::LEVEL_13
+            }
+            Some(&(RECORDS | MISSING_RECORDS | UNDO))
                 if Load::decode(command).is_ok_and(|it| it.has_documents()) =>
             {
                 super::LEVEL_12
@@ -252,6 +257,16 @@ impl<'a> Load<'a> {
             Some(FOLLOW..) => LEVEL_9,
             Some(OPEN..) => COLLECTIONS_LEVEL,
             _ => LARGE_LEVEL,
+        }
+    }
+
+    fn has_further_databases(&self) -> bool {
+        let is_further = |db| crate::kv::redis::level_of_db(db) > 0;
+        match &self.step {
+            LoadStep::Undo(undo) => undo.patches.iter().any(|it| is_further(it.db)),
+            _ => self.records().iter().any(
+                |it| matches!(it, Record::String(to, _) | Record::End(to) if is_further(to.db)),
+            ),
         }
     }
 

@@ -293,7 +293,7 @@ fn opened() -> Machine {
     machine
 }
 
-fn at(db: u8, expires_at: u64) -> Destination<'static> {
+fn at(db: u16, expires_at: u64) -> Destination<'static> {
     Destination { db, key: b"k", expires_at }
 }
 

@@ -19,13 +19,13 @@ use super::intents::{IntentKind, visit_intents};
 use super::{LOADED_ITEMS_MAX, Load, LoadStep, Loads, read_items};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
-use crate::kv::redis::{DATABASES, Db, add_floats};
+use crate::kv::redis::{Db, add_floats, put_db, read_db};
 use crate::kv::{
     Data, EntryKind, EventClass, ITEM_BYTES, NEVER_MS, Outcome, Stay, Store, Stored, parse_integer,
 };
 use crate::raft::Index;
 use crate::util::codec::{
-    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
+    Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u64, read_list,
 };
 use std::collections::BTreeMap;
 
@@ -94,7 +94,7 @@ pub(crate) struct PatchElement<'a> {
 
 impl<'a> Patch<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         put_blob(out, self.key);
         put_u64(out, self.mistake[0]);
         put_u64(out, self.mistake[1]);
@@ -115,7 +115,7 @@ impl<'a> Patch<'a> {
 
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         const WHAT: &str = "patch of an undo";
-        let (db, key) = (reader.u8(WHAT)?, reader.blob(WHAT)?);
+        let (db, key) = (read_db(reader)?, reader.blob(WHAT)?);
         let mistake = [reader.u64(WHAT)?, reader.u64(WHAT)?];
         let version = reader.option(WHAT, |reader| reader.u64(WHAT))?;
         let key_type = *Type::ALL.get(usize::from(reader.u8(WHAT)?)).ok_or(Malformed(WHAT))?;
@@ -134,8 +134,7 @@ impl<'a> Patch<'a> {
             })
         })?;
         let is_string = key_type == Type::String;
-        if usize::from(db) >= DATABASES
-            || flags >= 2 * IS_FORCED
+        if flags >= 2 * IS_FORCED
             || (stay.lease().is_some() && (db != 0 || !is_string))
             || (stay.lease().is_none() && stay != Stay::until(stay.expires_at()))
             || (key_type.is_text() && elements.len() > 1)

@@ -10,6 +10,7 @@ use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use crate::kv::lifetime::leases::is_negative;
 use crate::kv::redis::Invocation;
+use crate::kv::redis::USUAL_DATABASES;
 use crate::kv::{
     Blobs, EntryKind, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load,
     Outcome, QueuesChange, RemoveDue, TimeShift, TimedOp, Transaction, UsersChange,
@@ -560,6 +561,7 @@ fn level_of_logged_commands(command: &[u8]) -> FeatureLevel {
         // The database and the kind of the operation come first. Kind 0 is a command.
         let fields = stamp_at(command).and_then(|stamp| command.get(stamp.end..));
         match fields {
+            Some([db, ..]) if usize::from(*db) >= USUAL_DATABASES => return crate::kv::LEVEL_13,
             Some([_, 0, invocation @ ..]) => return Invocation::level_of(invocation),
             Some([_, crate::kv::redis::PUBLISH, ..]) => return crate::kv::LEVEL_9,
             _ => {}

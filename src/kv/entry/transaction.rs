@@ -5,6 +5,7 @@
 //! retries it.
 
 use super::opcode::{Family, Keys, Opcode};
+use crate::kv::redis::level_of_db;
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{COLLECTIONS_LEVEL, Command, FeatureLevel, ReadOp, RequestId, TimedOp, WriteOp};
 use crate::raft::Index;
@@ -262,11 +263,11 @@ impl<'a> TransactionStep<'a> {
     /// See [`Steps::redis_level`].
     pub(crate) fn redis_level(&self) -> FeatureLevel {
         match self {
-            TransactionStep::Timed(TimedOp::Redis(op)) => match op.what {
+            TransactionStep::Timed(TimedOp::Redis(op)) => level_of_db(op.db).max(match op.what {
                 Writing::Command(invocation) => invocation.level,
                 Writing::Op(_) | Writing::Watch { .. } | Writing::FlushAll => COLLECTIONS_LEVEL,
                 Writing::Publish { .. } => crate::kv::LEVEL_9,
-            },
+            }),
             TransactionStep::Read(op) => op.redis_level(),
             TransactionStep::Write(_) | TransactionStep::Timed(_) => 0,
         }

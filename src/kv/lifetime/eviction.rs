@@ -6,7 +6,7 @@
 //! ```
 
 use crate::kv::entry::opcode::Opcode;
-use crate::kv::redis::{DATABASES, Db, database, read_db};
+use crate::kv::redis::{DATABASES, Db, database, put_db, read_db};
 use crate::kv::table::Table;
 use crate::kv::{EventClass, Key, Stay, Store, glob};
 use crate::raft::Index;
@@ -207,7 +207,7 @@ impl<'a> Eviction<'a> {
         if command.is_empty() {
             put_u8(command, Opcode::Evict as u8);
         }
-        put_u8(command, *db);
+        put_db(command, *db);
         put_blob(command, key);
         put_u64(command, *modified);
     }

@@ -168,7 +168,7 @@ impl ShiftCursor {
     ) -> bool {
         let moves_nothing = shift.is_of_guess() && shift.length_ms() == 0;
         while !moves_nothing && self.table < 2 * store.databases().count() {
-            self.step(store.database_mut((self.table / 2) as u8), shift, at);
+            self.step(store.database_mut((self.table / 2) as crate::kv::redis::Db), shift, at);
             if store.work() >= work_max {
                 return false;
             }

@@ -3,7 +3,7 @@
 use super::jobs::{self, Job, Recorder};
 use super::{execute, known};
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Invocation, read_db};
+use crate::kv::redis::{Db, Invocation, put_db, read_db};
 use crate::kv::{EntryMoment, Store};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{
@@ -249,7 +249,7 @@ impl HeldPop {
         put_sized(out, |out| {
             self.holder.encode(out);
             put_u64(out, self.index);
-            put_u8(out, self.db);
+            put_db(out, self.db);
             put_blob(out, &self.key);
             put_u8(out, self.place as u8);
             put_option(out, self.moved_to.as_deref(), put_blob);

@@ -6,7 +6,7 @@ use super::jobs::{self, JobId};
 use super::{COUNTED_ELEMENTS_MAX, HeldPop, Holder, Queues};
 use crate::kv::collections::Type;
 use crate::kv::entry::op::Op;
-use crate::kv::redis::{Db, Invocation, read_db};
+use crate::kv::redis::{Db, Invocation, put_db, read_db};
 use crate::kv::{Command, EntryMoment, Envelope, LEVEL_9, LEVEL_12, Store};
 use crate::raft::Entry;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
@@ -30,7 +30,7 @@ impl WaitingCopy {
 
     pub fn encode(&self, id: JobId, out: &mut Vec<u8>) {
         put_u64(out, id);
-        put_u8(out, self.db);
+        put_db(out, self.db);
         put_blob(out, &self.key);
         put_u8(out, self.place as u8);
     }
@@ -67,6 +67,12 @@ impl WaitingCopy {
 }
 
 impl Queues {
+    /// Those of all holds, deliveries and returned jobs.
+    pub(in crate::kv) fn databases(&self) -> impl Iterator<Item = Db> {
+        let held = self.holds.values().map(|hold| hold.db);
+        held.chain(self.copies.values().map(|copy| copy.db)).chain(self.deliveries().databases())
+    }
+
     /// This command has been executed.
     #[inline]
     pub(super) fn note_records(

@@ -404,6 +404,7 @@ impl ReadOp {
     pub(crate) fn redis_level(&self) -> FeatureLevel {
         let ReadOp::Redis(read) = self else { return 0 };
         match &read.what {
+            _ if super::level_of_db(read.db) > 0 => crate::kv::LEVEL_13,
             Reading::Command(encoded) => Invocation::level_of(encoded),
             Reading::Typed(_, Sees::Digests) => crate::kv::LEVEL_10,
             Reading::Typed(_, Sees::Keys(Some(Type::Json)) | Sees::Page(_, Some(Type::Json))) => {

@@ -12,6 +12,7 @@
 pub(crate) mod args;
 mod commands;
 mod context;
+mod databases;
 mod extent;
 mod index;
 mod invocation;
@@ -37,6 +38,11 @@ mod write;
 pub(super) use commands::rdb;
 pub(crate) use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};
 pub(super) use commands::{Position, count_by_score};
+pub use databases::Db;
+pub(crate) use databases::{
+    ByDb, DATABASES, DB_OUT_OF_RANGE, USUAL_DATABASES, level_of_db, put_db, read_db, split_db,
+    with_db,
+};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
@@ -54,18 +60,13 @@ pub(crate) use run::{
 pub(crate) use streamed::StreamedReply;
 pub(super) use write::PUBLISH;
 pub use write::RedisOp;
-pub(crate) use write::{Writing, flush_all, read_db};
+pub(crate) use write::{Writing, flush_all};
 
 use super::{Answer, Failure, FailureCode, Found, Outcome, StepOutcome};
 use crate::kv::Cause;
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 use std::mem::take;
-
-/// The number of a database.
-pub type Db = u8;
-/// As in Redis.
-pub(crate) const DATABASES: usize = 16;
 
 /// The longest reply of a command or a transaction in the log, in bytes. A node must be able to hold it
 /// for its client, because the elements in it may be gone from the store.

@@ -37,8 +37,17 @@ pub(super) fn negatable(text: &[u8]) -> Result<i64, String> {
 pub(crate) fn database(text: &[u8]) -> Result<super::Db, String> {
     let number = i32::try_from(integer(text)?)
         .map_err(|_| out_of_range(i32::MIN.into(), i32::MAX.into()))?;
-    let db = u8::try_from(number).ok().filter(|db| usize::from(*db) < super::DATABASES);
-    db.ok_or_else(|| "ERR DB index is out of range".to_owned())
+    let db = u16::try_from(number).ok().filter(|db| usize::from(*db) < super::DATABASES);
+    db.ok_or_else(|| super::DB_OUT_OF_RANGE.to_owned())
+}
+
+/// A database that an entry names in its words.
+pub(super) fn database_at(
+    level: crate::kv::FeatureLevel,
+    text: &[u8],
+) -> Result<super::Db, String> {
+    let db = database(text)?;
+    if super::level_of_db(db) <= level { Ok(db) } else { Err(super::DB_OUT_OF_RANGE.to_owned()) }
 }
 
 /// The ranks from `first` to `last`, out of `len`. Negative numbers count from the end.

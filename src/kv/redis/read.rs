@@ -2,8 +2,7 @@
 
 use super::listing::has_expired;
 use super::signature::Flag;
-use super::write::read_db;
-use super::{Db, Invocation};
+use super::{Db, Invocation, put_db, read_db};
 use crate::kv::collections::Type;
 use crate::kv::entry::opcode::ReadOpcode;
 use crate::kv::rules::PAGES_HIDE_DUE_KEYS;
@@ -115,7 +114,7 @@ impl RedisRead {
     }
 
     pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         match &self.what {
             Reading::Typed(op, Sees::Strings) => {
                 put_u8(out, STRINGS);

@@ -1,7 +1,7 @@
 //! The operations of Redis clients that feature levels 7 and 9 have added to the log, and their
 //! encoding.
 
-use super::{DATABASES, Db, Invocation};
+use super::{Db, Invocation, put_db, read_db};
 use crate::kv::entry::opcode::Opcode;
 use crate::kv::{TimedOp, TransactionStep, WriteOp};
 use crate::raft::Index;
@@ -38,12 +38,6 @@ pub(crate) enum Writing<'a> {
         channel: &'a [u8],
         message: &'a [u8],
     },
-}
-
-pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
-    Some(reader.u8("database")?)
-        .filter(|db| usize::from(*db) < DATABASES)
-        .ok_or(Malformed("database"))
 }
 
 /// Empties all databases.
@@ -83,7 +77,7 @@ impl<'a> RedisOp<'a> {
     }
 
     pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         match self.what {
             Writing::Command(invocation) => {
                 put_u8(out, COMMAND);

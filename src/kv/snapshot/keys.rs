@@ -9,7 +9,7 @@ use crate::kv::collections::{CollectionLoader, Digests, Slot};
 use crate::kv::entry::blobs::next_field;
 use crate::kv::entry::level::members_count_versions;
 use crate::kv::history::HistoryLoader;
-use crate::kv::redis::DATABASES;
+use crate::kv::redis::{ByDb, Db};
 use crate::kv::rules::SAVED_HISTORY;
 use crate::kv::store::databases::digests_of_database;
 use crate::kv::table::Meta;
@@ -85,12 +85,13 @@ pub(crate) struct SavedState {
 
 /// For each database, the number of its keys and the sum of their digests.
 #[derive(Default)]
-struct Sums([(u64, Digests); DATABASES]);
+struct Sums(ByDb<(u64, Digests)>);
 
 impl Sums {
     fn add(&mut self, db: usize, digests: Digests) {
-        self.0[db].0 += 1;
-        self.0[db].1.add(digests);
+        let (keys, sum) = self.0.of(db as Db);
+        *keys += 1;
+        sum.add(digests);
     }
 
     fn keys(&self) -> u64 {
@@ -98,8 +99,10 @@ impl Sums {
     }
 
     fn digests(&self) -> Digests {
-        let mut digests = self.0[0].1;
-        for (db, (_, sum)) in (0..).zip(self.0).skip(1).filter(|(_, (keys, _))| *keys > 0) {
+        let mut digests = self.0.get(0).copied().unwrap_or_default().1;
+        for (db, (_, sum)) in
+            (0..).zip(self.0.iter().copied()).skip(1).filter(|(_, (keys, _))| *keys > 0)
+        {
             digests.add(digests_of_database(db, sum));
         }
         digests

@@ -26,6 +26,7 @@
 //!   8: libraries (length 4, then as in `functions.rs`). With the flag 0x20, also of level 8: the
 //!   protected queues and their holds (`queues/mod.rs`). With the flag 0x80, of level 12, between these
 //!   two: the definitions of indexes (length 4, then as in `indexes/definitions.rs`).
+//!   More than 16 databases need level 13. Their number is 31, with the flags, and then the real one 2
 //! from level 10 of the members on, before the holds: the settings of the cluster (`settings.rs`)
 //! from version 6 on: the unfinished collection, and
 //!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
@@ -62,7 +63,7 @@ use super::history::{HistoryLimits, HistoryLoader};
 use super::indexes::Indexes;
 use super::lifetime::shift::Setback;
 use super::machine::session::{SESSION_VALUE_BYTES_MAX, Sessions};
-use super::redis::DATABASES;
+use super::redis::{DATABASES, Db, USUAL_DATABASES};
 use super::store::Revisions;
 use super::table::{Meta, TableLoader};
 use super::{
@@ -72,7 +73,7 @@ use super::{
 use crate::kv::rules::{LOGGED_SETTINGS, SAVED_HISTORY};
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
-use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
+use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u16, put_u64};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.
@@ -87,6 +88,8 @@ const VERSION_OF_KEYS: u8 = 3;
 const HAS_FUNCTIONS: u8 = 0x40;
 const HAS_QUEUES: u8 = 0x20;
 const HAS_INDEXES: u8 = 0x80;
+/// In place of a number of databases above 16, which then follows.
+const MANY_DATABASES: u8 = 0x1f;
 /// The most bytes before the keys, with as many sessions, users, leases, functions and indexes as there
 /// may be.
 const HEAD_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -159,7 +162,12 @@ fn put_databases(
     let flags = flag(functions.is_empty(), HAS_FUNCTIONS)
         | flag(definitions.is_empty(), HAS_INDEXES)
         | flag(queues.is_empty(), HAS_QUEUES);
-    put_u8(out, databases.len() as u8 | flags);
+    if databases.len() > USUAL_DATABASES {
+        put_u8(out, MANY_DATABASES | flags);
+        put_u16(out, databases.len() as u16);
+    } else {
+        put_u8(out, databases.len() as u8 | flags);
+    }
     for &(collections, strings) in databases {
         put_u64(out, collections);
         put_u64(out, strings);
@@ -233,6 +241,8 @@ pub(super) fn size(machine: &Machine) -> usize {
     const KEY_BYTES: usize = 40;
     const NEGATIVE_ID_BYTES: usize = 8;
     let (store, membership) = (machine.store(), machine.membership());
+    // The bytes of a further one cover a long number.
+    let databases = (store.databases().count() + 1).max(USUAL_DATABASES);
     let members = membership.members.values();
     let members = members.map(|member| MEMBER_BYTES + member.name.len() + member.address.len());
     HEAD_BYTES
@@ -247,7 +257,7 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.settings().encoded_bytes()
         + store.leases().encoded_bytes()
         + machine.queues().bytes()
-        + usize::from(has_databases(machine)) * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
+        + usize::from(has_databases(machine)) * (databases * DATABASE_BYTES + INTAKE_BYTES)
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
@@ -363,7 +373,7 @@ impl Loader {
         while let Some(&(collections, strings)) =
             self.head.as_ref().and_then(|head| head.databases.get(self.databases))
         {
-            let store = self.store.database_mut(self.databases as u8);
+            let store = self.store.database_mut(self.databases as Db);
             let mut table = TableLoader::new(&mut store.collections);
             while table.key_count() < collections {
                 let Some(slot) = self.collections.feed(rest)? else { return Ok(false) };
@@ -492,8 +502,14 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
 fn read_databases(reader: &mut Reader<'_>, head: &mut Head) -> Result<(), Incomplete> {
     let missing = |_: Malformed| Incomplete::NeedMore;
     let flagged = reader.u8("number of databases").map_err(missing)?;
-    let count = usize::from(flagged & !(HAS_FUNCTIONS | HAS_INDEXES | HAS_QUEUES));
-    if count > DATABASES {
+    let (count, valid) = match flagged & !(HAS_FUNCTIONS | HAS_INDEXES | HAS_QUEUES) {
+        MANY_DATABASES => {
+            let count = reader.u16("number of databases").map_err(missing)?;
+            (usize::from(count), USUAL_DATABASES + 1..=DATABASES)
+        }
+        count => (usize::from(count), 0..=USUAL_DATABASES),
+    };
+    if !valid.contains(&count) {
         return Err(Incomplete::Malformed(Malformed("number of databases")));
     }
     let mut counts = |_| Ok((reader.u64("collections")?, reader.u64("strings")?));

@@ -3,7 +3,7 @@
 
 use super::{Store, Table};
 use crate::kv::collections::{Digests, SLOT_BYTES, Slot};
-use crate::kv::redis::Db;
+use crate::kv::redis::{Db, USUAL_DATABASES};
 use crate::raft::Index;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -49,6 +49,11 @@ impl Store {
     pub(in crate::kv) fn saved_databases(&self) -> impl Iterator<Item = &Store> {
         let highest = self.others.0.iter().rposition(|other| other.key_count() > 0);
         std::iter::once(self).chain(&self.others.0[..highest.map_or(0, |at| at + 1)])
+    }
+
+    /// Whether there are keys in a database that needs feature level 13.
+    pub(in crate::kv) fn has_further_databases(&self) -> bool {
+        self.saved_databases().count() > USUAL_DATABASES
     }
 
     /// The keys of all types in this database.
@@ -140,10 +145,9 @@ impl Store {
 
 /// What a database with keys, other than database 0, adds to the digest of the store.
 pub(in crate::kv) fn digests_of_database(db: Db, of_keys: Digests) -> Digests {
-    Digests {
-        old: xxh3_64_with_seed(&[db], of_keys.old),
-        new: xxh3_64_with_seed(&[db], of_keys.new),
-    }
+    let bytes = db.to_be_bytes();
+    let name = bytes.strip_prefix(&[0]).unwrap_or(&bytes);
+    Digests { old: xxh3_64_with_seed(name, of_keys.old), new: xxh3_64_with_seed(name, of_keys.new) }
 }
 
 /// Shows only keys, so equal states look alike.

@@ -91,7 +91,7 @@ impl Store {
     ) -> (i64, bool) {
         let (mut left, mut keys) = (items_max, 0);
         for db in 0..self.databases().count() {
-            let store = self.database_mut(db as u8);
+            let store = self.database_mut(db as crate::kv::redis::Db);
             while left > 0
                 && let Some(key) = store.next_due(name, at.now_ms)
             {

@@ -1,12 +1,12 @@
 //! Valkey's rules for databases: `db=1,2`, `alldbs` and `resetdbs`. They need feature level 11.
 
-use crate::kv::redis::{DATABASES, Db};
+use crate::kv::redis::{Db, USUAL_DATABASES};
 
-/// A set of databases.
+/// A set of the first 16 databases. Only the set of them all includes the further ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Databases(u16);
 
-const _: () = assert!(DATABASES == u16::BITS as usize);
+const _: () = assert!(USUAL_DATABASES == u16::BITS as usize);
 
 impl Databases {
     pub const NONE: Databases = Databases(0);
@@ -15,7 +15,7 @@ impl Databases {
     pub const FIRST: Databases = Databases::only(0);
 
     pub const fn only(db: Db) -> Self {
-        Databases(1 << db)
+        if (db as usize) < USUAL_DATABASES { Databases(1 << db) } else { Databases::ALL }
     }
 
     pub fn and(self, other: Databases) -> Self {
@@ -28,7 +28,7 @@ impl Databases {
     }
 
     fn iter(self) -> impl Iterator<Item = Db> {
-        (0..DATABASES as Db).filter(move |db| self.0 & (1 << db) != 0)
+        (0..USUAL_DATABASES as Db).filter(move |db| self.0 & (1 << db) != 0)
     }
 
     /// The set that replaces the earlier one. `None`: the word is no valid rule for databases.
@@ -38,7 +38,8 @@ impl Databases {
             "resetdbs" => Some(Databases::NONE),
             word => {
                 word.strip_prefix("db=")?.split(',').try_fold(Databases::NONE, |set, number| {
-                    let db = number.parse().ok().filter(|db: &Db| usize::from(*db) < DATABASES)?;
+                    let db =
+                        number.parse().ok().filter(|db: &Db| usize::from(*db) < USUAL_DATABASES)?;
                     Some(set.and(Databases::only(db)))
                 })
             }

@@ -2,7 +2,7 @@
 
 use crate::kv::collections::{EntryId, Type};
 use crate::kv::redis::waiting::{Awaited, Source, Supply};
-use crate::kv::redis::{DATABASES, Db};
+use crate::kv::redis::{ByDb, Db};
 use crate::kv::{EventClass, KeyEvent, Machine, Store};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -47,9 +47,9 @@ pub(crate) struct WaitQueues {
     /// time at which they began to wait. Then come the ids of the waiters.
     parked: BTreeMap<WaitQueue, BTreeSet<(EntryId, u64)>>,
     /// How many of those queues each key has, by database.
-    places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
+    places: ByDb<BTreeMap<Rc<[u8]>, usize>>,
     /// Like `places`, but for the queues of consumer groups alone.
-    group_places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
+    group_places: ByDb<BTreeMap<Rc<[u8]>, usize>>,
     claimed: BTreeMap<WaitQueue, usize>,
     /// The queues to look at, as a set, and in order: those of `XREAD` and the others.
     listed: BTreeSet<WaitQueue>,
@@ -79,7 +79,7 @@ impl WaitQueues {
     }
 
     pub(super) fn of_key(&self, db: Db, key: &[u8]) -> impl Iterator<Item = &WaitQueue> + use<'_> {
-        let waited_for = self.places[usize::from(db)].get_key_value(key);
+        let waited_for = self.places.get(db).and_then(|places| places.get_key_value(key));
         waited_for.into_iter().flat_map(move |(key, _)| {
             // `List` is the lowest source.
             let later =
@@ -89,15 +89,15 @@ impl WaitQueues {
     }
 
     pub(super) fn park(&mut self, id: u64, awaited: &Awaited, since_ms: Option<u64>) {
-        let db = usize::from(awaited.db);
+        let db = awaited.db;
         for (queue, after) in WaitQueue::all_of(awaited) {
             let key = queue.key.clone();
             let waiters = self.parked.entry(queue).or_default();
             if waiters.is_empty() {
                 if matches!(awaited.source, Source::Group(_)) {
-                    *self.group_places[db].entry(key.clone()).or_default() += 1;
+                    *self.group_places.of(db).entry(key.clone()).or_default() += 1;
                 }
-                *self.places[db].entry(key).or_default() += 1;
+                *self.places.of(db).entry(key).or_default() += 1;
             }
             waiters.insert((rank(after, since_ms), id));
         }
@@ -115,7 +115,7 @@ impl WaitQueues {
     }
 
     pub(super) fn unpark(&mut self, id: u64, awaited: &Awaited, since_ms: Option<u64>) {
-        let db = usize::from(awaited.db);
+        let db = awaited.db;
         for (queue, after) in WaitQueue::all_of(awaited) {
             // A command may name a key twice.
             let Some(waiters) = self.parked.get_mut(&queue) else { continue };
@@ -123,9 +123,9 @@ impl WaitQueues {
             if waiters.is_empty() {
                 self.parked.remove(&queue);
                 if matches!(awaited.source, Source::Group(_)) {
-                    count_down(&mut self.group_places[db], &queue.key, 1);
+                    count_down(self.group_places.of(db), &queue.key, 1);
                 }
-                count_down(&mut self.places[db], &queue.key, 1);
+                count_down(self.places.of(db), &queue.key, 1);
             }
         }
     }

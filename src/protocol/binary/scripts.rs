@@ -4,7 +4,7 @@
 //! The call travels as the command of a write, and the answer as the outcome of a transaction. So
 //! scripts share the timeouts, retries and flow control of forwarded writes.
 
-use crate::kv::redis::{Db, read_db};
+use crate::kv::redis::{Db, put_db, read_db};
 use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::Version;
@@ -230,7 +230,7 @@ impl<'a> Body<'a> {
             Body::Transaction { watched, parts } => (watched, parts),
         };
         put_list(out, watched, |out, (db, key, version)| {
-            put_u8(out, *db);
+            put_db(out, *db);
             put_blob(out, key);
             put_u64(out, *version);
         });
@@ -278,7 +278,7 @@ impl<'a> Eval<'a> {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         put_bool(out, self.may_write);
         self.encode_words(out);
     }
@@ -331,7 +331,7 @@ pub(crate) fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
         }
     }
     for KeyRead { db, version, key } in &notes.reads {
-        add(&[&[KEY_READ, *db], &version.to_be_bytes(), key]);
+        add(&[&[KEY_READ], &crate::kv::redis::with_db(*db, b""), &version.to_be_bytes(), key]);
     }
     if notes.has_entry {
         add(&[&[HAS_ENTRY]]);

@@ -22,6 +22,7 @@ pub(crate) mod known_settings;
 mod lcs;
 mod logged;
 mod modules;
+mod named_databases;
 mod notifications;
 mod reply;
 mod requests;

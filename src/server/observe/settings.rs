@@ -1,7 +1,6 @@
 //! `CONFIG GET`: settings under the names of Redis, so that its tools find them.
 
 use super::View;
-use crate::kv::redis::DATABASES;
 use crate::kv::{ClusterSetting, DEFAULT_USER, glob};
 use crate::protocol::redis::known_settings::{self, LOG_LEVELS, Meaning};
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
@@ -90,7 +89,7 @@ impl View<'_> {
                 let of_flag = self.handlers.script_runner.time_max(node).as_millis() as u64;
                 node.configured(ClusterSetting::ScriptTime).unwrap_or(of_flag) as i64
             }
-            "databases" => DATABASES as i64,
+            "databases" => redis.node_settings.databases.0 as i64,
             "latency-monitor-threshold" => redis.latency.threshold_ms as i64,
             "lfu-decay-time" => redis.node_settings.lfu.decay_minutes as i64,
             "lfu-log-factor" => redis.node_settings.lfu.log_factor as i64,

@@ -426,10 +426,9 @@ fn ordinary_lines_start_a_node_that_shows_the_defaults_of_redis() {
     logged_in(&cluster, "all p").expect(&[("PUBLISH b 1", ":0")]);
     assert!(logged_in(&cluster, "few p").ask("PUBLISH b 1").starts_with("-NOPERM"));
     client(&cluster).expect(&[
-        ("CONFIG GET databases dbfilename hz", "[databases 16 dbfilename dump.rdb hz 10]"),
+        ("CONFIG GET databases dbfilename hz", "[databases 32 dbfilename dump.rdb hz 10]"),
         ("CONFIG GET tcp-keepalive unixsocket", "[tcp-keepalive 300 unixsocket ]"),
     ]);
-    cluster.await_log(0, "databases 32: there are only 16");
 }
 
 #[test]

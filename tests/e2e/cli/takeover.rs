@@ -192,7 +192,8 @@ fn what_cannot_be_taken_ends_the_start_and_leaves_the_node_new() {
     dir.refuses(&APPEND_ONLY, "start once with --appendonly no");
     for (line, cause) in [
         ("BF.ADD a 1", "raftkv lacks that command"),
-        ("SELECT 16", "the last database is 15"),
+        ("SELECT 16", "set databases 17"),
+        ("SELECT 4096", "the last database is 4095"),
         ("FUNCTION LOAD nonsense", "cannot load the functions"),
         (&format!("SET {} 1", "k".repeat(70_000)), "--key-bytes-max"),
         ("SETRANGE long 100000000 x", "do not fit into memory"),

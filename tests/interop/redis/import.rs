@@ -100,13 +100,14 @@ fn all_types_and_databases_of_redis_are_imported() {
 #[test]
 #[ignore = "needs redis-server"]
 fn what_cannot_be_imported_is_named() {
-    let source = Valkey::start_program("redis-server", &["--databases", "20"]);
+    let source = Valkey::start_program("redis-server", &["--databases", "4100"]);
     let (cluster, mut redis) = (
         started(&["--key-bytes-max", "4KiB", "--value-bytes-max", "8KiB"]),
         Resp::over(source.connect()),
     );
     let long = "x".repeat(9000);
-    for line in ["SET fits 1", "SET @ 1", "SET value @", "RPUSH list a @", "SELECT 17", "SET far 1"]
+    for line in
+        ["SET fits 1", "SET @ 1", "SET value @", "RPUSH list a @", "SELECT 4097", "SET far 1"]
     {
         succeed(&mut redis, &line.replace('@', &long));
     }
@@ -114,7 +115,7 @@ fn what_cannot_be_imported_is_named() {
         "its name has 9000 bytes",
         "\"value\" in database 0: its value has 9000 bytes",
         "\"list\" in database 0: an element has 9000 bytes",
-        "1 keys of database 17",
+        "1 keys of database 4097",
     ];
     Resp::connect(&cluster, 0).expect(&[("SET precious kept", "+OK")]);
     expect(&mut import(&cluster, &source.address(), &["--replace"]), 3, &named);

@@ -7,7 +7,7 @@ use super::connection::RedisConnection;
 use super::info::Info;
 use crate::cltraft::command_line::import::{RedisSource, Source};
 use crate::kv::DEFAULT_USER;
-use crate::kv::redis::DATABASES;
+use crate::kv::redis::USUAL_DATABASES;
 use crate::logging::clean;
 use crate::util::json::Object;
 
@@ -22,7 +22,7 @@ const SETTINGS: [(&str, &str, &str); 12] = [
     ("notify-keyspace-events", "", NOTIFICATIONS),
     ("timeout", "0", "set --client-idle-timeout"),
     ("maxclients", "10000", "set --connections-max"),
-    ("databases", "16", "raftkv has 16 databases"),
+    ("databases", "16", "set --databases at each node"),
     ("proto-max-bulk-len", "536870912", "set --value-bytes-max"),
     ("lua-time-limit", "5000", "set --script-timeout"),
     ("slowlog-log-slower-than", "10000", "use CONFIG SET at each node"),
@@ -75,7 +75,7 @@ fn of_server(source: &RedisSource) -> Result<Vec<UncopiedSetting>, String> {
             _ => Some(info.get(&name.replace('-', "_")).to_owned()).filter(|it| !it.is_empty()),
         });
         let matters = |value: &String| match name {
-            "databases" => value.parse().is_ok_and(|count: usize| count > DATABASES),
+            "databases" => value.parse().is_ok_and(|count: usize| count > USUAL_DATABASES),
             _ => value != default,
         };
         if value.as_ref().map_or(VITAL.contains(&(name, advice)), matters) {

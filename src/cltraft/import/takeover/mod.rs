@@ -58,6 +58,13 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     let has_journal = source == files.manifest() && source::has_own_form(files) && is_marked(files);
     let machine = if has_journal { journal::read_state(files) } else { read_state(&source, plan) };
     let mut machine = machine.map_err(CliError::Input)?;
+    let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);
+    if let Some((db, _)) = filled.last().filter(|(db, _)| usize::from(*db) >= plan.databases) {
+        let needed = db + 1;
+        return Err(CliError::Input(format!(
+            "{name} has keys in database {db}: set databases {needed}"
+        )));
+    }
     if Receipt::of(files).map_err(CliError::Input)? != receipt {
         return Err(CliError::Input(format!("{name} has changed meanwhile: stop Redis first")));
     }

@@ -7,11 +7,9 @@
 use crate::kv::collections::{
     Collection, Consumer, EntryId, Group, Pending, RETURNED_CONSUMER, Type,
 };
-use crate::kv::redis::{Db, Invocation, read_db};
+use crate::kv::redis::{Db, Invocation, put_db, read_db};
 use crate::kv::{Data, EntryMoment, Stay, Store, Stored};
-use crate::util::codec::{
-    Malformed, Reader, put_blob, put_list, put_option, put_u8, put_u64, read_list,
-};
+use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_option, put_u64, read_list};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeldEntries {
@@ -92,7 +90,7 @@ impl HeldEntries {
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_u8(out, self.db);
+        put_db(out, self.db);
         put_blob(out, &self.key);
         put_blob(out, &self.group);
         put_option(out, self.consumer.as_deref(), put_blob);

@@ -129,7 +129,7 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
     while let Some(option) = args.option() {
         match &*option {
             b"replace" => replaces = true,
-            b"db" => db = database(args.value()?)?,
+            b"db" => db = database_at(cx.agreed_level, args.value()?)?,
             _ => return Err(syntax_error()),
         }
     }
@@ -152,7 +152,7 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
 
 pub async fn move_key(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, db] = args.take()?;
-    let db = database(db)?;
+    let db = database_at(cx.agreed_level, db)?;
     if db == cx.db {
         return Err(SAME_OBJECTS.to_owned());
     }

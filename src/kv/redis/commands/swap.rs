@@ -34,7 +34,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
         let number = parse_integer(word).and_then(|number| i32::try_from(number).ok());
         number.ok_or_else(|| format!("ERR invalid {which} DB index"))?;
     }
-    let dbs = [database(first)?, database(second)?];
+    let dbs = [database_at(cx.agreed_level, first)?, database_at(cx.agreed_level, second)?];
     if dbs[0] == dbs[1] || cx.exchange_tables(dbs).await {
         return Ok(cx.ok());
     }

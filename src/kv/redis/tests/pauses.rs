@@ -51,7 +51,7 @@ fn a_transaction_that_is_undone_leaves_nothing() {
         }
         let mut steps: Vec<Line> = (0..8).map(|_| any_line(&mut rng)).collect();
         for line in ["FLUSHALL", "SET m1 new", "FLUSHDB"].repeat(rng.usize(0..3)) {
-            steps.insert(rng.usize(..steps.len()), (2 * rng.u8(0..2), line.to_owned()));
+            steps.insert(rng.usize(..steps.len()), ((2 * rng.u8(0..2)).into(), line.to_owned()));
         }
         let (last, answer_bytes, expected) = match rng.bool() {
             true => (vec![(5, "CONFLICT".to_owned())], ANSWER_BYTES, Outcome::Transaction(None)),

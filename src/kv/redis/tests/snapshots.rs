@@ -79,7 +79,7 @@ fn a_node_that_restarts_often_has_the_outcomes_and_the_snapshots_of_one_that_nev
         for index in 1..=120 {
             let command = match rng.u32(0..30) {
                 0 => single(0, "FLUSHALL"),
-                1 => single(rng.u8(0..16), "DEL h"),
+                1 => single(rng.u8(0..16).into(), "DEL h"),
                 _ => any_command(&mut rng),
             };
             if index % 40 == seed {

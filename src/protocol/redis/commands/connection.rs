@@ -25,7 +25,7 @@ const ROWS: &[Row] = &[
         .differs("After a wrong password, the connection is not read for 1 s. \
             The user `sentinel` gets the answers [of a sentinel](#sentinel)."),
     command("select", exactly(1), Anywhere, "@fast @connection", &[], select)
-        .doc("SELECT db", "use one of the databases 0 to 15")
+        .doc("SELECT db", "use another of the `databases`, by default 0 to 15")
         .differs("Leases, revisions, `CHANGES` and the other protocols know only database 0."),
     command("readonly", exactly(0), Anywhere, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
         .doc("READONLY", "reads of this connection may be stale")

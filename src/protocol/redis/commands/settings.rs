@@ -141,17 +141,15 @@ fn set_failed(name: &str, why: &str) -> String {
 
 fn fixed(name: &str, meaning: Meaning, value: &[u8]) -> Setting {
     let flag = match meaning {
-        Meaning::Flag(flag) => Some(flag),
-        Meaning::Start(StartSetting::BulkBytesMax) => Some("value-bytes-max"),
-        Meaning::Start(StartSetting::Databases) => None,
+        Meaning::Flag(flag) => flag,
+        Meaning::Start(StartSetting::BulkBytesMax) => "value-bytes-max",
         Meaning::Live(_)
         | Meaning::Start(_)
         | Meaning::Constant(_)
         | Meaning::NoEffect
-        | Meaning::Refused { .. } => Some(name),
+        | Meaning::Refused { .. } => name,
     };
-    let advice = flag.map(|flag| format!(": restart one node at a time with --{flag}"));
-    let why = format!("can't set immutable config{}", advice.unwrap_or_default());
+    let why = format!("can't set immutable config: restart one node at a time with --{flag}");
     Setting::Fixed { name: name.into(), value: value.to_vec(), error: set_failed(name, &why) }
 }
 

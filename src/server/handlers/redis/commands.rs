@@ -10,6 +10,7 @@ use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use super::transactions::effects::Conclusion;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::redis::signature::Flag;
+use crate::kv::redis::{DB_OUT_OF_RANGE, level_not_agreed, level_of_db};
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind, Service};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
@@ -210,6 +211,21 @@ impl RedisHandler {
         self.take_call(context, words, call)
     }
 
+    /// A `SELECT` within the setting succeeds at any feature level, because `redis-cli` would go on in
+    /// database 0 after an error.
+    #[inline]
+    fn error_of_database(&self, context: &Context<'_>, call: &Call<'_>) -> Option<String> {
+        if call.names_database_from(|| context.shared.redis.node_settings.databases.0) {
+            return Some(DB_OUT_OF_RANGE.to_owned());
+        }
+        let level = level_of_db(self.info.db);
+        let lacks_level = level > 0
+            && context.node.has_caught_up_once()
+            && level > context.node.raft().membership().level
+            && !call.row.categories.contains(&"connection");
+        lacks_level.then(|| format!("ERR {}", level_not_agreed(level)))
+    }
+
     /// The way of a command that is no part of a run.
     #[inline(never)]
     fn take_call(&mut self, context: &mut Context<'_>, words: &Words<'_>, call: Call<'_>) -> Step {
@@ -221,6 +237,9 @@ impl RedisHandler {
             return self.refuse_command(context, words, &error);
         }
         let mut action = call.action_in(self.scope(), &context.node.cluster_limits().limits);
+        if let Some(error) = self.error_of_database(context, &call) {
+            action = Action::Local(Local::Error(error));
+        }
         let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();
         if (is_gated || call.command.has(redis::Flag::NoAuth))
             && let Some(step) = self.pass_gate(context, words, call.row.name, &action)

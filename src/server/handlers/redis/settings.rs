@@ -4,7 +4,7 @@
 use super::pending::Pending;
 use super::{FileSaves, RedisHandler, RedisState};
 use crate::config::Config;
-use crate::kv::redis::DATABASES;
+use crate::kv::redis::USUAL_DATABASES;
 use crate::kv::{ClusterSetting, Override, Request, SettingChange};
 use crate::node::{AppendFsync, LfuSettings, Node, RequestKind, store_share};
 use crate::protocol::acl::short_password_warning;
@@ -45,10 +45,20 @@ pub(crate) struct NodeSettings {
     pub is_appendfsync_given: bool,
     pub lfu: LfuSettings,
     pub disabled_commands: DisabledCommands,
+    pub databases: DatabaseCount,
     /// The values that `CONFIG GET` only repeats.
     pub shown: Vec<(&'static str, String)>,
     /// The settings without effect that the log has named.
     named: Vec<&'static str>,
+}
+
+/// The setting `databases`.
+pub(crate) struct DatabaseCount(pub usize);
+
+impl Default for DatabaseCount {
+    fn default() -> Self {
+        DatabaseCount(USUAL_DATABASES)
+    }
 }
 
 impl NodeSettings {
@@ -85,9 +95,7 @@ impl NodeSettings {
 }
 
 fn warn_if_partly_obeyed(name: &str, value: &str) {
-    if name == "databases" && value.parse().is_ok_and(|count: usize| count > DATABASES) {
-        warn!("databases {value}: there are only {DATABASES}, and SELECT of a higher one fails");
-    } else if name == "acl-pubsub-default" && value.eq_ignore_ascii_case("allchannels") {
+    if name == "acl-pubsub-default" && value.eq_ignore_ascii_case("allchannels") {
         warn!("{name} covers only declared users: add the rule allchannels to ACL SETUSER");
     }
 }
@@ -100,6 +108,7 @@ impl Handlers {
             warn!("{warning}");
         }
         self.redis.node_settings.disabled_commands = config.redis.disabled_commands.clone();
+        self.redis.node_settings.databases = DatabaseCount(config.redis.databases());
         let given = &config.redis.settings;
         for (name, value) in REDIS_DEFAULTS {
             if config.redis.has_its_defaults && given.iter().all(|it| it.0 != name) {

@@ -63,6 +63,7 @@ impl RedisHandler {
         words: &Words<'_>,
     ) -> bool {
         may_join_run(call.command)
+            && !call.may_name_database()
             && !words.is_line
             && words.bytes <= RUN_WRITE_BYTES_MAX
             && words.args.len() <= RUN_WORDS_MAX

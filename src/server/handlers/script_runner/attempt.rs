@@ -80,6 +80,7 @@ pub struct Site<'a> {
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
     pub disabled_commands: &'a DisabledCommands,
+    pub databases: usize,
     pub answers: &'a NodeAnswers,
     /// Empty between attempts.
     pub scratch: &'a mut Store,
@@ -101,6 +102,7 @@ struct NodeHost<'a> {
     logs_messages: bool,
     monitors: &'a mut Monitors,
     disabled_commands: &'a DisabledCommands,
+    databases: usize,
     node: &'a Node,
     wanted: WantedNotes,
     notes: Notes,
@@ -112,6 +114,10 @@ struct NodeHost<'a> {
 impl CallHost for NodeHost<'_> {
     fn functions(&self) -> Option<&Functions> {
         Some(self.node.machine().functions())
+    }
+
+    fn databases(&self) -> usize {
+        self.databases
     }
 
     fn syncs_commits(&self) -> bool {
@@ -247,6 +253,7 @@ impl Attempt {
             logs_messages: site.logs_messages,
             monitors,
             disabled_commands: site.disabled_commands,
+            databases: site.databases,
             node,
             wanted: call.wanted,
             notes: Notes::default(),

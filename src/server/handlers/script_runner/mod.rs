@@ -72,6 +72,7 @@ pub struct RunnerContext<'a> {
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
     pub(crate) disabled_commands: &'a DisabledCommands,
+    pub(crate) databases: usize,
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
     pub pulse: Pulse<'a>,
@@ -615,6 +616,7 @@ impl ScriptRunner {
             logs_messages,
             monitors,
             disabled_commands: context.disabled_commands,
+            databases: context.databases,
             answers: &job.answers,
             scratch,
             seed,

@@ -31,6 +31,7 @@ impl Handlers {
             logs_messages,
             monitors,
             disabled_commands: &node_settings.disabled_commands,
+            databases: node_settings.databases.0,
             is_backlogged,
             pulse,
             until,

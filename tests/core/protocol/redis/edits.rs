@@ -100,7 +100,7 @@ fn a_copy_leaves_its_source_and_replaces_only_if_asked() {
         ("GET b", "$1 2"),
         ("COPY nothing new", ":0"),
         ("EXISTS new", ":0"),
-        ("COPY a b DB 16", "-ERR DB index is out of range"),
+        ("COPY a b DB 4096", "-ERR DB index is out of range"),
         ("COPY a b DB x", "-ERR value is not an integer or out of range"),
         ("COPY a b DB", "-ERR syntax error"),
         ("COPY a b OVER", "-ERR syntax error"),

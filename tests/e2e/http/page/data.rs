@@ -61,7 +61,7 @@ fn collections_of_any_database_are_listed_and_shown_to_those_who_may_read_them()
     assert_eq!((rest.at("text").said(), rest.at("next").said()), ("149", "null"));
     let long = read(&cluster, "/value.json?db=2&key=s");
     assert_eq!(long.at("text").said(), "x".repeat(256) + "…");
-    assert!(fetch(&cluster.address(0), "/keys.json?db=16").starts_with("HTTP/1.1 400 "));
+    assert!(fetch(&cluster.address(0), "/keys.json?db=4096").starts_with("HTTP/1.1 400 "));
     let listed = Json::read(&as_user(&cluster, "ann", "/keys.json?db=2").1);
     assert_eq!(column(&listed, "keys", "key"), ["h"]);
     for (key, status) in [("h", 200), ("l", 404), ("z", 403), ("missing", 403)] {

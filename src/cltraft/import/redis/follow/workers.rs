@@ -7,7 +7,7 @@
 use super::super::connection::{RedisConnection, Reply};
 use super::super::session::Session;
 use crate::client::{Client, ClientConfig};
-use crate::kv::redis::DATABASES;
+use crate::kv::redis::{DATABASES, DB_OUT_OF_RANGE};
 use crate::util::stamp::unix_time;
 
 /// The most members of a set `processes` that are looked at. The set may belong to something else.
@@ -30,7 +30,10 @@ pub(super) fn check_workers(client: &mut Client, config: &ClientConfig) -> Resul
 fn working_processes(leader: &mut RedisConnection) -> Result<Vec<Vec<u8>>, String> {
     let mut working = Vec::new();
     for db in 0..DATABASES {
-        ask(leader, &[b"SELECT", db.to_string().as_bytes()])?;
+        match ask(leader, &[b"SELECT", db.to_string().as_bytes()]) {
+            Err(error) if error == DB_OUT_OF_RANGE => break,
+            selected => selected?,
+        };
         for process in ask(leader, &[b"SRANDMEMBER", b"processes", LOOKED_AT])? {
             let name = process.bytes()?;
             if let [Reply::Bytes(quiet), Reply::Bytes(busy), beat] =

@@ -615,7 +615,7 @@ mod tests {
 
     #[test]
     fn a_write_that_the_cluster_cannot_do_ends_the_import() {
-        for lines in ["BF.ADD a 1", "SELECT 16, SET a 1"] {
+        for lines in ["BF.ADD a 1", "SELECT 4096, SET a 1"] {
             assert!(writes_of(lines).take_batch().is_err_and(|why| why.contains("--partial")));
         }
     }

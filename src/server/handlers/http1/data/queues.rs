@@ -9,7 +9,7 @@ use super::text::{self, Query};
 use super::{PAGE_LOOKED_KEYS_MAX, PAGE_ROWS_MAX, Refusal, Viewer};
 use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
-use crate::kv::redis::{DATABASES, Db};
+use crate::kv::redis::{DATABASES, Db, USUAL_DATABASES};
 use crate::kv::{KeyRecord, PARKED_PREFIX, Queues, has_known_jobs};
 use crate::util::base64;
 use crate::util::json::Object;
@@ -69,7 +69,8 @@ impl<'a> Viewer<'a> {
     /// The queues in one part of the store: those of libraries and those with waiters first, and then
     /// the longest. `next` has the beginning of a key, so the user must be allowed to list all keys.
     pub(super) fn queues(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
-        for db in 0..DATABASES as Db {
+        // Whoever may use these may use all.
+        for db in 0..USUAL_DATABASES as Db {
             self.db = db;
             self.check_listing(&[], None)?;
         }

@@ -16,7 +16,7 @@ pub mod queue;
 mod scripted;
 
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Db, RedisOp, Writing};
+use crate::kv::redis::{Db, RedisOp, Writing, split_db, with_db};
 use crate::kv::{
     Command, Counts, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, StepBuffer, TimedOp,
     Transaction, TransactionStep, WatchedBuffer, WriteOp,
@@ -97,8 +97,7 @@ impl RedisHandler {
             return context.say_failed(self, failure);
         }
         let (db, store) = (self.info.db, context.node.machine().store());
-        let watch =
-            |key: &Rc<[u8]>| ([&[db], &**key].concat().into(), store.watch_creation(db, key));
+        let watch = |key: &Rc<[u8]>| (with_db(db, key).into(), store.watch_creation(db, key));
         let pending = PendingWatch::begin(keys.iter().map(watch).collect(), &mut self.collected);
         // Also of a connection that takes old values: what it would watch is the newest.
         let request = Request::Read(self.scope().read_here(ReadOp::Versions(keys)));
@@ -331,11 +330,9 @@ impl RedisHandler {
 fn split_watched(all: &WatchedBuffer, steps: StepBuffer) -> (WatchedBuffer, StepBuffer) {
     let (mut watched, mut first) = (WatchedBuffer::default(), StepBuffer::default());
     for (key, version) in all.watched().iter() {
-        match key.split_first().expect("it begins with its database") {
+        match split_db(key) {
             (0, key) => watched.push(key, version),
-            (db, key) => {
-                first.push(&RedisOp::to_write(*db, Writing::Watch { key, version }).into())
-            }
+            (db, key) => first.push(&RedisOp::to_write(db, Writing::Watch { key, version }).into()),
         }
     }
     if first.steps().count() == 0 {

@@ -3,6 +3,7 @@
 
 use super::apart::QueuedWords;
 use crate::kv::redis::Db;
+use crate::kv::redis::split_db;
 use crate::kv::{
     CreationWatch, Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
 };
@@ -245,7 +246,7 @@ impl Collected {
     /// A read of the names of the watched keys, whatever their databases are.
     pub fn read_of_watched(&self) -> Request {
         Request::Read(ReadOp::Versions(
-            self.watched_keys.iter().map(|key| key[1..].into()).collect(),
+            self.watched_keys.iter().map(|key| split_db(key).1.into()).collect(),
         ))
     }
 

@@ -2,6 +2,7 @@
 
 use super::pending::PendingExec;
 use crate::kv::redis::Db;
+use crate::kv::redis::split_db;
 use crate::kv::{RequestId, StepBuffer, WatchedBuffer};
 use crate::protocol::binary::scripts::{Body, Part};
 use crate::protocol::redis::resp::error_reply;
@@ -127,7 +128,10 @@ impl RedisHandler {
             });
         }
         parts.extend(steps);
-        let watched = watched.watched().iter().map(|(key, version)| (key[0], &key[1..], version));
+        let watched = watched.watched().iter().map(|(key, version)| {
+            let (db, key) = split_db(key);
+            (db, key, version)
+        });
         let body = Body::Transaction { watched: watched.collect(), parts };
         self.begin_scripted_transaction(context, (request, body), scripts, exec)
     }

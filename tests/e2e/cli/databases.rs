@@ -1,0 +1,70 @@
+//! The setting `databases`.
+
+use super::takeover::RedisDir;
+use crate::support::processes::{Cluster, cltraft_exits};
+use crate::support::resp::Resp;
+
+const OUT_OF_RANGE: &str = "-ERR DB index is out of range";
+
+#[test]
+fn the_setting_bounds_every_command_that_names_a_database() {
+    let mut dir = RedisDir::with("unrelated", "");
+    for (flags, count) in [(&[][..], 16), (&["--databases 2"], 2), (&["--databases 1025"], 1025)] {
+        let mut client = dir.serve(flags);
+        client.expect(&[("CONFIG GET databases", &format!("[databases {count}]"))]);
+        for (command, reply) in [
+            ("COPY a b REPLACE DB #", ":1"),
+            ("MOVE a #", ":1"),
+            ("SWAPDB 0 #", "+OK"),
+            ("EVAL return(redis.pcall('select',#)) 0", "+OK"),
+            ("SELECT #", "+OK"),
+        ] {
+            let naming = |db: usize| command.replace('#', &db.to_string());
+            client.expect(&[("SET a 1", "+OK"), (&naming(count), OUT_OF_RANGE)]);
+            client.expect(&[(&naming(count - 1), reply)]);
+        }
+        client.expect(&[("FLUSHALL", "+OK"), ("DBSIZE", ":0")]);
+    }
+}
+
+#[test]
+fn high_databases_are_apart_and_outlast_the_log_a_snapshot_and_a_takeover() {
+    let (mut dir, flags) = (RedisDir::with("unrelated", ""), ["--databases 1025"]);
+    let mut client = dir.serve(&flags);
+    let all = [0, 16, 255, 256, 1024].map(|db| (format!("SELECT {db}"), db.to_string()));
+    for (select, value) in &all {
+        client.expect(&[(select, "+OK"), ("DBSIZE", ":0"), (&format!("SET a {value}"), "+OK")]);
+        let lines = ["WATCH a", "MULTI", "RPUSH list x y", "EXEC", "BLPOP list 0"];
+        assert_eq!(client.pipeline(&lines)[3..], ["[:2]", "[list x]"]);
+        client.expect(&[("EVAL return(redis.call('incr','n')) 0", ":1")]);
+    }
+    client.expect(&[("SELECT 20", "+OK"), ("SET a 20", "+OK"), ("FLUSHDB", "+OK")]);
+    for source in ["log", "snapshot", "dump.rdb"] {
+        if source == "dump.rdb" {
+            dir.remove_own_data();
+            dir.refuses(&[], "has keys in database 1024: set databases 1025");
+        }
+        let mut client = dir.serve(&flags);
+        for (select, value) in &all {
+            client.expect(&[(select, "+OK"), ("GET a", value), ("DBSIZE", ":3")]);
+        }
+        client.expect(&[("SAVE", "+OK")]);
+    }
+}
+
+#[test]
+fn high_databases_need_level_13() {
+    let cluster = Cluster::start(1, &["--databases", "32"]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("SET a 0", "+OK"), ("SELECT 20", "+OK"), ("SET a 20", "+OK")]);
+    cltraft_exits(&cluster, &["member", "level", "12"], 3);
+    client.expect(&[("FLUSHDB", "+OK")]);
+    cltraft_exits(&cluster, &["member", "level", "12"], 0);
+    for line in ["SET a 20", "RPUSH list x", "FLUSHDB", "BLPOP list 1", "GET a"] {
+        assert!(client.ask(line).contains("level 13"), "{line}");
+    }
+    client.expect(&[("SELECT 0", "+OK"), ("MOVE a 20", OUT_OF_RANGE), ("GET a", "0")]);
+    assert!(
+        client.ask("EVAL redis.call('select',20)redis.call('set','a',1) 0").contains("level 13")
+    );
+}
