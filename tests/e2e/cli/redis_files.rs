@@ -478,6 +478,15 @@ fn a_journal_may_be_cut_short_but_neither_damaged_nor_missing() {
 }
 
 #[test]
+fn a_journal_of_version_1_is_loaded() {
+    let mut dir = RedisDir::with(JOURNAL, include_bytes!("journal_1/appendonly.aof.raftkv"));
+    dir.write(BASE, include_bytes!("journal_1/appendonly.aof.1.base.rdb"));
+    dir.write(INCREMENT, include_bytes!("journal_1/appendonly.aof.1.incr.aof"));
+    dir.write(MANIFEST, include_bytes!("journal_1/appendonly.aof.manifest"));
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "appended"), ("LRANGE list 0 -1", "[x y]")]);
+}
+
+#[test]
 fn an_earlier_journal_is_a_restore() {
     let mut dir = RedisDir::with("unrelated", "");
     let mut client = dir.serve(&APPEND_ONLY);
