@@ -102,7 +102,7 @@ impl PasswordHistory {
         let text = format!("{TITLE}\nsetting{}\nseen\n", words_of(&self.setting));
         // A node that keeps nothing on disk has no directory.
         if let Err(error) = replace_file(&self.path, &text)
-            && error.kind() != std::io::ErrorKind::NotFound
+            && error.kind() != io::ErrorKind::NotFound
         {
             let path = self.path.display();
             warn!(

@@ -54,7 +54,10 @@ impl TriedPassword {
             return self.forget();
         };
         let text = format!("{TITLE}\nbefore{}\ntried{}\n", words_of(&before), words_of(tried));
-        if let Err(error) = replace_file(&self.path, &text) {
+        // A node that keeps nothing on disk has no directory.
+        if let Err(error) = replace_file(&self.path, &text)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
             let path = self.path.display();
             warn!(
                 "cannot write {path}: {error}; this CONFIG SET requirepass may outlast a restart"
