@@ -300,11 +300,11 @@ impl<D: Disk> Wal<D> {
     pub(crate) fn clear_old_frames(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         assert!(self.tail.flight_end.is_none(), "the frames of a flight have to stay");
-        for at in 0..self.tail.files.len() {
+        for (at, name) in FILES.into_iter().enumerate().take(self.tail.files.len()) {
             let present = self.tail.end.filter(|end| end.file == at).map_or(0, |end| end.offset);
             // The place of the idle mark has only headers.
             let old = present.max(IDLE_MARK.len() as u64)..self.tail.used_bytes[at];
-            match active::clear(&mut self.disk, &mut self.tail.files[at], FILES[at], old) {
+            match active::clear(&mut self.disk, &mut self.tail.files[at], name, old) {
                 Ok(()) => self.tail.used_bytes[at] = present,
                 Err(error) if error.is_full() => {}
                 Err(error) => return self.or_stop(Err(error)),

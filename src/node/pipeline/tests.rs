@@ -84,7 +84,7 @@ impl Driver {
             }
             Route::Here if after == Index::MAX => return "append",
             Route::Here => return "execute",
-            Route::Unsettled | Route::Nowhere { .. } => return "fail",
+            Route::Unsettled | Route::Nowhere => return "fail",
         };
         let slot = self.slot(arrival, submission, state);
         self.pipelines.put(client, slot);

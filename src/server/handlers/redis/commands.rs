@@ -222,7 +222,7 @@ impl RedisHandler {
         let lacks_level = level > 0
             && context.node.has_caught_up_once()
             && level > context.node.raft().membership().level
-            && !call.row.categories.contains(&"connection");
+            && !call.row.categories.contains("connection");
         lacks_level.then(|| format!("ERR {}", level_not_agreed(level)))
     }
 

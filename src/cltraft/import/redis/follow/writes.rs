@@ -410,12 +410,11 @@ impl Writes {
             (b"multi", _) => self.is_in_transaction = true,
             (b"exec", _) => self.is_in_transaction = false,
             (b"select", [db]) => self.db = number(db).ok_or(NOT_COMMANDS)?,
-            (b"publish", [CHANNEL, message]) => match message.strip_prefix(&self.name[..]) {
-                Some([b' ', attempt @ ..]) => {
-                    self.cut_over_attempt = number(attempt).map(|it| it as u64)
+            (b"publish", [CHANNEL, message]) => {
+                if let Some([b' ', attempt @ ..]) = message.strip_prefix(&self.name[..]) {
+                    self.cut_over_attempt = number(attempt).map(|it| it as u64);
                 }
-                _ => {}
-            },
+            }
             // The subscribers are at Redis.
             (b"ping" | b"replconf" | b"publish" | b"spublish" | b"script", _) => {}
             (b"function", words) => {
