@@ -338,6 +338,7 @@ impl Machine {
         if membership.level < DELIVERIES {
             self.queues.drop_deliveries(membership.level);
         }
+        self.queues.forget_copies_above(membership.level);
         self.queues.forget_if_unused(membership.level);
         if membership.level < SETBACKS_AND_EXCLUSIVE_LOADS {
             self.loads.setback = None;
@@ -665,7 +666,7 @@ impl Machine {
         self.store.free_some(budget);
     }
 
-    /// Whether the state names a database that needs feature level 13.
+    /// Whether the state has keys or holds in a database that needs feature level 13.
     pub(crate) fn has_further_databases(&self) -> bool {
         self.store.has_further_databases()
             || self.queues.databases().any(|db| super::redis::level_of_db(db) > 0)

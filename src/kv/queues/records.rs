@@ -6,8 +6,8 @@ use super::jobs::{self, JobId};
 use super::{COUNTED_ELEMENTS_MAX, HeldPop, Holder, Queues};
 use crate::kv::collections::Type;
 use crate::kv::entry::op::Op;
-use crate::kv::redis::{Db, Invocation, put_db, read_db};
-use crate::kv::{Command, EntryMoment, Envelope, LEVEL_9, LEVEL_12, Store};
+use crate::kv::redis::{Db, Invocation, level_of_db, put_db, read_db};
+use crate::kv::{Command, EntryMoment, Envelope, FeatureLevel, LEVEL_9, LEVEL_12, Store};
 use crate::raft::Entry;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
@@ -67,10 +67,9 @@ impl WaitingCopy {
 }
 
 impl Queues {
-    /// Those of all holds, deliveries and returned jobs.
+    /// Those of all holds and deliveries.
     pub(in crate::kv) fn databases(&self) -> impl Iterator<Item = Db> {
-        let held = self.holds.values().map(|hold| hold.db);
-        held.chain(self.copies.values().map(|copy| copy.db)).chain(self.deliveries().databases())
+        self.holds.values().map(|hold| hold.db).chain(self.deliveries().databases())
     }
 
     /// This command has been executed.
@@ -131,5 +130,10 @@ impl Queues {
     /// Nodes below feature level 9 cannot read them.
     pub(in crate::kv) fn forget_copies(&mut self) {
         self.copies.clear();
+    }
+
+    /// The level falls only once these databases are empty, so their copies are gone already.
+    pub(in crate::kv) fn forget_copies_above(&mut self, level: FeatureLevel) {
+        self.copies.retain(|_, copy| level_of_db(copy.db) <= level);
     }
 }

@@ -3,7 +3,7 @@ use crate::kv::redis::{RedisOp, Writing, row_named};
 use crate::kv::{
     Command, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp,
 };
-use crate::raft::{Entry, Payload};
+use crate::raft::{Entry, Membership, Payload};
 use crate::util::resp::Version;
 
 fn apply(machine: &mut Machine, command: Vec<u8>) -> String {
@@ -19,12 +19,22 @@ fn holder(connection: u64, pop: u64) -> Holder {
 }
 
 fn run_as(machine: &mut Machine, line: &str, version: Version, holder: Option<[u8; 32]>) -> String {
+    run_in(machine, 0, line, version, holder)
+}
+
+fn run_in(
+    machine: &mut Machine,
+    db: Db,
+    line: &str,
+    version: Version,
+    holder: Option<[u8; 32]>,
+) -> String {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let row = row_named(line.split(' ').next().unwrap());
     let words = &Invocation::encode_words(row.signature.name, &words[1..]);
     let plain = Invocation::new(row, words, 1000);
     let invocation = Invocation { version, level: LEVEL_8, holder: holder.as_ref(), ..plain };
-    let op = RedisOp::to_write(0, Writing::Command(invocation));
+    let op = RedisOp::to_write(db, Writing::Command(invocation));
     apply(machine, Command::Write { request: None, op }.to_bytes())
 }
 
@@ -227,6 +237,18 @@ fn a_known_job_is_held_without_a_pattern_from_level_13_on() {
         machine.begin_snapshot();
         assert_eq!(finish_and_load_snapshot(machine).1.queues(), machine.queues());
     }
+}
+
+#[test]
+fn a_job_that_has_returned_to_an_emptied_database_does_not_keep_level_13() {
+    let machine = &mut protecting_libraries(LEVEL_13);
+    run_in(machine, 20, r#"rpush queue:a {"class":"Mail","jid":"a"}"#, Version::Resp2, None);
+    run_in(machine, 20, "rpop queue:a", Version::Resp2, Some(holder(1, 1).to_bytes(0)));
+    assert_eq!(give_back(machine, &[holder(1, 1)]), ":1");
+    run_in(machine, 20, "rpop queue:a", Version::Resp2, None);
+    assert_eq!((machine.queues().copies.len(), machine.has_further_databases()), (1, false));
+    machine.set_membership(0, Rc::new(Membership { level: LEVEL_12, ..Membership::default() }));
+    assert!(machine.queues().copies.is_empty());
 }
 
 /// For each library: how a job is added and taken, the record of another job, and its own.
