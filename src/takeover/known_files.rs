@@ -23,7 +23,8 @@ use super::journal::MARK;
 use super::stamp::{stamp_at, stamp_of};
 use super::{RECEIPT_FILE, Syncs};
 use crate::host::aio::SyncKind;
-use std::fs::{self, File};
+use crate::util::private_files;
+use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -198,7 +199,8 @@ impl KnownFiles {
     ) -> io::Result<()> {
         let mut text = TITLE.to_owned();
         text.extend(self.files.iter().chain(further).map(KnownFile::lines));
-        let (mut file, now) = (File::create(data_dir.join(NEXT_LIST))?, SystemTime::now());
+        let mut file = private_files::create(&data_dir.join(NEXT_LIST))?;
+        let now = SystemTime::now();
         // The list holds its own stamp, so writing must not change its time. Where times cannot be set,
         // the list counts as moved.
         let _ = file.set_modified(now);
