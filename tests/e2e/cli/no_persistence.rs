@@ -18,6 +18,7 @@ fn a_new_node_writes_no_file_and_starts_empty_again() {
         client.expect(&[(&format!("SET page:{} {}", number % 10, "p".repeat(10_000)), "+OK")]);
     }
     assert!(client.ask("CONFIG SET appendonly yes").contains("keeps no log"));
+    assert!(client.ask("WAITAOF 1 0 0").contains("appendonly is disabled"));
     for words in [&["backup", "-"][..], &["history", "page:1"]] {
         let mut cltraft = Command::new(env!("CARGO_BIN_EXE_cltraft"));
         cltraft.env_clear().env("RAFTKV_PASSWORD", "secret");

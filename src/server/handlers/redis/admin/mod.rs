@@ -39,6 +39,9 @@ use log::info;
 use saves::begin_snapshot;
 use std::time::Instant;
 
+const NO_LOG_TO_SYNC: &str =
+    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+
 impl RedisHandler {
     pub(super) fn administer(&mut self, context: &mut Context<'_>, command: Admin) -> Step {
         let state = &mut context.shared.redis;
@@ -61,6 +64,9 @@ impl RedisHandler {
             Admin::LastSave => {
                 let at_s = state.saves.last_at_s();
                 context.say_number(self, at_s as i64)
+            }
+            Admin::WaitForDisk { needed, .. } if needed.own && context.node.keeps_nothing() => {
+                context.say_error(self, NO_LOG_TO_SYNC)
             }
             // The reply to a transaction comes when its writes are committed.
             Admin::WaitForDisk { .. } if self.aside.is_some() => {
