@@ -58,7 +58,8 @@ impl World {
     fn one_that_differs(seed: u64) -> (World, Number) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let swarm = Swarm {
-            snapshot_log_bytes: 2000,
+            // The log covers a lagging node. A leader that differs would pass that on in a snapshot.
+            snapshot_log_bytes: 6000,
             value_bytes_max: 0,
             think: 5 * MS,
             clients: 4,

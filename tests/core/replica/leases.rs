@@ -2,7 +2,8 @@
 
 use super::*;
 use raftkv::kv::{
-    Condition, EndedLeases, Expiry, Found, FoundLease, LeaseChange, LeaseId, LeaseRequest, TimedOp,
+    Condition, EndedLeases, Expiry, Found, FoundLease, LeaseChange, LeaseId, LeaseRequest,
+    MemberRequest, NEWEST_LEVEL, TimedOp,
 };
 use raftkv::raft::{AppendOutcome, Entry, Payload};
 
@@ -90,6 +91,8 @@ fn a_renewal_gives_a_lease_its_whole_time_and_writes_nothing() {
 #[test]
 fn a_lease_does_not_end_while_its_renewal_waits_behind_a_large_entry() {
     let mut replica = alone();
+    let raise = Request::Member(MemberRequest::Level { level: NEWEST_LEVEL });
+    assert!(matches!(ask(&mut replica, raise), Answer::Member { .. }));
     ask(&mut replica, grant(6));
     for number in 0..2 * TTL_TICKS {
         ask(&mut replica, set(&number.to_be_bytes(), 6));

@@ -744,7 +744,7 @@ fn help_and_version_go_to_standard_output() {
     let output = run("unused:1", &["--help"]);
     assert!(status(&output) == 0 && stdout(&output).contains("Exit status:"));
     let output = run("unused:1", &["incr", "--help"]);
-    assert!(stdout(&output).starts_with("Usage: cltraft incr KEY [DELTA]\n"));
+    assert!(stdout(&output).contains("Usage: cltraft incr [OPTIONS] <KEY> [DELTA]\n"));
     let output = run("unused:1", &["--version"]);
     let version = stdout(&output);
     assert!(version.starts_with(concat!("cltraft ", env!("CARGO_PKG_VERSION"), " (commit ")));

@@ -45,7 +45,7 @@ fn a_command_of_level_13_needs_the_agreement_and_then_only_a_majority() {
     for (node, (lines, reply)) in cases() {
         admin.expect(&[("JSON.SET d $ [[2,3]]", "+OK")]);
         assert_eq!(last_of(&mut Resp::connect(&cluster, node), lines), *reply, "{lines}");
-        admin.expect(&[("JSON.GET d", "[]")]);
+        admin.expect(&[("EXISTS d", ":0")]);
     }
 }
 

@@ -250,7 +250,7 @@ fn transactions_of_etcd_and_leases_count_as_pending_work() {
 
 #[test]
 fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
-    let mut node = leader();
+    let mut node = super::levels::settled_at(NEWEST_LEVEL, &[NEWEST_LEVEL]);
     node.limit_store(Some(2));
     assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
     assert_eq!(refusal(&mut node, put(b"v")), None);

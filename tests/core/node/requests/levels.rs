@@ -39,7 +39,7 @@ fn leader_at(level: u16, versions: &[u16]) -> Node {
     node
 }
 
-fn settled_at(level: u16, versions: &[u16]) -> Node {
+pub fn settled_at(level: u16, versions: &[u16]) -> Node {
     let mut node = leader_at(level, versions);
     settle(&mut node);
     node

@@ -215,8 +215,8 @@ fn write(request: Option<RequestId>, op: WriteOp<'_>) -> Request {
 /// Commits all that is in the leader's log. Returns the answers.
 fn commit(node: &mut Node) -> Vec<(Ticket, Answer)> {
     turn(node);
-    let last = node.raft().log().last().index;
-    hear(node, node_of(2), accepted(1, last));
+    let (term, last) = (node.raft().term(), node.raft().log().last().index);
+    hear(node, node_of(2), accepted(term, last));
     turn(node).answers
 }
 

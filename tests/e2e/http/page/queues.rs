@@ -90,7 +90,7 @@ fn a_pass_meets_every_queue_once_however_long_the_keys_are() {
     assert!(parts > 1 && seen == (0..40).map(name).collect::<Vec<_>>(), "{parts}, {}", seen.len());
     let far = read(&cluster, &format!("/queues.json?from=0.{}.", usize::MAX));
     assert!(far.at("queues").list().is_empty());
-    for from in ["16.0.", "0.-1.", "0.0.!", "0", ""] {
+    for from in ["4096.0.", "0.-1.", "0.0.!", "0", ""] {
         let answer = fetch(&cluster.address(0), &format!("/queues.json?from={from}"));
         assert!(answer.starts_with("HTTP/1.1 400 "), "{from}");
     }

@@ -387,6 +387,6 @@ fn a_slowlog_reset_in_a_transaction_keeps_the_pop_that_it_has_served() {
         writer.pipeline(&["MULTI", "LPUSH jobs a", "SLOWLOG RESET", "EXEC"]);
         waiter.hear();
         let logged = writer.ask("SLOWLOG GET");
-        assert!(logged.contains("BLPOP") && !logged.contains("earlier"), "{logged}");
+        assert!(logged.contains("blpop jobs") && !logged.contains("earlier"), "{logged}");
     }
 }
