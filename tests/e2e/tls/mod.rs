@@ -351,6 +351,9 @@ fn a_node_that_has_just_restarted_calls_no_right_password_wrong() {
     let leader = cluster.await_voters(&[0, 1]);
     let user = format!("ACL SETUSER admin on >{PASSWORD} ~* &* +@all\n");
     assert_eq!(cluster.nc(leader, &user), "+OK\r\n");
+    // A node notes the committed users at the end of the turn that has applied them.
+    cluster.await_same_applied();
+    assert_eq!(cluster.nc(0, "PING\n"), "+PONG\r\n");
     cluster.kill(0);
     cluster.kill(1);
     cluster.start_node(0);
