@@ -3,7 +3,7 @@
 use super::{MemoryUsage, Node, NodeConfig, Routing};
 use crate::kv::redis::{Invocation, RedisOp, Writing, row_named};
 use crate::kv::{Command, Limits, Machine, Request};
-use crate::raft::{Index, RaftConfig, Restored, Waits};
+use crate::raft::{Index, RaftConfig, Restored, Waits, number};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub const MIB: usize = 1024 * 1024;
 pub fn config(raft: RaftConfig) -> NodeConfig {
     let name = format!("raft-{}", raft.id);
     NodeConfig {
-        initial: BTreeMap::from([(raft.id, name.clone())]),
+        initial: BTreeMap::from([(number(raft.id), name.clone())]),
         raft,
         name,
         address: String::new(),

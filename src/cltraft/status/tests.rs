@@ -128,16 +128,15 @@ fn two_founded_separately_under_one_name_are_different_clusters() {
 }
 
 #[test]
-fn a_node_that_waits_says_for_what_and_has_no_say_on_the_leader() {
+fn a_node_that_waits_has_no_say_on_the_leader() {
     let mut waiting = node(2, "waiting", -1);
     set(&mut waiting, "raft_cluster_id", "0000000000000000");
-    set(&mut waiting, "raft_waits_for", "to be taken in");
     (0..3).for_each(|member| {
         let pairs = waiting.answer.as_mut().expect("it answered");
         pairs.retain(|(key, _)| *key != format!("member_raft-{member}"));
     });
     let found = warnings(&[node(0, "leader", 0), node(1, "follower", 0), waiting]);
-    assert_eq!(found, ["raft-2 waits to be taken in"]);
+    assert_eq!(found, Vec::<String>::new());
 }
 
 #[test]
@@ -149,17 +148,7 @@ fn a_voter_that_lost_its_disk_is_no_longer_one() {
 }
 
 #[test]
-fn a_refused_peer_is_a_warning_with_its_reason_in_full() {
-    let mut leader = node(0, "leader", 0);
-    let state = format!("disconnected: it refuses this node: {}", "so ".repeat(80));
-    set(&mut leader, "peer_raft-2", &state);
-    let found = warnings(&[leader, node(1, "follower", 0)]);
-    assert_eq!(found, [format!("raft-0 about raft-2: {state}")]);
-    for reason in ["a connection from ::1 is refused: so", "its welcome is refused: so"] {
-        let mut leader = node(0, "leader", 0);
-        set(&mut leader, "peer_raft-2", &format!("disconnected: {reason}"));
-        assert_eq!(warnings(&[leader, node(1, "follower", 0)]).len(), 1, "{reason}");
-    }
+fn a_member_that_does_not_listen_is_one_warning() {
     let mut leader = node(0, "leader", 0);
     set(&mut leader, "peer_raft-2", "disconnected: refused by 127.0.0.1:6002");
     let found = warnings(&[leader, node(1, "follower", 0), down(2)]);

@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_rule_without_a_database_or_with_an_empty_pattern_is_refused() {
-        for rules in ["cache:*", "16", "1:", "1,x"] {
+        for rules in ["cache:*", "4096", "1:", "1,x"] {
             assert!(Evictable::parse(rules).is_err(), "{rules}");
         }
     }

@@ -232,7 +232,7 @@ fn a_known_job_is_held_without_a_pattern_from_level_13_on() {
         pop(machine, "rpop queue:a", holder(2, 1), 0);
         assert_eq!(machine.queues().held_elements(), held);
         machine.give_back_all_holds();
-        run(machine, "del other");
+        run(machine, "rpush other a");
         assert_eq!(machine.queues().returned_elements(), held as u64);
         machine.begin_snapshot();
         assert_eq!(finish_and_load_snapshot(machine).1.queues(), machine.queues());

@@ -404,7 +404,8 @@ def check_programs(where, objects):
             hook = container.get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command", [])
             for word in container["command"][1:] + hook[1:]:
                 if re.fullmatch("(--)?[a-z]+(-[a-z]+)*", word):
-                    known = f'"{word.removeprefix("--")}"' in sources
+                    # clap derives the name of a command from that of its variant.
+                    known = f'"{word.removeprefix("--")}"' in sources or f"    {word.title().replace('-', '')}" in sources
                     check(f"{where}: {name}: the programs know {word}", known)
             check(f"run.sh builds {container['image']}", f"={container['image']}\n" in common)
 

@@ -600,11 +600,11 @@ mod tests {
     #[test]
     fn only_its_own_message_without_a_later_write_is_the_cut_over() {
         for (lines, is_cut_over) in [
-            ("INCR a, MULTI, PUBLISH raftkv:cut-over me, EXEC, PING", true),
+            ("INCR a, MULTI, PUBLISH raftkv:cut-over me_1, EXEC, PING", true),
             ("PUBLISH raftkv:cut-over another", false),
             ("PUBLISH raftkv:cut-over me_7, PUBLISH raftkv:cut-over probe", true),
             ("PUBLISH raftkv:cut-over me_7, PUBLISH raftkv:cut-over me_cancel", false),
-            ("PUBLISH raftkv:cut-over me, INCR a", false),
+            ("PUBLISH raftkv:cut-over me_1, INCR a", false),
         ] {
             let mut writes = writes_of(lines);
             writes.take_batch().unwrap();
