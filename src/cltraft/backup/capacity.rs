@@ -325,8 +325,8 @@ impl Capacity {
 /// Why `cltraft` changes nothing in a cluster below the floor.
 pub(in crate::cltraft) fn below_floor() -> String {
     format!(
-        "this needs feature level {FLOOR_LEVEL}: run `cltraft member level {FLOOR_LEVEL}` on 0.8.0, or use \
-         the cltraft of the nodes' release"
+        "this needs feature level {FLOOR_LEVEL}: run `cltraft member level {FLOOR_LEVEL}` on 0.8.0, \
+         or use the cltraft of the nodes' release"
     )
 }
 
