@@ -158,7 +158,7 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Den
     call.wrapped().map_or(Ok(()), |wrapped| check_call(user, &wrapped, db))
 }
 
-/// [`admit_call`] for a caller that does not know the keys of leases. Ending one then needs all keys.
+/// `admit_call` for a caller that does not know the keys of leases. Ending one then needs all keys.
 pub fn check_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
     admit_call(user, call, db)?;
     if call.row.has(Flag::EndsLease) { check_all_keys(user) } else { Ok(()) }

@@ -32,7 +32,7 @@ pub(crate) struct Family {
     pub rows: &'static [Row],
 }
 
-/// One command or subcommand. [`command`] builds it.
+/// One command or subcommand. `command` builds it.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
     pub signature: Signature,
