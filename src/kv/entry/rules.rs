@@ -110,5 +110,3 @@ pub const RESTORED_CBOR: FeatureLevel = LEVEL_13;
 pub const CURRENT_PATH_FILTERS: FeatureLevel = LEVEL_13;
 /// The jobs of the known libraries are held in any queue, without a pattern.
 pub const KNOWN_JOBS: FeatureLevel = LEVEL_13;
-/// A copy of the state does not put the elements of an unsettled pop back.
-pub const FINAL_POPS_IN_COPIES: FeatureLevel = LEVEL_13;

@@ -50,7 +50,8 @@ impl Returns {
 
     /// The withheld collections with their jobs, and the queues that had become empty.
     pub fn finish(mut self) -> Vec<SavedKey> {
-        let change = self.queues.deliveries().settlement_of_copy(self.store.agreed_level());
+        let deliveries = self.queues.deliveries();
+        let change = deliveries.settlement_in_doubt(deliveries.open().map(|(index, _)| index));
         self.queues.apply(change, &mut self.store, self.at);
         let holders: Vec<Holder> = self.queues.holds().map(|hold| hold.holder).collect();
         self.queues.give_back(&holders, &mut self.store, self.at);

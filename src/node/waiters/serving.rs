@@ -82,19 +82,6 @@ impl ServedPops {
         self.unreceived.range((node, 0)..=(node, Index::MAX)).next().map(|((_, index), _)| *index)
     }
 
-    /// The highest registration of this node whose pop is proposed, and not answered.
-    fn highest_unanswered(&self, node: NodeId) -> Option<u64> {
-        let in_flight = self.in_flight.values().map(|(pop, _)| pop.origin);
-        let origins = in_flight.chain(self.unreceived.values().map(|pop| pop.origin));
-        origins.filter_map(peer_key).filter(|key| key.0 == node).map(|key| key.1).max()
-    }
-
-    /// Whether a node has the entry of its pop. After a lost connection, the acknowledgement may be that
-    /// of a new process, which has no client for the pop.
-    fn is_received(&self, node: NodeId, index: Index, matched: Index) -> bool {
-        index <= matched && !self.dismissed.contains_key(&node)
-    }
-
     /// The lowest node from this id on for which something is kept here.
     fn node_from(&self, from: NodeId) -> Option<NodeId> {
         let parked = self.by_peer.range((from, 0)..).next().map(|((node, _), _)| *node);
@@ -318,8 +305,7 @@ impl Node {
             return self.answer_written(origin, executed);
         };
         // After a fence, the node takes the outcome from its log.
-        let is_received = self.waiters.served.is_received(node, index, self.raft.match_index(node));
-        let may_return = !is_received && self.may_append_for(node, id, term);
+        let may_return = self.raft.match_index(node) < index && self.may_append_for(node, id, term);
         let is_held = may_return && self.machine.queues().deliveries().is_open(index);
         if long_outcomes::is_long(command, &executed.outcome) {
             executed.outcome = LEFT_OUT;
@@ -337,7 +323,7 @@ impl Node {
         let members = self.raft.membership().members.keys();
         members.take_while(|_| !served.unreceived.is_empty()).find_map(|node| {
             let index = served.first_unreceived(*node)?;
-            served.is_received(*node, index, self.raft.match_index(*node)).then_some((*node, index))
+            (index <= self.raft.match_index(*node)).then_some((*node, index))
         })
     }
 
@@ -384,8 +370,6 @@ impl Node {
     pub(in crate::node) fn dismiss_pops_of(&mut self, node: NodeId) {
         if let Some(highest) = self.release_pops_of(node, u64::MAX) {
             self.waiters.served.dismissed.insert(node, highest + 1);
-        } else if let Some(highest) = self.waiters.served.highest_unanswered(node) {
-            self.waiters.served.dismissed.entry(node).or_insert(highest + 1);
         }
     }
 

@@ -56,7 +56,8 @@ pub enum Harm<'a> {
     Refusal(&'a str),
     Closed,
     Silence,
-    /// A write that the client has resent is done twice.
+    /// An element that the client has received returns to its key all the same, or a write that the
+    /// client has resent is done twice.
     Duplicate,
 }
 

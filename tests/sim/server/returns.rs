@@ -4,6 +4,7 @@
 //! oracle gets the pop and the push as operations of nobody.
 
 use super::cluster::Cluster;
+use super::excuses::{Complaint, Harm};
 use super::oracle::{NOBODY, Operation, Outcome};
 use raftkv::raft::Index;
 
@@ -100,9 +101,16 @@ pub fn add_to_history(history: &mut Vec<Operation>, cluster: &Cluster) -> Vec<us
         assert!(returned_at[rank].replace(*place).is_none(), "{:?} returns twice", pop.words);
         let (key, element, score) = (&pop.words[0], &pop.words[1], pop.words.get(2));
         let is_delivery = matches!(returned, Returned::Entry(_));
-        assert!(received_at(pop).is_none(), "{:?} returns, but its client has it", pop.words);
-        let name = if score.is_some() { "ZPOPMIN" } else { "LPOP" };
-        writes[pop.place] = add_write(history, format!("{name} {key}"));
+        if let Some(at) = received_at(pop) {
+            assert!(is_delivery, "{:?} returns, but its client has it", pop.words);
+            let Operation { connection, sent_at, .. } = history[writes[pop.place]];
+            let node = cluster.tcp.borrow().ends[connection ^ 1].machine;
+            let during = sent_at..at + cluster.excuses.borrow().silence_max;
+            cluster.demand_excuse(&Complaint { harm: Harm::Duplicate, node, connection, during });
+        } else {
+            let name = if score.is_some() { "ZPOPMIN" } else { "LPOP" };
+            writes[pop.place] = add_write(history, format!("{name} {key}"));
+        }
         let older = journal.pops[..rank].iter().zip(&returned_at);
         let ahead: String = older
             .filter(|(it, at)| is_delivery && it.words[0] == *key && **at > Some(pop.place))

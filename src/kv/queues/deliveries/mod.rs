@@ -2,8 +2,8 @@
 //! not protected. That client or its node may have gone, so the state keeps the elements until an entry
 //! says whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs level 10.
 //!
-//! A delivery returns only if its reply has certainly not been sent. If nobody knows, the pop stays
-//! done, because its client may have a permit that must not exist twice.
+//! If nobody knows whether the reply was sent, a plain pop returns, because a repeat is better than a
+//! loss. `BLMOVE` and `XREADGROUP` keep their own record of what they hand out, so they stay done.
 //!
 //! Held elements share the lifetime of their key, which the pop may have removed (`later_writes.rs`).
 //! They return in the order of their pops, whichever entry returns them (`elements.rs`, `entries.rs`).
@@ -15,8 +15,7 @@ mod saved;
 
 use super::{HeldPop, Holder, QueuesChange};
 use crate::kv::redis::{Db, Invocation};
-use crate::kv::rules::FINAL_POPS_IN_COPIES;
-use crate::kv::{EntryMoment, FeatureLevel, Store};
+use crate::kv::{EntryMoment, Store};
 use crate::raft::{Index, NodeId};
 use entries::HeldEntries;
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,16 +135,17 @@ impl Deliveries {
         self.parts_of(index).next().is_some()
     }
 
-    /// The entry that ends all pops in a copy of the state. Below level 13, a copy has always had the
-    /// elements of plain pops back in their keys, and stored backups stay what they were.
-    pub(in crate::kv) fn settlement_of_copy(&self, level: FeatureLevel) -> QueuesChange {
-        let is_plain = |id| match &self.all[&id].taken {
+    /// Whether this pop is open, and returns even if its reply may have been sent.
+    pub fn returns_in_doubt(&self, index: Index) -> bool {
+        self.parts_of(index).any(|id| match &self.all[&id].taken {
             Taken::Elements(hold) => hold.moved_to.is_none() && hold.returns != WAS_MOVED,
             Taken::Entries(_) => false,
-        };
-        let pops = self.open().map(|(index, _)| index);
-        let (returned, sent) = pops
-            .partition(|index| level < FINAL_POPS_IN_COPIES && self.parts_of(*index).any(is_plain));
+        })
+    }
+
+    /// The entry that ends these pops, of which nobody knows whether their replies were sent.
+    pub fn settlement_in_doubt(&self, pops: impl Iterator<Item = Index>) -> QueuesChange {
+        let (returned, sent) = pops.partition(|index| self.returns_in_doubt(*index));
         QueuesChange::SettleDeliveries { sent, returned }
     }
 

@@ -140,7 +140,7 @@ fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn what_is_popped_for_a_node_that_has_just_frozen_goes_to_the_next_waiter_alone() {
     let (cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -282,7 +282,7 @@ fn waiters_are_unblocked_killed_and_bound_by_new_acl_rules_but_never_idle() {
     assert_eq!(next.hear(), "[l a]");
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_session_waits_and_pops_once_under_its_number() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);

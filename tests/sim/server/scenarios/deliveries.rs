@@ -22,7 +22,7 @@ fn await_reply(client: &mut Resp, line: &str, reply: &str) {
     await_condition(&format!("{line} to give {reply}"), || client.ask(line) == reply);
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn every_pop_for_a_client_that_has_just_left_returns() {
     let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -105,7 +105,7 @@ fn the_pops_of_several_nodes_return_in_their_order() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn a_group_delivers_again_what_no_consumer_was_sent() {
     let (cluster, [leader, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -137,43 +137,43 @@ fn a_group_delivers_again_what_no_consumer_was_sent() {
 }
 
 #[test]
-fn under_a_new_leader_a_frozen_node_delivers_or_returns_its_pops_when_it_resumes() {
+fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiting() {
     let mut cluster = Cluster::start(5, &QUICK);
     let leader = cluster.await_voters(&[0, 1, 2, 3, 4]);
     let (frozen, mut writer) = ((leader + 1) % 5, Resp::connect(&cluster, (leader + 2) % 5));
-    let [mut waiter, leaving] = [(); 2].map(|()| registered(&cluster, frozen, "BLPOP l 0"));
+    let mut waiter = registered(&cluster, frozen, "BLPOP l 0");
     cluster.pause(frozen);
-    writer.expect(&[("RPUSH l a b", ":2"), ("LLEN l", ":0")]);
+    writer.expect(&[("RPUSH l a", ":1"), ("LLEN l", ":0")]);
     cluster.kill(leader);
-    drop(leaving);
-    sleep(LONG_SILENCE);
+    await_reply(&mut writer, "LPOP l", "a");
     cluster.resume(frozen);
-    assert_eq!(waiter.hear(), "[l a]");
-    await_reply(&mut writer, "LPOP l", "b");
+    cluster.await_same_applied();
+    writer.expect(&[("RPUSH l b", ":1")]);
+    assert_eq!(waiter.hear(), "[l b]");
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
-fn a_pop_returns_if_its_node_had_already_failed() {
-    for (has_power, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
-        let (mut cluster, [_, victim, other], mut writer) = distant_nodes(&QUICK);
-        let _waiter = registered(&cluster, victim, "BLPOP l 0");
-        if has_power {
-            cluster.kill(victim)
-        } else {
-            cluster.cut_power(victim)
-        }
-        writer.expect(&[("RPUSH l a", ":1")]);
+fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
+    for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
+        let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        let mut waiter = registered(&cluster, nodes[victim], "BLPOP l 0");
+        writer.send_line("RPUSH l a");
+        // The followers have the entries by then, and the leader does not know that yet.
+        sleep(ROUND_TRIP * 7 / 5);
+        cluster.kill(nodes[victim]);
+        assert!(waiter.is_over());
         if restarts {
-            cluster.start_node(victim);
+            cluster.start_node(nodes[victim]);
         }
-        await_reply(&mut Resp::connect(&cluster, other), "LPOP l", "a");
+        let mut next = Resp::connect(&cluster, nodes[2]);
+        await_reply(&mut next, "LPOP l", "a");
     }
 }
 
-/// Promise: An acknowledged pop is never undone, unless its queue is protected.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
-fn a_pop_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
+fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
         writer.expect(&[("XGROUP CREATE s h $", "+OK")]);
@@ -198,9 +198,9 @@ fn a_pop_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
         if restarts {
             cluster.start_node(nodes[victim]);
         }
-        sleep(2 * LONG_SILENCE);
+        await_reply(&mut next, "LPOP plain", "p");
+        sleep(LONG_SILENCE);
         next.expect(&[
-            ("LRANGE plain 0 -1", "[]"),
             ("LRANGE l 0 -1", "[]"),
             ("LRANGE own 0 -1", "[a]"),
             ("XREADGROUP GROUP g new STREAMS s >", "(nil2)"),
@@ -242,7 +242,7 @@ fn each_element_comes_once_while_the_node_of_its_waiter_is_removed() {
     }
 }
 
-/// Promise: An acknowledged pop is never undone, unless its queue is protected.
+/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
 #[test]
 fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
     for (victim, is_killed) in [(0, false), (0, true), (1, false), (1, true)] {

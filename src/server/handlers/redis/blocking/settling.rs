@@ -1,8 +1,8 @@
 //! Tells the log whether this node has sent the replies to its held pops (`kv/queues/deliveries/`).
 //!
-//! A delivery returns if its client has left, or if its answer was lost. Those from before a restart may
-//! have been sent, so they stay done. Those of a silent node wait for it, unless the leader knows that
-//! it has never answered them (`node/waiters/serving.rs`).
+//! That follows each reply at once, because an element may come twice if the node fails in between. A
+//! delivery whose answer was lost returns. Those from before a restart are in doubt, as are those of a
+//! silent node, which the leader settles (`../held_pops/settling.rs`).
 
 use crate::kv::{Grant, QueuesChange, Request};
 use crate::net::ConnId;
@@ -102,7 +102,7 @@ impl Settlements {
         if let Some(caught_up_at) = self.caught_up_at.filter(|_| !unknown.is_empty()) {
             node.retain_unanswerable(&mut unknown);
             for index in unknown {
-                let returns = index > caught_up_at;
+                let returns = index > caught_up_at || deliveries.returns_in_doubt(index);
                 self.note(index, if returns { Dispatch::Unsent } else { Dispatch::Sent }, false);
             }
         }

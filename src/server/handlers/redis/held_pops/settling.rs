@@ -104,13 +104,11 @@ impl HeldPops {
             return None;
         }
         let queues = node.machine().queues();
-        // Only its node knows whether a delivery was sent. One that was removed will not tell any more.
-        let is_gone = |id: &NodeId| silent.contains(id) && !node.raft().membership().contains(*id);
-        let unsettled = queues.deliveries().open().filter(|(_, id)| is_gone(id));
-        let sent: Vec<_> =
-            unsettled.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).collect();
-        if !sent.is_empty() {
-            return Some(QueuesChange::SettleDeliveries { sent, returned: Vec::new() });
+        let unsettled = queues.deliveries().open().filter(|(_, id)| silent.contains(id));
+        let mut pops =
+            unsettled.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).peekable();
+        if pops.peek().is_some() {
+            return Some(queues.deliveries().settlement_in_doubt(pops));
         }
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
