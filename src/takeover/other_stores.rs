@@ -14,6 +14,11 @@ pub(super) fn check(dir: &Path, data_dir: &Path) -> Result<(), String> {
     }
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    // For a restore, the store is moved to such a name.
+    let moved = format!("{}.", data_dir.file_name().unwrap_or_default().display());
+    if names.iter().any(|name| name.starts_with(&moved)) {
+        return Ok(());
+    }
     let is_store = |name: &&String| {
         let rest = name.strip_prefix(DATA_SUBDIRECTORY);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
