@@ -143,6 +143,12 @@ impl KnownFiles {
         self.named(path).any(|it| it.hash == hash && (it.stamp.is_none() || it.stamp == stamp))
     }
 
+    /// Whether the node has taken this file over, and nobody has touched it since. Reads no contents.
+    pub(super) fn is_original(&self, path: &Path) -> bool {
+        let stamp = stamp_at(path);
+        stamp.is_some() && self.named(path).any(|it| !it.is_own && it.stamp == stamp)
+    }
+
     /// The digest of the data in a file with these contents, which may be a copy.
     pub fn state_in(&self, path: &Path, hash: u64) -> Option<u64> {
         self.named(path).find(|file| file.hash == hash)?.state

@@ -216,7 +216,7 @@ impl FileSave {
     fn rename_each(&mut self, files: &RedisFiles) -> io::Result<()> {
         let FileSave { new, listed, known, .. } = self;
         if self.has_manifest {
-            clear_parts(files, known, new)?;
+            clear_parts(files, known, &|part| new.iter().any(|it| it.path == part))?;
         }
         for (NewFile { temporary, path, .. }, listed) in new.iter().zip(listed) {
             let original = path.with_added_extension(ORIGINAL_EXTENSION);
@@ -227,13 +227,32 @@ impl FileSave {
             release(path, || fs::rename(temporary, path))?;
             known.replace(listed);
         }
-        // Redis 7 also moves the single file of Redis 6 away, so a job that copies it fails.
-        let single = files.append_only_file();
-        if self.has_manifest && single.is_file() {
-            let original = single.with_added_extension(ORIGINAL_EXTENSION);
-            if original.exists() { remove(&single) } else { fs::rename(&single, original) }?;
-        }
-        Ok(())
+        if self.has_manifest { clear_single_file(files) } else { Ok(()) }
+    }
+}
+
+/// Moves the append-only files that were taken over aside ahead of the first save, because they lack a
+/// write now. Their manifest stays, so every server refuses a copy until that save has succeeded.
+pub(super) fn retire_originals(files: &RedisFiles, data_dir: &Path) -> io::Result<()> {
+    let (known, mut found) = (KnownFiles::read(data_dir)?.unwrap_or_default(), parts(files)?);
+    found.extend(Some(files.append_only_file()).filter(|path| path.is_file()));
+    if found.is_empty() || !found.iter().all(|path| known.is_original(path)) {
+        return Ok(());
+    }
+    // After a kill, this directory tells the node that it has files to save.
+    fs::create_dir_all(files.append_only_dir())?;
+    clear_parts(files, &known, &|part| part == files.manifest())?;
+    clear_single_file(files)
+}
+
+/// Redis 7 also moves the single file of Redis 6 away, so a job that copies it fails.
+fn clear_single_file(files: &RedisFiles) -> io::Result<()> {
+    let single = files.append_only_file();
+    let original = single.with_added_extension(ORIGINAL_EXTENSION);
+    match (single.is_file(), original.exists()) {
+        (false, _) => Ok(()),
+        (true, true) => remove(&single),
+        (true, false) => fs::rename(&single, original),
     }
 }
 
@@ -286,8 +305,13 @@ fn parts(files: &RedisFiles) -> io::Result<Vec<PathBuf>> {
     Ok(parts)
 }
 
-/// Moves Redis's append-only files aside, or removes them if earlier ones are kept there already.
-fn clear_parts(files: &RedisFiles, known: &KnownFiles, new: &[NewFile]) -> io::Result<()> {
+/// Moves Redis's append-only files aside, or removes them if earlier ones are kept there already. A file
+/// that `awaits_rename` is not removed.
+fn clear_parts(
+    files: &RedisFiles,
+    known: &KnownFiles,
+    awaits_rename: &dyn Fn(&Path) -> bool,
+) -> io::Result<()> {
     let manifest = files.part("manifest");
     let originals = files.append_only_dir().with_added_extension(ORIGINAL_EXTENSION);
     let kept_as = |part: &Path| originals.join(part.file_name().unwrap_or_default());
@@ -306,7 +330,7 @@ fn clear_parts(files: &RedisFiles, known: &KnownFiles, new: &[NewFile]) -> io::R
             } else {
                 fs::rename(&part, kept_as(&part))?;
             }
-        } else if new.iter().all(|it| it.path != part) {
+        } else if !awaits_rename(&part) {
             remove(&part)?;
         }
     }

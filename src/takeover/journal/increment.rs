@@ -1,6 +1,9 @@
 //! The increment of the append-only files says which file has the data. While it is empty, the base has
 //! them all. Otherwise it has one command that no Redis knows, so that none loads the base alone, and
 //! the data are in the journal.
+//!
+//! Only a save that somebody has asked for empties it. A job that copies the directory meanwhile could
+//! get the old base and the empty increment, and it cannot know when the node saves by itself.
 
 use crate::takeover::{KnownFiles, RedisFiles};
 use std::fs::{self, File};

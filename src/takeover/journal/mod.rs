@@ -20,7 +20,7 @@ pub(crate) use increment::{MARK, is_marked};
 pub(crate) use synced::is_earlier_journal;
 
 use super::RedisFiles;
-use super::saving::{remove, temporary_path};
+use super::saving::{remove, retire_originals, temporary_path};
 use super::syncs::release;
 use crate::raft::{Entry, Index, Position};
 use crate::wal::SnapshotFile;
@@ -183,7 +183,9 @@ impl Journal {
             if self.present.is_none() || !is_marked(files) {
                 self.needs_save = !increment::has_own_manifest(files, data_dir)?;
             }
-            if !self.needs_save && !is_marked(files) {
+            if self.needs_save {
+                retire_originals(files, data_dir)?;
+            } else if !is_marked(files) {
                 increment::mark(files)?;
             }
         }

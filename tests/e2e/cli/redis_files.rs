@@ -201,7 +201,7 @@ fn a_restore_into_a_running_node_is_neither_overwritten_nor_ignored() {
         let mut dir = RedisDir::with("unrelated", "");
         let mut client = dir.serve(flags);
         client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
-        shell(&dir.path, &format!("cp {file} copy; cp {MANIFEST} manifest || true"));
+        shell(&dir.path, &format!("cp {file} copy"));
         client.expect(&[("SET a broken", "+OK"), ("SAVE", "+OK")]);
         // The file keeps its inode, its length and its time.
         shell(&dir.path, &format!("touch -r {file} copy; cp -p copy {file}"));
@@ -214,7 +214,7 @@ fn a_restore_into_a_running_node_is_neither_overwritten_nor_ignored() {
             shell(&dir.path, "rm dump.rdb");
             dir.write(INCREMENT, b"*1\r\n$39\r\nonly-raftkv-can-load-the-latest-changes\r\n");
             dir.refuses(flags, "does not belong to the files beside it");
-            shell(&dir.path, &format!("cp manifest {MANIFEST}; : > {INCREMENT}"));
+            shell(&dir.path, &format!("rm -f {JOURNAL}; : > {INCREMENT}"));
         }
         dir.serve(flags).expect(&[("GET a", "backup"), ("DBSIZE", ":1")]);
     }
@@ -457,6 +457,48 @@ fn a_copy_of_the_append_only_files_is_current_also_after_snapshots_and_restarts(
     stop(&mut dir);
     assert!(!dir.path.join(JOURNAL).exists() && has(&dir, BASE, "second-ends"));
     assert_eq!(fs::read(dir.path.join(INCREMENT)).unwrap(), b"");
+}
+
+/// Promise: A copy of the append-only files is never old in silence.
+#[test]
+fn a_copy_from_before_the_first_save_is_refused_once_it_lacks_a_write() {
+    let mut dir = RedisDir::with(INCREMENT, aof(&["SET a old"]));
+    dir.write(MANIFEST, "file appendonly.aof.1.incr.aof seq 1 type i\n");
+    shell(&dir.path, "cp -r appendonlydir original");
+    let obstacle = dir.path.join("temp-raftkv-appendonly.aof.1.base.rdb.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    let mut client = dir.serve(&APPEND_ONLY);
+    copy_of_append_only_files(&dir).serve(&APPEND_ONLY).expect(&[("GET a", "old")]);
+    client.expect(&[("SET a new", "+OK")]);
+    dir.cluster.await_log(0, "is not done");
+    copy_of_append_only_files(&dir).refuses(&APPEND_ONLY, "appendonly.aof.1.incr.aof");
+    dir.cluster.kill(0);
+    fs::remove_dir(obstacle).unwrap();
+    let mut client = dir.serve(&APPEND_ONLY);
+    await_condition("the first save", || has(&dir, BASE, "new"));
+    client.expect(&[("GET a", "new")]);
+    shell(&dir.path, "diff -r original appendonlydir.before-raftkv");
+}
+
+#[test]
+fn a_copy_that_straddles_a_save_loads_the_journal_or_nothing() {
+    for is_requested in [false, true] {
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve(&["--appendonly", "yes", "--save", ""]);
+        client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+        append(&dir, &mut client, "appended");
+        let old_base = fs::read(dir.path.join(BASE)).unwrap();
+        client.send_line(if is_requested { "SAVE" } else { "CONFIG SET save \"1 1\"" });
+        assert_eq!(client.hear(), "+OK");
+        await_condition("the save", || persistence(&mut client, "rdb_saves") == "2");
+        // Redis refuses a copy with the mark.
+        assert_eq!(has(&dir, INCREMENT, "only-raftkv"), !is_requested);
+        let mut copy = copy_of_append_only_files(&dir);
+        copy.write(BASE, old_base);
+        copy.refuses(&APPEND_ONLY, "does not belong to the files beside it");
+        fs::remove_file(copy.path.join(BASE)).unwrap();
+        copy.serve(&APPEND_ONLY).expect(&[("GET a", "appended")]);
+    }
 }
 
 #[test]

@@ -3,20 +3,33 @@
 use super::receipt::{cannot, hash_of};
 use crate::cltraft::backup::history;
 use crate::kv::{Loader, Machine};
-use crate::takeover::{JournalReader, JournalRecord, RedisFiles, comment_on_base};
+use crate::takeover::{
+    COMMENT_START, JournalReader, JournalRecord, RedisFiles, comment_on_base, is_marked,
+};
 use std::io;
+
+/// Whether the journal has the data of a node's append-only files. Fails if the base may be meant too:
+/// somebody has put it there, or the directory was copied during a save.
+pub(super) fn has_data(files: &RedisFiles) -> Result<bool, String> {
+    let (path, base) = (files.journal(), files.part("1.base.rdb"));
+    let manifest = std::fs::read_to_string(files.manifest()).unwrap_or_default();
+    let is_base_whole = files.increment().metadata().is_ok_and(|it| it.len() == 0);
+    if !is_marked(files) && !(is_base_whole && path.exists() && manifest.contains(COMMENT_START)) {
+        return Ok(false);
+    }
+    if hash_of(&base).is_ok_and(|hash| !manifest.contains(&comment_on_base(hash))) {
+        let (base, path) = (base.display(), path.display());
+        return Err(format!(
+            "{base} does not belong to the files beside it. To load it, empty {} and remove {path}. \
+             To load {path}, remove {base}",
+            files.increment().display(),
+        ));
+    }
+    Ok(is_marked(files) || !base.exists())
+}
 
 pub(super) fn read_state(files: &RedisFiles) -> Result<Machine, String> {
     let (path, base) = (files.journal(), files.part("1.base.rdb"));
-    let manifest = std::fs::read_to_string(files.manifest()).unwrap_or_default();
-    if hash_of(&base).is_ok_and(|hash| !manifest.contains(&comment_on_base(hash))) {
-        return Err(format!(
-            "{} does not belong to the files beside it. To load it, empty {}. To load {}, remove it",
-            base.display(),
-            files.increment().display(),
-            path.display()
-        ));
-    }
     JournalReader::open(&path).and_then(replay).map_err(|error| {
         format!(
             "{}. To do without the writes since the last save, use {} as {}",

@@ -14,7 +14,7 @@ use crate::cltraft::backup::new_directory::NewDirectory;
 use crate::cltraft::commands::CliError;
 use crate::cltraft::{Exit, complain, exit_of};
 use crate::kv::RdbStream;
-use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan, is_marked};
+use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
 use crate::wal::{Disk, FileDisk, holds_log, holds_snapshot};
 use receipt::Receipt;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -55,7 +55,9 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     }
     complain(&format!("taking over Redis's data from {name}"));
     let receipt = Receipt::of(files).map_err(CliError::Input)?;
-    let has_journal = source == files.manifest() && source::has_own_form(files) && is_marked(files);
+    let has_journal = source == files.manifest()
+        && source::has_own_form(files)
+        && journal::has_data(files).map_err(CliError::Input)?;
     let machine = if has_journal { journal::read_state(files) } else { read_state(&source, plan) };
     let mut machine = machine.map_err(CliError::Input)?;
     let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);

@@ -36,6 +36,8 @@ pub struct FileSaves {
     wanted: FileKinds,
     /// The entry that the next save has to include.
     wanted_index: Index,
+    /// The number of the last save that only a save point has wanted.
+    unrequested: u64,
     running: Option<RunningSave>,
     journal: Journal,
     unlisted: UnlistedFiles,
@@ -146,6 +148,7 @@ impl FileSaves {
             awaiting_stop: Vec::new(),
             wanted: FileKinds::default(),
             wanted_index: 0,
+            unrequested: 0,
             running: None,
             journal: Journal::new(now),
             unlisted: UnlistedFiles::default(),
@@ -227,6 +230,7 @@ impl FileSaves {
         self.wanted.rdb |= kinds.rdb || (self.is_append_only() && !self.points.is_empty());
         self.wanted.aof |= kinds.aof || self.is_append_only();
         self.wanted_index = self.wanted_index.max(index);
+        self.unrequested = 0;
         self.begun + 1
     }
 
@@ -268,7 +272,10 @@ impl FileSaves {
         });
         let aof = self.is_append_only() && (self.aof.error.is_some() || self.journal.needs_save);
         if rdb || aof {
-            self.want(FileKinds { rdb, aof }, 0);
+            let is_requested =
+                self.wanted != FileKinds::default() && self.unrequested <= self.begun;
+            let number = self.want(FileKinds { rdb, aof }, 0);
+            self.unrequested = if is_requested { 0 } else { number };
         }
     }
 
@@ -309,7 +316,7 @@ impl FileSaves {
             let is_done = synced.and_then(|()| running.go_on(&mut self.target, node));
             if !matches!(is_done, Ok(false)) {
                 self.running = None;
-                self.end(kinds, is_done.map(|_| version), now);
+                self.end(kinds, is_done.map(|_| version), node, now);
             }
         } else if self.wanted != FileKinds::default()
             && has_whole_state(node)
@@ -346,6 +353,7 @@ impl FileSaves {
     ) -> bool {
         self.running = None;
         self.wanted = FileKinds::default();
+        self.unrequested = 0;
         self.finish_list(node, now);
         let ordered = if self.awaiting_stop.is_empty() { by_signal } else { self.saves_at_stop };
         let files = &self.target.files;
@@ -414,22 +422,26 @@ impl FileSaves {
         match checked
             .and_then(|()| RunningSave::begin(kinds, self.wanted_index, &self.target, node))
         {
-            Ok(running) => self.running = Some(running),
-            Err(error) => self.end(kinds, Err(error), now),
+            Ok(mut running) => {
+                running.is_unrequested = self.unrequested == self.begun;
+                self.running = Some(running);
+            }
+            Err(error) => self.end(kinds, Err(error), node, now),
         }
     }
 
     /// The log has the failure as a problem (`observe/alarms.rs`).
-    fn end(&mut self, kinds: FileKinds, saved: io::Result<DataVersion>, now: Instant) {
+    fn end(&mut self, kinds: FileKinds, saved: io::Result<DataVersion>, node: &Node, now: Instant) {
         self.ended = self.begun;
         self.ended_at = now;
         self.journal.note_save();
         let dir = self.target.files.dir.display();
-        let saved = saved.map_err(|error| {
-            format!(
-                "saving Redis's files in {dir} is not done: {error}. The node's log has every write"
-            )
-        });
+        let rest = match node.keeps_nothing() {
+            true => "The node has its data only in memory",
+            false => "The node's log has every write",
+        };
+        let saved = saved
+            .map_err(|error| format!("saving Redis's files in {dir} is not done: {error}. {rest}"));
         self.saved_kinds(kinds).for_each(|kind| kind.end(&saved, now));
         if kinds.rdb && saved.is_ok() {
             self.last_at_s = unix_time().as_secs();

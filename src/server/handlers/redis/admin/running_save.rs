@@ -5,7 +5,7 @@ use crate::kv::RdbStream;
 use crate::node::Node;
 use crate::raft::Index;
 use crate::takeover::{
-    FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs,
+    FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs, is_marked,
 };
 use std::io;
 use std::path::PathBuf;
@@ -78,6 +78,8 @@ pub(super) struct RunningSave {
     pub kinds: FileKinds,
     pub version: DataVersion,
     pub space: Space,
+    /// A save point has begun it, so the increment stays marked (`takeover/journal/increment.rs`).
+    pub is_unrequested: bool,
     stage: SaveStage,
     /// The entry that the node's log has to have synced.
     wanted_index: Index,
@@ -109,6 +111,7 @@ impl RunningSave {
             kinds,
             version: DataVersion::of(node),
             space: Space::Enough,
+            is_unrequested: false,
             stage: SaveStage::FirstCheck,
             wanted_index,
             renamed: Ok(()),
@@ -183,8 +186,9 @@ impl RunningSave {
         self.save.write(&self.piece, syncs)?;
         self.piece.clear();
         if self.is_last_piece {
-            let is_outdated =
-                files.appendonly && DataVersion::of(node).digest != self.version.digest;
+            let keeps_mark = self.is_unrequested && is_marked(files) && files.journal().exists();
+            let is_outdated = files.appendonly
+                && (keeps_mark || DataVersion::of(node).digest != self.version.digest);
             self.save.seal((self.version.digest, is_outdated), files, data_dir, hashes, syncs)?;
             self.stage = SaveStage::Listing;
         }
