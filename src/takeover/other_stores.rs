@@ -16,12 +16,10 @@ pub(super) fn check(dir: &Path, data_dir: &Path) -> Result<(), String> {
     let names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     // For a restore, the store is moved to such a name.
     let moved = format!("{}.", data_dir.file_name().unwrap_or_default().display());
-    if names.iter().any(|name| name.starts_with(&moved)) {
-        return Ok(());
-    }
     let is_store = |name: &&String| {
         let rest = name.strip_prefix(DATA_SUBDIRECTORY);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+            && !name.starts_with(&moved)
     };
     for other in names.iter().filter(is_store).map(|name| dir.join(name)) {
         let opened = FileDisk::open_existing(&other);

@@ -307,6 +307,8 @@ fn a_new_dbfilename_begins_no_older_store() {
     dir.refuses(&renamed, "To go on with them, run: mv ");
     fs::rename(dir.path.join("raftkv"), dir.path.join("raftkv-new.rdb")).unwrap();
     dir.serve(&renamed).expect(&[("INCR n", ":3")]);
+    fs::create_dir(dir.path.join("raftkv.old")).unwrap();
+    dir.refuses(&APPEND_ONLY, "raftkv-new.rdb has the data of a server with another dbfilename");
 }
 
 /// Redis 8.8 has written these. The first has two hashes and the index `books`. The second also has two
