@@ -6,12 +6,12 @@ use crate::kv::Machine;
 use crate::node::REREAD_BYTES;
 use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
 use crate::replica::{INDEX_JUMP, write_first_snapshot};
+use crate::util::private_files;
 use crate::wal::{
     Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
     WalError,
 };
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -76,7 +76,7 @@ impl NewDirectory {
 /// setting for one that the cluster has replaced, and keep the backup's password.
 fn prefer_configured_password(data_dir: &Path) -> Result<(), CliError> {
     let path = data_dir.join(PASSWORDS_FILE);
-    let written = File::create(&path).and_then(|mut file| {
+    let written = private_files::create(&path).and_then(|mut file| {
         file.write_all(NO_EARLIER_PASSWORDS.as_bytes())?;
         file.sync_all()
     });

@@ -2,6 +2,7 @@
 
 use super::source::all_files;
 use crate::takeover::{KnownFiles, RECEIPT_FILE, RedisFiles, SAVED_FILES};
+use crate::util::private_files;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -30,7 +31,7 @@ impl Receipt {
             fs::remove_file(&saved).map_err(|error| cannot("remove", &saved, &error))?;
         }
         let path = data_dir.join(RECEIPT_FILE);
-        let written = File::create(&path).and_then(|mut file| {
+        let written = private_files::create(&path).and_then(|mut file| {
             file.write_all(self.0.as_bytes())?;
             file.sync_all()?;
             File::open(data_dir)?.sync_all()
