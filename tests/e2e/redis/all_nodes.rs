@@ -155,6 +155,17 @@ fn frozen_and_dead_nodes_are_left_out_even_without_a_leader() {
 }
 
 #[test]
+fn a_frozen_node_kills_its_client_when_it_wakes() {
+    let (nodes, [mut client, mut frozen, _other]) = start();
+    let id = id_of(&mut frozen);
+    nodes.cluster.pause(1);
+    assert_eq!(names(&client.ask("CLIENT LIST")), "0 2");
+    client.expect(&[(&format!("CLIENT KILL ID {id}"), ":0")]);
+    nodes.cluster.resume(1);
+    assert!(frozen.is_over());
+}
+
+#[test]
 fn the_slow_log_has_the_newest_entries_of_all_nodes() {
     let (_nodes, mut clients) = start();
     clients[0].expect(&[("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 4", "+OK")]);

@@ -183,7 +183,7 @@ impl Surveys {
         let must_arrive = is_pause
             || matches!(
                 survey.findings.query,
-                Query::ResetSlowLog | Query::ConfigureSlowLog { .. }
+                Query::ResetSlowLog | Query::ConfigureSlowLog { .. } | Query::KillClients(_)
             );
         for member in self.members.iter_mut().filter(|it| concerns(&survey.findings.query, it.id)) {
             // Queries must not pile up for a late member. A few still go, in case an answer was lost.
