@@ -473,6 +473,11 @@ impl Node {
         self.syncing.want_sync();
     }
 
+    /// What `WAITAOF` may claim in a transaction or a script.
+    pub(crate) fn syncs_commits(&self) -> bool {
+        self.sync_rules().syncs_commits() && !self.keeps_nothing()
+    }
+
     /// What a client in `WAITAOF` causes.
     pub fn simulate_waiting_client(&mut self) {
         self.want_sync_of_all();

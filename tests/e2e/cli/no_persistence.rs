@@ -19,6 +19,8 @@ fn a_new_node_writes_no_file_and_starts_empty_again() {
     }
     assert!(client.ask("CONFIG SET appendonly yes").contains("keeps no log"));
     assert!(client.ask("WAITAOF 1 0 0").contains("appendonly is disabled"));
+    client.expect(&[("WAITAOF 0 0 0", "[:0 :0]")]);
+    client.expect(&[("EVAL return(redis.call('waitaof',0,0,0)) 0", "[:0 :0]")]);
     for words in [&["backup", "-"][..], &["history", "page:1"]] {
         let mut cltraft = Command::new(env!("CARGO_BIN_EXE_cltraft"));
         cltraft.env_clear().env("RAFTKV_PASSWORD", "secret");

@@ -121,7 +121,7 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn syncs_commits(&self) -> bool {
-        self.node.sync_rules().syncs_commits()
+        self.node.syncs_commits()
     }
 
     fn sure_replicas(&self) -> u32 {

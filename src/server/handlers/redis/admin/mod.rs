@@ -71,7 +71,7 @@ impl RedisHandler {
             // The reply to a transaction comes when its writes are committed.
             Admin::WaitForDisk { .. } if self.aside.is_some() => {
                 let replicas = sure_replicas(context.node);
-                let is_synced = context.node.sync_rules().syncs_commits();
+                let is_synced = context.node.syncs_commits();
                 context.say(self, |out, _| put_synced(out, is_synced, replicas))
             }
             Admin::WaitForDisk { needed, timeout } => self.wait_for_disk(context, needed, timeout),

@@ -192,7 +192,7 @@ impl AwaitedEntry {
         (is_done || until.is_some_and(|until| until <= now)).then(|| {
             let mut reply = Vec::new();
             put_array(&mut reply, 2);
-            put_integer(&mut reply, is_synced.into());
+            put_integer(&mut reply, (is_synced && !node.keeps_nothing()).into());
             put_integer(&mut reply, if is_replicated { sure_replicas(node).into() } else { 0 });
             reply
         })
