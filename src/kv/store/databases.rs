@@ -46,7 +46,7 @@ impl Store {
 
     /// The databases up to the highest one that has keys. Unlike [`Store::databases`], these are the
     /// same at every node: one that has loaded a snapshot does not know which others were used before.
-    pub(in crate::kv) fn saved_databases(&self) -> impl Iterator<Item = &Store> {
+    pub(crate) fn saved_databases(&self) -> impl Iterator<Item = &Store> {
         let highest = self.others.0.iter().rposition(|other| other.key_count() > 0);
         std::iter::once(self).chain(&self.others.0[..highest.map_or(0, |at| at + 1)])
     }

@@ -53,6 +53,16 @@ fn high_databases_are_apart_and_outlast_the_log_a_snapshot_and_a_takeover() {
 }
 
 #[test]
+fn a_lowered_setting_hides_no_keys() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&["--databases 32"]).expect(&[("SELECT 20", "+OK"), ("SET a 20", "+OK")]);
+    let mut client = dir.serve(&["--databases 2"]);
+    client.expect(&[("SELECT 21", OUT_OF_RANGE), ("SELECT 20", "+OK"), ("GET a", "20")]);
+    client.expect(&[("EVAL return(redis.pcall('select',20)) 0", "+OK"), ("MOVE a 1", ":1")]);
+    client.expect(&[("DBSIZE", ":0"), ("SELECT 2", OUT_OF_RANGE)]);
+}
+
+#[test]
 fn high_databases_need_level_13() {
     let cluster = Cluster::start(1, &["--databases", "32"]);
     let mut client = Resp::connect(&cluster, cluster.await_leader());

@@ -215,7 +215,8 @@ impl RedisHandler {
     /// database 0 after an error.
     #[inline]
     fn error_of_database(&self, context: &Context<'_>, call: &Call<'_>) -> Option<String> {
-        if call.names_database_from(|| context.shared.redis.node_settings.databases.0) {
+        let databases = &context.shared.redis.node_settings.databases;
+        if call.names_database_from(|| databases.reachable(context.node)) {
             return Some(DB_OUT_OF_RANGE.to_owned());
         }
         let level = level_of_db(self.info.db);
@@ -238,6 +239,10 @@ impl RedisHandler {
         }
         let mut action = call.action_in(self.scope(), &context.node.cluster_limits().limits);
         if let Some(error) = self.error_of_database(context, &call) {
+            // The rest of the log may have keys in that database.
+            if context.node.service() == Service::Starting {
+                self.hold(context, words)?;
+            }
             action = Action::Local(Local::Error(error));
         }
         let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();

@@ -223,7 +223,7 @@ impl RedisHandler {
     }
 
     /// Leaves the command unread, unless its time is over.
-    fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+    pub(super) fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let deadline = *self.held_since.get_or_insert(context.now) + context.config.request_timeout;
         if context.now < deadline {
             self.has_stalled = true;

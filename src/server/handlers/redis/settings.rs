@@ -55,6 +55,13 @@ pub(crate) struct NodeSettings {
 /// The setting `databases`.
 pub(crate) struct DatabaseCount(pub usize);
 
+impl DatabaseCount {
+    /// How many databases clients may name. A lowered setting or a restore must hide no keys.
+    pub fn reachable(&self, node: &Node) -> usize {
+        self.0.max(node.machine().store().saved_databases().count())
+    }
+}
+
 impl Default for DatabaseCount {
     fn default() -> Self {
         DatabaseCount(USUAL_DATABASES)

@@ -25,13 +25,13 @@ impl Handlers {
         let RedisState { scripts, pubsub, oversight, node_settings, .. } = redis;
         let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
         let published = script_runner.run(&mut RunnerContext {
+            databases: node_settings.databases.reachable(node),
             node,
             scripts,
             pubsub,
             logs_messages,
             monitors,
             disabled_commands: &node_settings.disabled_commands,
-            databases: node_settings.databases.0,
             is_backlogged,
             pulse,
             until,
