@@ -383,6 +383,11 @@ impl Node {
         &mut self.syncing
     }
 
+    /// What `WAITAOF` may claim in a transaction or a script.
+    pub(crate) fn syncs_commits(&self) -> bool {
+        self.sync_rules().syncs_commits() && !self.keeps_nothing()
+    }
+
     #[inline(always)]
     pub(crate) fn sync_rules(&self) -> SyncRules<'_> {
         SyncRules {
@@ -471,11 +476,6 @@ impl Node {
 
     pub fn simulate_second(&mut self) {
         self.syncing.want_sync();
-    }
-
-    /// What `WAITAOF` may claim in a transaction or a script.
-    pub(crate) fn syncs_commits(&self) -> bool {
-        self.sync_rules().syncs_commits() && !self.keeps_nothing()
     }
 
     /// What a client in `WAITAOF` causes.

@@ -239,10 +239,7 @@ impl RedisHandler {
         }
         let mut action = call.action_in(self.scope(), &context.node.cluster_limits().limits);
         if let Some(error) = self.error_of_database(context, &call) {
-            // The rest of the log may have keys in that database.
-            if context.node.service() == Service::Starting {
-                self.hold(context, words)?;
-            }
+            self.await_start(context, words)?;
             action = Action::Local(Local::Error(error));
         }
         let is_gated = context.node.service() != Service::Serving || self.held_since.is_some();

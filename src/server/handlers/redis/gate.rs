@@ -222,8 +222,14 @@ impl RedisHandler {
         Ok(())
     }
 
+    /// Comes before the refusal of a database, in which the rest of the log may have keys.
+    #[cold]
+    pub(super) fn await_start(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+        if context.node.service() == Service::Starting { self.hold(context, words) } else { Ok(()) }
+    }
+
     /// Leaves the command unread, unless its time is over.
-    pub(super) fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+    fn hold(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let deadline = *self.held_since.get_or_insert(context.now) + context.config.request_timeout;
         if context.now < deadline {
             self.has_stalled = true;
