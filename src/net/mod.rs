@@ -425,13 +425,21 @@ impl Net {
     /// Sends everything that was appended since the last push, as far as the sockets accept it. The next
     /// waits send the rest.
     pub fn push(&mut self) {
+        self.push_except(&|_| false);
+    }
+
+    /// Like [`Net::push`], but leaves the bytes of these connections for the next push.
+    pub fn push_except(&mut self, is_deferred: &dyn Fn(ConnId) -> bool) {
         let mut dirty = std::mem::take(&mut self.dirty);
-        for conn in dirty.drain(..) {
-            if let Some(connection) = self.get(conn) {
-                connection.dirty = false;
-                self.flush(conn);
+        dirty.retain(|conn| {
+            let Some(connection) = self.get(*conn) else { return false };
+            connection.dirty = is_deferred(*conn);
+            if connection.dirty {
+                return true;
             }
-        }
+            self.flush(*conn);
+            false
+        });
         // Keeps the allocation. Flushing makes no connection dirty.
         self.dirty = dirty;
     }

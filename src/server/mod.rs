@@ -532,7 +532,10 @@ impl<D: Disk> Server<D> {
         if let Some(duration) = long_turn_for(self.replica.node().largest_unapplied_bytes()) {
             self.announce_long_turn(duration, begun);
         }
-        let (peers, net) = (&mut self.peers, &mut self.net);
+        let (peers, net, handlers) = (&mut self.peers, &mut self.net, &self.handlers.all);
+        // This flush may bring a client's next answer, and one send then takes `QUEUED` and the reply to
+        // `EXEC`. Other clients must not wait for a sync that blocks.
+        let awaits_answer = |conn: ConnId| handlers.get(&conn).is_some_and(Handler::owes_answers);
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica
@@ -544,7 +547,7 @@ impl<D: Disk> Server<D> {
                 for (to, message) in messages {
                     peers.send(net, to, &message, begun);
                 }
-                peers.push(net);
+                peers.push(net, &awaits_answer);
                 if is_early {
                     sent = host::now();
                 }
@@ -682,7 +685,7 @@ impl<D: Disk> Server<D> {
             self.peers.send_cache_report(&mut self.net, report, host::now());
         }
         self.share_subscribers();
-        self.peers.push(&mut self.net);
+        self.peers.push(&mut self.net, &|_| false);
         self.admission.pushed(self.net.clients_unsent());
     }
 

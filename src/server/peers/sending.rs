@@ -206,9 +206,9 @@ impl Peers {
         link.id.filter(|id| takes_it && self.membership.contains(*id))
     }
 
-    /// Sends what the sockets take, then more of what waits for clients.
-    pub fn push(&mut self, net: &mut Net) {
-        net.push();
+    /// Sends what the sockets take, then more of what waits for clients. See [`Net::push_except`].
+    pub fn push(&mut self, net: &mut Net, is_deferred: &dyn Fn(ConnId) -> bool) {
+        net.push_except(is_deferred);
         if !std::mem::take(&mut self.has_queued) {
             return;
         }
@@ -224,7 +224,7 @@ impl Peers {
                 let before = outbox.len();
                 link.forward_queue.fill(outbox, waiting);
                 link.traffic.sent_bytes += (outbox.len() - before) as u64;
-                net.push();
+                net.push_except(is_deferred);
             }
             self.has_queued |= !link.forward_queue.is_empty();
         }

@@ -31,6 +31,21 @@ fn bytes_come_and_go_one_by_one() {
 }
 
 #[test]
+fn deferred_bytes_leave_with_the_next_push() {
+    let mut node = Node::start(config(None));
+    let [(mut waiting, deferred), (_other, other)] = [node.client(), node.client()];
+    for conn in [deferred, other] {
+        node.net.outbox(conn).unwrap().extend_from_slice(b"+QUEUED\r\n");
+    }
+    node.net.push_except(&|conn| conn == deferred);
+    assert_eq!([deferred, other].map(|conn| node.net.outbox_len(conn)), [9, 0]);
+    node.net.push();
+    let mut reply = [0; 9];
+    waiting.read_exact(&mut reply).unwrap();
+    assert_eq!(&reply, b"+QUEUED\r\n");
+}
+
+#[test]
 fn a_stream_is_echoed_through_small_buffers() {
     let mut node = Node::start(config(None));
     let mut client = node.connect();
