@@ -1,5 +1,6 @@
 //! Commands that estimate how many different elements they were given. A sketch is a string.
 
+mod runs;
 mod sketch;
 
 use super::prelude::*;
@@ -55,13 +56,13 @@ fn pass(cx: &Context, value: &[u8]) -> impl Future<Output = ()> {
     cx.step(PASS_FACTOR * value.len().min(2 * REGISTERS))
 }
 
-async fn merge(cx: &Context, union: &mut Sketch, value: &[u8]) -> Result<(), String> {
+async fn merge(cx: &Context, union: &mut Sketch<'_>, value: &[u8]) -> Result<(), String> {
     pass(cx, value).await;
     union.merge(&Sketch::read(value)?);
     Ok(())
 }
 
-fn store(cx: &Context, key: &[u8], sketch: Sketch, stay: Stay) -> Result<(), String> {
+fn store(cx: &Context, key: &[u8], sketch: Sketch<'_>, stay: Stay) -> Result<(), String> {
     let value = sketch.into_bytes();
     if value.len() > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
@@ -72,12 +73,13 @@ fn store(cx: &Context, key: &[u8], sketch: Sketch, stay: Stay) -> Result<(), Str
 }
 
 async fn pfadd(cx: &Context, mut args: Args<'_>) -> Done {
-    let [key] = args.take()?;
+    let ([key], elements) = (args.take()?, args.rest());
     let (value, stay) = string(cx, key).await?;
-    let mut sketch = value.as_deref().map_or(Ok(Sketch::EMPTY), Sketch::read)?;
+    let mut sketch =
+        value.as_deref().map_or(Ok(Sketch::EMPTY), |it| Sketch::read_to_add(it, elements))?;
     cx.step(value.as_deref().map_or(0, <[u8]>::len)).await;
     let mut is_changed = value.is_none();
-    for element in args.rest() {
+    for element in elements {
         is_changed |= sketch.add(element);
         cx.step(element.len()).await;
     }

@@ -2,13 +2,10 @@
 //!
 //! The header is `HYLL`, the encoding (1 byte), three zeros, and a cached count (8, little-endian) whose
 //! highest bit says that it is stale. A dense body has all registers, six bits each, lowest bit first. A
-//! sparse body has runs of registers:
-//!
-//! | bits | run |
-//! |---|---|
-//! | `00xxxxxx` | x + 1 zeros |
-//! | `01xxxxxx xxxxxxxx` | x + 1 zeros |
-//! | `1vvvvvxx` | x + 1 times the value v + 1 |
+//! sparse body has runs of registers (`runs.rs`).
+
+use super::runs::Runs;
+use std::borrow::Cow;
 
 const MAGIC: &[u8] = b"HYLL";
 const DENSE: u8 = 0;
@@ -27,19 +24,18 @@ pub const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 /// changes.
 const SPARSE_BYTES_MAX: usize = 3000;
 const SPARSE_VALUE_MAX: u8 = 32;
-const SHORT_ZEROS_MAX: usize = 64;
-const VALUES_MAX: usize = 4;
+/// The most that one register adds to a sparse body: a run of zeros becomes two, with a value between.
+const RAISE_BYTES_MAX: usize = 3;
 
 const SEED: u64 = 0xadc8_3b19;
 
 const NOT_A_SKETCH: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
 const CORRUPTED: &str = "INVALIDOBJ Corrupted HLL object detected";
 
-pub enum Sketch {
-    /// The registers that are not 0, in order, each with its value.
-    Sparse(Vec<(u16, u8)>),
-    /// The body as it is stored.
-    Dense(Vec<u8>),
+pub enum Sketch<'a> {
+    Sparse(Runs<'a>),
+    /// The body as it is stored. The first change copies it.
+    Dense(Cow<'a, [u8]>),
 }
 
 /// The count in the header, unless it is stale.
@@ -58,45 +54,6 @@ fn split(value: &[u8]) -> Result<(u8, [u8; 8], &[u8]), &'static str> {
     if is_sound { Ok((*encoding, *count, body)) } else { Err(NOT_A_SKETCH) }
 }
 
-/// `None`: the runs do not add up to all registers.
-fn read_runs(body: &[u8]) -> Option<Vec<(u16, u8)>> {
-    let (mut bytes, mut registers, mut next) = (body.iter().copied(), Vec::new(), 0);
-    while let Some(byte) = bytes.next() {
-        let low = usize::from(byte & 0x3f);
-        let (run, value) = match byte >> 6 {
-            0 => (low + 1, 0),
-            1 => ((low << 8 | usize::from(bytes.next()?)) + 1, 0),
-            _ => (low % VALUES_MAX + 1, (byte >> 2 & 0x1f) + 1),
-        };
-        let end = Some(next + run).filter(|end| *end <= REGISTERS)?;
-        if value > 0 {
-            registers.extend((next..end).map(|index| (index as u16, value)));
-        }
-        next = end;
-    }
-    (next == REGISTERS).then_some(registers)
-}
-
-fn write_zeros(out: &mut Vec<u8>, count: usize) {
-    match count {
-        0 => {}
-        1..=SHORT_ZEROS_MAX => out.push(count as u8 - 1),
-        _ => out.extend((0x4000 | (count as u16 - 1)).to_be_bytes()),
-    }
-}
-
-fn write_runs(out: &mut Vec<u8>, registers: &[(u16, u8)]) {
-    let runs = registers.chunk_by(|one, other| (one.0 + 1, one.1) == *other);
-    let mut next = 0;
-    for run in runs.flat_map(|run| run.chunks(VALUES_MAX)) {
-        let (first, value) = (usize::from(run[0].0), run[0].1);
-        write_zeros(out, first - next);
-        out.push(0x80 | (value - 1) << 2 | (run.len() as u8 - 1));
-        next = first + run.len();
-    }
-    write_zeros(out, REGISTERS - next);
-}
-
 /// The four registers in three bytes of a dense body, as one number.
 fn group(bytes: &[u8]) -> u32 {
     u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0])
@@ -106,43 +63,83 @@ fn register(group: u32, index: usize) -> u8 {
     (group >> (index % 4 * REGISTER_BITS)) as u8 & 0x3f
 }
 
-impl Sketch {
-    pub const EMPTY: Sketch = Sketch::Sparse(Vec::new());
+/// Keeps the higher of each two registers. It compares the eight in six bytes at once.
+fn merge_dense(body: &mut [u8], other: &[u8]) {
+    const HIGH_BITS: u64 = 0x8208_2082_0820;
+    let word = |[a, b, c, d, e, f]: [u8; 6]| {
+        u64::from(u32::from_le_bytes([a, b, c, d])) | u64::from(u16::from_le_bytes([e, f])) << 32
+    };
+    for (bytes, other) in body.as_chunks_mut().0.iter_mut().zip(other.as_chunks().0) {
+        let (own, other) = (word(*bytes), word(*other));
+        // No register borrows from the next. Its high bit stays unless its low bits are less.
+        let by_low_bits = (own | HIGH_BITS) - (other & !HIGH_BITS);
+        let is_not_less = (own & !other | !(own ^ other) & by_low_bits) & HIGH_BITS;
+        let kept = (is_not_less << 1) - (is_not_less >> (REGISTER_BITS - 1));
+        bytes.copy_from_slice(&(own & kept | other & !kept).to_le_bytes()[..6]);
+    }
+}
 
-    pub fn read(value: &[u8]) -> Result<Sketch, &'static str> {
+/// The index of an element's register, and the value that the register has at least.
+fn register_of(element: &[u8]) -> (usize, u8) {
+    let hash = murmur_64a(element);
+    let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
+    (hash as usize % REGISTERS, zeros as u8 + 1)
+}
+
+impl<'a> Sketch<'a> {
+    pub const EMPTY: Self = Sketch::Sparse(Runs::EMPTY);
+
+    pub fn read(value: &'a [u8]) -> Result<Self, &'static str> {
         match split(value)? {
-            (DENSE, _, body) => Ok(Sketch::Dense(body.to_vec())),
-            (_, _, body) => read_runs(body).map(Sketch::Sparse).ok_or(CORRUPTED),
+            (DENSE, _, body) => Ok(Sketch::Dense(body.into())),
+            (_, _, body) => Runs::read(body).map(Sketch::Sparse).ok_or(CORRUPTED),
         }
+    }
+
+    /// A sketch that is only good for adding these elements and for [`Sketch::into_bytes`]. For one
+    /// element that cannot make it dense, few runs are decoded.
+    pub fn read_to_add(value: &'a [u8], elements: &[&[u8]]) -> Result<Self, &'static str> {
+        if let ([element], (SPARSE, _, body)) = (elements, split(value)?)
+            && let (index, ..=SPARSE_VALUE_MAX) = register_of(element)
+            && value.len() + RAISE_BYTES_MAX <= SPARSE_BYTES_MAX
+            && let Some(runs) = Runs::read_around(body, index, SPARSE_BYTES_MAX)
+        {
+            return Ok(Sketch::Sparse(runs));
+        }
+        Sketch::read(value)
     }
 
     /// Its cached count is stale, because only writes make it, and counting costs more than adding.
     pub fn into_bytes(mut self) -> Vec<u8> {
         let header = |encoding| [MAGIC, &[encoding, 0, 0, 0], &STALE.to_le_bytes()].concat();
-        if let Sketch::Sparse(registers) = &self {
+        if let Sketch::Sparse(runs) = &self {
             let mut value = header(SPARSE);
-            write_runs(&mut value, registers);
+            runs.write(&mut value);
             if value.len() <= SPARSE_BYTES_MAX {
                 return value;
             }
         }
-        [&header(DENSE)[..], self.make_dense()].concat()
+        [&header(DENSE)[..], &self.make_dense()[..]].concat()
     }
 
-    fn make_dense(&mut self) -> &mut [u8] {
+    fn make_dense(&mut self) -> &mut Cow<'a, [u8]> {
         if let Sketch::Sparse(_) = self {
-            let sparse =
-                std::mem::replace(self, Sketch::Dense(vec![0; DENSE_BYTES - HEADER_BYTES]));
-            self.merge(&sparse);
+            self.merge_into(vec![0; DENSE_BYTES - HEADER_BYTES]);
         }
         let Sketch::Dense(body) = self else { unreachable!("it has just become dense") };
         body
     }
 
+    /// Becomes the union of itself and this dense body.
+    fn merge_into(&mut self, body: Vec<u8>) {
+        let before = std::mem::replace(self, Sketch::Dense(body.into()));
+        self.merge(&before);
+    }
+
     /// Returns whether the register was lower.
     fn raise(&mut self, index: usize, value: u8) -> bool {
         // The bound on the length keeps an insertion cheap.
-        if let Sketch::Sparse(registers) = self
+        if let Sketch::Sparse(Runs { registers, .. }) = self
             && value <= SPARSE_VALUE_MAX
             && registers.len() < SPARSE_BYTES_MAX
         {
@@ -153,39 +150,32 @@ impl Sketch {
             }
             return true;
         }
-        let bytes = &mut self.make_dense()[index / 4 * 3..][..3];
-        let rise = value.saturating_sub(register(group(bytes), index));
-        let raised = group(bytes) + (u32::from(rise) << (index % 4 * REGISTER_BITS));
-        bytes.copy_from_slice(&raised.to_le_bytes()[..3]);
-        rise > 0
-    }
-
-    /// Visits the registers that are not 0.
-    fn visit(&self, mut visit: impl FnMut(usize, u8)) {
-        match self {
-            Sketch::Sparse(all) => all.iter().for_each(|(index, it)| visit((*index).into(), *it)),
-            Sketch::Dense(body) => {
-                let groups = body.chunks(3).map(group).flat_map(|group| [group; 4]);
-                let values = groups.enumerate().map(|(index, it)| (index, register(it, index)));
-                values.filter(|(_, value)| *value > 0).for_each(|(index, it)| visit(index, it));
-            }
+        let (body, bytes) = (self.make_dense(), index / 4 * 3..index / 4 * 3 + 3);
+        let old = group(&body[bytes.clone()]);
+        let rise = value.saturating_sub(register(old, index));
+        if rise > 0 {
+            let raised = old + (u32::from(rise) << (index % 4 * REGISTER_BITS));
+            body.to_mut()[bytes].copy_from_slice(&raised.to_le_bytes()[..3]);
         }
+        rise > 0
     }
 
     /// Returns whether the element has changed a register.
     pub fn add(&mut self, element: &[u8]) -> bool {
-        let hash = murmur_64a(element);
-        let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
-        self.raise(hash as usize % REGISTERS, zeros as u8 + 1)
+        let (index, value) = register_of(element);
+        self.raise(index, value)
     }
 
-    pub fn merge(&mut self, other: &Sketch) {
-        if let Sketch::Dense(_) = other {
-            self.make_dense();
+    pub fn merge(&mut self, other: &Sketch<'_>) {
+        match (&mut *self, other) {
+            (Sketch::Dense(body), Sketch::Dense(other)) => merge_dense(body.to_mut(), other),
+            (Sketch::Sparse(_), Sketch::Dense(other)) => self.merge_into(other.to_vec()),
+            (_, Sketch::Sparse(runs)) => {
+                for (index, value) in &runs.registers {
+                    self.raise((*index).into(), *value);
+                }
+            }
         }
-        other.visit(|index, value| {
-            self.raise(index, value);
-        });
     }
 
     /// How many registers have each value above 0.
@@ -193,7 +183,11 @@ impl Sketch {
         // Each register of a group has counters of its own, so that equal values need not wait.
         let mut lanes = [[0; 1 << REGISTER_BITS]; 4];
         match self {
-            Sketch::Sparse(_) => self.visit(|_, value| lanes[0][usize::from(value)] += 1),
+            Sketch::Sparse(runs) => {
+                for (_, value) in &runs.registers {
+                    lanes[0][usize::from(*value)] += 1;
+                }
+            }
             Sketch::Dense(body) => {
                 for group in body.as_chunks::<3>().0.iter().map(|bytes| group(bytes)) {
                     for (index, lane) in lanes.iter_mut().enumerate() {
@@ -301,11 +295,87 @@ mod tests {
     #[test]
     fn a_merge_is_the_sketch_of_the_union() {
         for (middle, end) in [(10, 20), (1000, 2000), (10, 5000), (5000, 5010), (5000, 10_000)] {
-            let [mut one, other] = [0..middle, middle..end]
-                .map(|numbers| Sketch::read(&of_numbers(numbers)).expect("it is sound"));
+            let values = [0..middle, middle..end].map(of_numbers);
+            let [mut one, other] =
+                values.each_ref().map(|it| Sketch::read(it).expect("it is sound"));
             one.merge(&other);
             assert!(one.into_bytes() == of_numbers(0..end), "{middle} of {end}");
         }
+    }
+
+    #[test]
+    fn a_dense_merge_keeps_the_higher_of_any_two_registers() {
+        let body_of = |value_at: &dyn Fn(usize) -> usize| {
+            let mut sketch = Sketch::EMPTY;
+            sketch.make_dense();
+            for index in 0..REGISTERS {
+                sketch.raise(index, (value_at(index) % 64) as u8);
+            }
+            sketch.make_dense().to_vec()
+        };
+        let (own, other) = (|index| index * 37 + index / 4096, |index| index / 64 + index * 11);
+        let mut merged = body_of(&own);
+        merge_dense(&mut merged, &body_of(&other));
+        assert!(merged == body_of(&|index| (own(index) % 64).max(other(index) % 64)));
+    }
+
+    fn after_adding(
+        read: Result<Sketch<'_>, &'static str>,
+        element: &[u8],
+    ) -> Result<(bool, Vec<u8>), &'static str> {
+        read.map(|mut sketch| (sketch.add(element), sketch.into_bytes()))
+    }
+
+    #[test]
+    fn single_additions_decode_few_runs_and_give_the_bytes_of_redis() {
+        let (mut value, mut decoded) = (of_numbers(0..0), 0);
+        for number in 0..1700 {
+            let element = number.to_string().into_bytes();
+            let read = Sketch::read_to_add(&value, &[&element]);
+            if let (Ok(Sketch::Sparse(runs)), ..1600) = (&read, number) {
+                decoded += runs.registers.len();
+            }
+            value = after_adding(read, &element).expect("it is sound").1;
+            assert!(number != 1599 || value == of_numbers(0..1600));
+        }
+        assert!(value == of_numbers(0..1700));
+        assert!(decoded < 1600, "{decoded}");
+    }
+
+    /// The runs near the register are random. So they are often not canonical, and some do not add up.
+    #[test]
+    fn decoding_few_runs_gives_the_bytes_of_decoding_all() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let zeros = |count: usize| (0x4000 | (count as u16 - 1)).to_be_bytes();
+        let elements = (0_u32..).map(u32::to_be_bytes);
+        let at_ends = elements.clone().filter(|it| (register_of(it).0 + 3) % REGISTERS < 6);
+        let (mut partial, mut whole) = (0, 0);
+        for element in elements.take(20).chain(at_ends.take(20)).flat_map(|it| [it; 100]) {
+            let mut value = of_numbers(0..0)[..HEADER_BYTES].to_vec();
+            let mut next = register_of(&element).0.saturating_sub(rng.usize(..12));
+            if next > 0 {
+                value.extend(zeros(next));
+            }
+            for _ in 0..rng.usize(..8) {
+                let run = rng.usize(1..=4).min(REGISTERS - next);
+                if run > 0 {
+                    value.push([0, 0x80, 0x84, 0x88][rng.usize(..4)] | (run as u8 - 1));
+                }
+                next += run;
+            }
+            if next < REGISTERS && rng.u8(..20) > 0 {
+                value.extend(zeros(REGISTERS - next));
+            }
+            match Runs::read_around(&value[HEADER_BYTES..], 0, SPARSE_BYTES_MAX) {
+                Some(_) => partial += 1,
+                None => whole += 1,
+            }
+            assert_eq!(
+                after_adding(Sketch::read_to_add(&value, &[&element]), &element),
+                after_adding(Sketch::read(&value), &element)
+            );
+        }
+        assert!(partial > 500 && whole > 500, "{partial} and {whole}");
     }
 
     #[test]
