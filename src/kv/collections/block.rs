@@ -27,6 +27,8 @@ use std::rc::Rc;
 pub(super) const SIZE_OF_LONG: u8 = 0;
 const EXACT_SIZE_MAX: u8 = 128;
 const PADDING_STEP: u16 = 32;
+/// [`spans`] adds so many sizes at once.
+const SKIPPED_ELEMENTS: usize = 8;
 
 const SPANS: [u16; 256] = {
     let (mut spans, mut size) = ([0; 256], 1);
@@ -244,6 +246,29 @@ impl<'a> Block<'a> {
             }
         }
         Err(low)
+    }
+
+    /// Whether the key is from the first key to the last. The keys must rise.
+    pub fn encloses(self, key: &[u8]) -> bool {
+        let (head, mut front, mut back) = (head_of(key), self, self);
+        back.pop_back().is_some_and(|last| last.compare(key, head).is_ge())
+            && front.pop_front().is_some_and(|first| first.compare(key, head).is_le())
+    }
+
+    /// Finds the element with this key, and drops those before the last one that is not above the key.
+    /// Near the front, that is quicker than [`Block::search`]. The keys must rise.
+    pub fn skip_to(&mut self, key: &[u8]) -> Option<StoredElement<'a>> {
+        let head = head_of(key);
+        let order = |mut block: Self| block.pop_front().map(|first| first.compare(key, head));
+        for stride in [SKIPPED_ELEMENTS, 1] {
+            while self.sizes.len() > stride
+                && let (_, later) = self.split_at(stride)
+                && order(later).is_some_and(Ordering::is_le)
+            {
+                *self = later;
+            }
+        }
+        self.elements().next().filter(|first| first.compare(key, head).is_eq())
     }
 
     #[inline(never)]

@@ -160,16 +160,21 @@ impl BlockTree {
 
     /// The rank of the key with its element, or the rank that it would have.
     pub fn search(&self, key: &[u8]) -> Result<(usize, StoredElement<'_>), usize> {
+        let (before, block) = self.block_for(key);
+        match block.search(key) {
+            Ok((at, element)) => Ok((before + at, element)),
+            Err(at) => Err(before + at),
+        }
+    }
+
+    /// The block that has the key if any has, after the rank of its first element.
+    #[inline(always)]
+    pub fn block_for(&self, key: &[u8]) -> (usize, Block<'_>) {
         let (mut node, mut before, head) = (&*self.node, 0, head_of(key));
         loop {
             let children = match node {
                 Node::Inner(children) => children,
-                Node::Leaf(leaf) => {
-                    return match leaf.block().search(key) {
-                        Ok((at, element)) => Ok((before + at, element)),
-                        Err(at) => Err(before + at),
-                    };
-                }
+                Node::Leaf(leaf) => return (before, leaf.block()),
             };
             // The CPU fetches ahead of a scan, while a binary search would wait for each cache line.
             let later = &children[1..];

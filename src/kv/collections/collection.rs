@@ -507,6 +507,14 @@ impl Collection {
         }
     }
 
+    /// The block that has the key if any has.
+    pub(super) fn block_for(&self, key: &[u8]) -> Block<'_> {
+        match &self.0 {
+            Form::Packed(bytes) => packed::block(bytes),
+            Form::Large(large) => large.tree.block_for(key).1,
+        }
+    }
+
     /// How many elements have smaller keys.
     pub fn rank(&self, key: &[u8]) -> usize {
         self.search(key).map_or_else(|rank| rank, |(rank, _)| rank)

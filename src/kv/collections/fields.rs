@@ -22,7 +22,7 @@ pub(crate) const SMALL_FIELDS_MAX: usize = 128;
 /// stay cheap. Like [`SMALL_FIELDS_MAX`], this never changes.
 const SMALL_PAIR_BYTES_MAX: usize = 4096;
 /// A longer field is looked up by its hash alone, because its key would be a copy of it.
-const COPIED_FIELD_BYTES_MAX: usize = 1024;
+pub(super) const COPIED_FIELD_BYTES_MAX: usize = 1024;
 
 pub(super) const FIELD: u8 = 0;
 const DEADLINE: u8 = 1;

@@ -12,6 +12,7 @@ mod bytes;
 mod collection;
 mod entry_words;
 mod fields;
+mod finder;
 mod leaf;
 mod long;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub(crate) use bytes::Bytes;
 pub use collection::Type;
 pub(crate) use collection::{Collection, ElementLengths, Layout, Pair};
 pub(crate) use fields::SMALL_FIELDS_MAX;
+pub(crate) use finder::Finder;
 pub(super) use leaf::{allocation_bytes, shared_bytes};
 pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};

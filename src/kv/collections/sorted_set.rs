@@ -80,10 +80,8 @@ impl Collection {
     }
 
     pub fn set_score_at(&mut self, place: MemberPlace, member: &[u8], score: f64) {
-        let MemberPlace { key, rank, score: old } = place;
-        self.splice(rank, old.is_some(), Some((&key, &ordered(score).to_be_bytes())));
-        // A long member would otherwise be in memory once more.
-        drop(key);
+        let old = place.score;
+        self.put_by_member(place, score);
         if let Some(old) = old {
             self.delete(&score_key(ordered(old), member));
         }
@@ -91,8 +89,11 @@ impl Collection {
     }
 
     /// One of the two elements of a member. The set is whole once each member has both.
-    pub fn put_by_member(&mut self, member: &[u8], score: f64) {
-        self.put(&hashed_key(BY_MEMBER, member), &ordered(score).to_be_bytes());
+    /// This frees the place, which has a copy of the member.
+    #[inline]
+    pub fn put_by_member(&mut self, place: MemberPlace, score: f64) {
+        let MemberPlace { key, rank, score: old } = place;
+        self.splice(rank, old.is_some(), Some((&key, &ordered(score).to_be_bytes())));
     }
 
     /// The other one.

@@ -234,7 +234,7 @@ mod tests {
     fn a_long_member_is_stored_once_however_it_came_and_wherever_it_moves() {
         let (mut set, member) = (Collection::new(Layout::SortedSet), |it| format!("{it:0250}"));
         for number in 0..3000 {
-            set.put_by_member(member(number).as_bytes(), 1.0);
+            set.put_by_member(set.find_member(member(number).as_bytes()), 1.0);
             set.put_by_score(member(number).as_bytes(), 1.0);
         }
         (0..1500).for_each(|it| set.set_score(member(it).as_bytes(), f64::from(it)));

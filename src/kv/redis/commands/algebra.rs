@@ -3,7 +3,7 @@
 use super::prelude::*;
 use super::score_ranges::put_range;
 use super::sets::put_members;
-use crate::kv::collections::{Scored, scored};
+use crate::kv::collections::{Finder, Scored, scored};
 use crate::kv::redis::WRONG_TYPE;
 use crate::kv::rules::{MERGED_SUBTRAHENDS, STREAMED_ALGEBRA};
 
@@ -100,6 +100,8 @@ pub const ENTRY_SEARCHED_SETS_MAX: usize = 8;
 /// A difference looks for each member in every other set, unless more than so many of them are so many
 /// times smaller than the first.
 const SMALL_SETS_MAX: usize = 8;
+/// A [`Finder`] takes up to 6 KiB, which no limit counts, and a command may name very many sets.
+const FINDERS_MAX: usize = 8;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Operation {
@@ -144,19 +146,32 @@ struct Operand {
 }
 
 impl Operand {
-    /// Large sets of both types have them in the order of their hashes. So each search in another set
-    /// ends near the one before, in memory that is in the cache.
+    /// Large sets of both types have them in the order of their hashes, which suits a [`Finder`].
     fn members(&self) -> impl Iterator<Item = Scored<'_>> {
         let (set, len) = (&self.set, self.set.cardinality());
         let (sorted, plain) = if set.key_type() == Type::Set { (0, len) } else { (len, 0) };
         let plain = set.fields(0..plain).map(|(member, _)| (member, 1.0));
         set.iter(sorted..2 * sorted).map(scored).chain(plain)
     }
+}
 
-    fn score(&self, member: &[u8]) -> Option<f64> {
-        match self.set.key_type() {
-            Type::Set => self.set.field(member).map(|_| 1.0),
-            _ => self.set.score(member),
+/// The operands in which a command looks for the members of another one.
+struct Searched<'a> {
+    operands: &'a [Operand],
+    /// For the first operands.
+    finders: Vec<Finder<'a>>,
+}
+
+impl<'a> Searched<'a> {
+    fn new(operands: &'a [Operand]) -> Self {
+        let finders = operands.iter().take(FINDERS_MAX).map(|it| Finder::new(&it.set)).collect();
+        Searched { operands, finders }
+    }
+
+    fn score(&mut self, place: usize, member: &[u8]) -> Option<f64> {
+        match self.finders.get_mut(place) {
+            Some(finder) => finder.score(member),
+            None => self.operands[place].set.operand_score(member),
         }
     }
 }
@@ -187,16 +202,16 @@ impl<'a> Plan<'a> {
         }
         let walked = if *operation == Operation::Union { operands.len() } else { 1 };
         let (walked, others) = operands.split_at(walked.min(operands.len()));
-        let mut count = 0;
+        let (mut searched, mut count) = (Searched::new(others), 0);
         for operand in walked {
             'members: for (member, score) in operand.members() {
                 let mut score = or_zero(score * operand.weight);
                 cx.search(2 * member.len()).await;
                 // Its key for a search, its element, and the first key of a leaf.
                 cx.expect_copies(3, member.len()).await;
-                for other in others {
+                for (place, other) in others.iter().enumerate() {
                     cx.search(member.len()).await;
-                    match (other.score(&member), *operation == Operation::Intersection) {
+                    match (searched.score(place, &member), *operation == Operation::Intersection) {
                         (Some(next), true) => score = aggregate.of(score, next * other.weight),
                         (None, false) => {}
                         _ => continue 'members,
@@ -210,10 +225,10 @@ impl<'a> Plan<'a> {
                         set.set_field(&member, &[]).then(|| cx.build_member(member.len()));
                     }
                     Some(set) => {
-                        let old = set.score(&member);
-                        old.is_none().then(|| cx.build_scored(member.len()));
-                        let score = old.map_or(score, |old| aggregate.of(old, score));
-                        set.put_by_member(&member, score);
+                        let place = set.find_member(&member);
+                        place.score.is_none().then(|| cx.build_scored(member.len()));
+                        let score = place.score.map_or(score, |old| aggregate.of(old, score));
+                        set.put_by_member(place, score);
                     }
                 }
             }
@@ -282,7 +297,7 @@ async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
     for operand in operands.iter().filter(|it| is_small(it)) {
         for (member, _) in operand.members() {
             cx.search(2 * member.len()).await;
-            if operands[0].score(&member).is_some() {
+            if operands[0].set.operand_score(&member).is_some() {
                 cx.expect_copies(3, member.len()).await;
                 merged.set_field(&member, &[]).then(|| cx.build_member(member.len()));
             }
@@ -311,12 +326,15 @@ async fn put_unbuilt(cx: &Context, operation: Operation, mut operands: Vec<Opera
     let walked = if operation == Operation::Union { operands.len() } else { 1 };
     let (mark, mut count) = (cx.mark(), 0);
     for (place, operand) in operands.iter().enumerate().take(walked) {
+        let mut searched = Searched::new(&operands[place + 1..]);
         'members: for (member, _) in operand.members() {
             cx.step(member.len()).await;
             // In a union, a member counts for the largest set that has it.
-            for other in &operands[place + 1..] {
+            for other in 0..searched.operands.len() {
                 cx.search(member.len()).await;
-                if other.score(&member).is_some() != (operation == Operation::Intersection) {
+                if searched.score(other, &member).is_some()
+                    != (operation == Operation::Intersection)
+                {
                     continue 'members;
                 }
             }

@@ -3,7 +3,7 @@
 use super::prelude::*;
 use super::{hashes, keys, random, scan};
 use crate::kv::parse_integer;
-use crate::util::resp::put_integer;
+use crate::util::resp::{Digits, put_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -70,7 +70,7 @@ pub async fn put_members(cx: &Context, set: &Collection) -> Replied {
     cx.set_of(set.len());
     if let Some(integers) = small_integers(set) {
         for integer in integers {
-            cx.bulk(integer.to_string().as_bytes());
+            cx.bulk(&Digits::signed(integer));
             cx.step(0).await;
         }
         return Replied;
