@@ -238,6 +238,11 @@ fn merge(bits: &mut [u8], other: &[u8], operation: impl Fn(u64, u64) -> u64) {
 }
 
 impl Operator {
+    /// Whether it combines any source into `others`.
+    fn needs_others(self) -> bool {
+        matches!(self, Operator::One | Operator::Diff1 | Operator::AndOr)
+    }
+
     /// Adds a source after the first. `bits` began as the first source, and `others` as zeros.
     fn add(self, bits: &mut [u8], others: &mut [u8], source: &[u8]) {
         match self {
@@ -284,7 +289,9 @@ async fn combine(cx: &Context, sources: &[Value], operator: Operator) -> Value {
     let mut unfinished: Vec<(usize, &Value)> = sources.iter().enumerate().collect();
     let pieces = Rc::get_mut(&mut value).expect("it is new").chunks_mut(PIECE_BYTES);
     for (start, bits) in (0..).step_by(PIECE_BYTES).zip(pieces) {
-        others.fill(0);
+        if operator.needs_others() {
+            others.fill(0);
+        }
         unfinished.retain(|(_, source)| source.len() > start);
         for (place, source) in &unfinished {
             let piece = source.part(start..start + PIECE_BYTES);
@@ -371,16 +378,21 @@ async fn bitpos(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.integer(-1));
     }
     let (first, end) = ((first * unit) as usize, ((last + 1) * unit) as usize);
-    let (mut at, mut mask) = (first / 8, u8::MAX >> (first % 8));
+    let mut mask = u8::MAX >> (first % 8);
     for start in (first / 8..end.div_ceil(8)).step_by(PIECE_BYTES) {
         let piece = value.part(start..end.div_ceil(8).min(start + PIECE_BYTES));
-        for byte in &*piece {
+        let words = piece.as_chunks::<8>().0.iter();
+        let skipped = 8 * words.take_while(|word| **word == [flipped; 8]).count();
+        if skipped > 0 {
+            mask = u8::MAX;
+        }
+        for (at, byte) in (start + skipped..).zip(&piece[skipped..]) {
             let hits = (byte ^ flipped) & mask;
             if hits != 0 {
                 let found = 8 * at + hits.leading_zeros() as usize;
                 return Ok(if found < end { cx.count(found) } else { cx.integer(-1) });
             }
-            (at, mask) = (at + 1, u8::MAX);
+            mask = u8::MAX;
         }
         cx.step(4 * piece.len()).await;
     }

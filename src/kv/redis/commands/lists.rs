@@ -182,19 +182,23 @@ pub async fn lrem(cx: &Context, mut args: Args<'_>) -> Done {
     let count = negatable(count)?;
     let mut list = cx.edit(key, Type::List).await?;
     let (mut kept, mut removed) = (0, 0);
-    while kept < list.len() && (count == 0 || removed < count.abs()) {
-        let rank = if count < 0 { list.len() - 1 - kept } else { kept };
-        let (_, other) = list.at(rank).unwrap_or_default();
-        let bytes = other.len();
-        if other == value {
-            list.remove_at(rank);
-            cx.add_edits(1);
-            removed += 1;
-        } else {
+    'removals: while count == 0 || removed < count.abs() {
+        let len = list.len();
+        let mut unseen = list.iter(if count < 0 { 0..len - kept } else { kept..len });
+        let rank = loop {
+            let Some((_, other)) = unseen.next_from(count < 0) else { break 'removals };
+            let rank = if count < 0 { len - 1 - kept } else { kept };
+            if other == value {
+                break rank;
+            }
             kept += 1;
             list.approach(rank);
-        }
-        cx.step(bytes).await;
+            cx.step(other.len()).await;
+        };
+        list.remove_at(rank);
+        cx.add_edits(1);
+        removed += 1;
+        cx.step(value.len()).await;
     }
     list.note_if(removed > 0, "lrem");
     Ok(cx.integer(removed))

@@ -4,6 +4,7 @@ use super::prelude::*;
 use super::sets::small_integers;
 use crate::kv::collections::{ordered, scored};
 use crate::kv::redis::WRONG_TYPE;
+use crate::util::resp::Digits;
 use std::ops::Range;
 
 #[rustfmt::skip]
@@ -95,6 +96,23 @@ async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<
     Ok([&ordered(score).to_be_bytes(), member].concat())
 }
 
+/// A key with the order of the weights, and then of the ties. Escaped zeros and a terminator keep a tie
+/// from being compared with a longer weight.
+fn with_tie(weight: &[u8], tie: u32) -> Vec<u8> {
+    const TERMINATOR: [u8; 2] = [0, 0];
+    let zeros = weight.iter().filter(|byte| **byte == 0).count();
+    let mut key = Vec::with_capacity(weight.len() + zeros + TERMINATOR.len() + size_of::<u32>());
+    for byte in weight {
+        key.push(*byte);
+        if *byte == 0 {
+            key.push(1);
+        }
+    }
+    key.extend_from_slice(&TERMINATOR);
+    key.extend_from_slice(&tie.to_be_bytes());
+    key
+}
+
 /// The members as the values of a collection, in rising order. Equal ones are in the order in which they
 /// came, also if the collection is read backwards for `DESC`. If they keep their order, it has only
 /// those within the limit.
@@ -106,13 +124,15 @@ async fn sorted<'a>(
     let mut sorted = cx.begin_map();
     let integers = small_integers(source);
     let len = source.cardinality();
-    for rank in if options.keeps_order { limited(options, len) } else { 0..len } {
-        let integer = integers.as_ref().map(|integers| integers[rank].to_string());
-        let member = match (source.key_type(), &integer) {
-            (_, Some(integer)) => integer.as_bytes(),
-            (Type::List, _) => &source.at(rank).unwrap_or_default().1,
-            (Type::Set, _) => &source.field_at(rank).0,
-            _ => &scored(source.at(rank).unwrap_or_default()).0,
+    let ranks = if options.keeps_order { limited(options, len) } else { 0..len };
+    let (mut elements, mut fields) = (source.iter(ranks.clone()), source.fields(ranks.clone()));
+    for rank in ranks {
+        let integer = integers.as_ref().map(|integers| Digits::signed(integers[rank]));
+        let member: &[u8] = match (source.key_type(), &integer) {
+            (_, Some(integer)) => integer,
+            (Type::List, _) => &elements.next().unwrap_or_default().1,
+            (Type::Set, _) => &fields.next().unwrap_or_default().0,
+            _ => &scored(elements.next().unwrap_or_default()).0,
         };
         cx.search(2 * member.len()).await;
         // The weight, its escaped form, and both in the result.
@@ -123,11 +143,8 @@ async fn sorted<'a>(
             continue;
         }
         let weight = sort_key(cx, options, member).await?;
-        // Escaped zeros and a terminator keep the rank from being compared with a longer weight.
-        let escaped =
-            weight.iter().flat_map(|byte| [*byte, 1].into_iter().take(1 + usize::from(*byte == 0)));
-        let tie = if options.is_descending { !(rank as u32) } else { rank as u32 };
-        let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
+        let key =
+            with_tie(&weight, if options.is_descending { !(rank as u32) } else { rank as u32 });
         cx.add_work(4 * key.len() as u64);
         cx.build_member(key.len());
         cx.search_again().await;
