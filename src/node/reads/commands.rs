@@ -5,7 +5,7 @@
 use super::Wanted;
 use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run, StreamedReply};
-use crate::kv::{Answer, Found};
+use crate::kv::{Answer, Found, LOOK_AHEAD_KEYS};
 use crate::node::{Node, Origin, Ticket};
 use crate::raft::{Index, number};
 use std::collections::VecDeque;
@@ -19,6 +19,8 @@ const SLICE_WORK: u64 = 250_000;
 const SHORT_REPLY_BYTES: usize = 1024 * 1024;
 /// How many commands write long replies at the same time. That bounds their memory.
 const INTERLEAVED_COMMANDS: usize = 4;
+/// `MGET` prefetches so many keys, which must still be in the cache when it reads them.
+const PREFETCHED_KEYS_MAX: usize = 16 * LOOK_AHEAD_KEYS;
 
 /// A command that has paused, with the index of the state that it reads.
 #[derive(Debug)]
@@ -51,6 +53,10 @@ impl Node {
         // The answer has to fit into a frame between nodes.
         if let Origin::Peer { .. } = origin {
             bounds.reply_bytes = bounds.reply_bytes.min(self.config.limits.answer_bytes_max());
+        }
+        if db == 0 && invocation.row.signature.name == "mget" {
+            let keys = &mut invocation.arguments().take(PREFETCHED_KEYS_MAX);
+            while self.machine.look_ahead(keys) == LOOK_AHEAD_KEYS {}
         }
         let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
         let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
