@@ -21,7 +21,6 @@ use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
 use crate::node::store_share;
 use log::{info, warn};
 use std::cell::Cell;
-use std::fs;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -407,10 +406,7 @@ fn mib(bytes: usize) -> String {
 
 /// What is resident; `None` where there is no `/proc`.
 pub fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
+    super::resident::ResidentMeter::open().all_bytes().map(|bytes| bytes as u64)
 }
 
 #[cfg(test)]

@@ -71,12 +71,23 @@ impl ResidentMeter {
     /// Without the pages of files, which the kernel can drop.
     pub fn bytes(&self) -> Option<usize> {
         crate::host::return_if_simulated!(|host| Some(host.resident_bytes()));
+        let (resident, of_files) = self.read()?;
+        Some(resident.saturating_sub(of_files))
+    }
+
+    /// With the pages of files.
+    pub fn all_bytes(&self) -> Option<usize> {
+        Some(self.read()?.0)
+    }
+
+    /// All resident bytes, and those of files.
+    fn read(&self) -> Option<(usize, usize)> {
         let mut text = [0; 128];
         let length = self.0.as_ref()?.read_at(&mut text, 0).ok()?;
         let fields = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1);
-        let mut pages = fields.map(|field| field.parse::<usize>().ok());
-        let (resident, of_files) = (pages.next()??, pages.next()??);
-        Some(resident.saturating_sub(of_files) * rustix::param::page_size())
+        let mut bytes =
+            fields.map(|pages| Some(pages.parse::<usize>().ok()? * rustix::param::page_size()));
+        Some((bytes.next()??, bytes.next()??))
     }
 }
 

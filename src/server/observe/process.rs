@@ -1,12 +1,22 @@
 //! What Linux reports about this process.
 
 use rustix::process::{Resource, getrlimit};
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// CPU time in user mode and in the kernel. The process forks no others.
 pub fn cpu_times() -> Option<[Duration; 2]> {
-    cpu_times_in(&fs::read_to_string("/proc/self/stat").ok()?)
+    // Opening the file takes longer than reading it.
+    static STAT: OnceLock<File> = OnceLock::new();
+    if STAT.get().is_none() {
+        STAT.set(File::open("/proc/self/stat").ok()?).ok();
+    }
+    // The times are among the first 15 fields.
+    let mut stat = [0; 512];
+    let length = STAT.get()?.read_at(&mut stat, 0).ok()?;
+    cpu_times_in(&String::from_utf8_lossy(&stat[..length]))
 }
 
 fn cpu_times_in(stat: &str) -> Option<[Duration; 2]> {
