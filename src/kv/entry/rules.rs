@@ -108,5 +108,8 @@ pub const ETCD_PUT_SPARES_COLLECTIONS: FeatureLevel = LEVEL_13;
 pub const RESTORED_CBOR: FeatureLevel = LEVEL_13;
 /// The filters of a JSON path in a write select by the same rules as those in a read.
 pub const CURRENT_PATH_FILTERS: FeatureLevel = LEVEL_13;
+/// The paths of a JSON command in an entry have one limit of work together, and `JSON.MSET` sets many
+/// values of a document at once.
+pub const BOUNDED_JSON_WRITES: FeatureLevel = LEVEL_13;
 /// The jobs of the known libraries are held in any queue, without a pattern.
 pub const KNOWN_JOBS: FeatureLevel = LEVEL_13;

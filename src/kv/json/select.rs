@@ -6,7 +6,9 @@
 
 use super::pace::{Pace, VALUE_WORK, spend};
 use super::path::{Comparison, Operand, Path, Selector, Step, Test};
+use super::pick::pick;
 use super::scan::{Children, Kind, VALUE_BYTES, Value};
+use crate::util::sorting;
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -28,7 +30,7 @@ const PAIR_WORK: usize = 40;
 pub(crate) enum PathRules {
     /// An operand with several matches has no value. A filter tests a value without parts itself. Only
     /// numbers and strings have an order, but `<=` holds for any equal values. An index before the first
-    /// element matches nothing.
+    /// element matches nothing. Each name or index of a step passes its container anew.
     Level12,
     /// Those of Redis 8.8.
     Current,
@@ -44,6 +46,15 @@ impl fmt::Display for TooCostly {
     }
 }
 
+/// Where a path of single names and indexes leads.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Location<'a> {
+    Found(Value<'a>),
+    /// Only its last step matches nothing, in this object.
+    Parent(Value<'a>),
+    Nowhere,
+}
+
 impl Path {
     /// The values that it matches in a compact text.
     pub async fn select<'a>(
@@ -52,10 +63,64 @@ impl Path {
         rules: PathRules,
         pace: &dyn Pace,
     ) -> Result<Vec<Value<'a>>, TooCostly> {
-        let root = Value::root(document);
-        let (work, counted_values, absolutes) = Default::default();
-        let search = Search { root, rules, pace, work, counted_values, absolutes };
-        search.follow(&self.steps, root).await
+        self.select_within(document, rules, usize::MAX, pace).await
+    }
+
+    /// Like [`Path::select`], but it also gives up after about this much work.
+    pub async fn select_within<'a>(
+        &self,
+        document: &'a [u8],
+        rules: PathRules,
+        work_max: usize,
+        pace: &dyn Pace,
+    ) -> Result<Vec<Value<'a>>, TooCostly> {
+        let own_max =
+            document.len().saturating_mul(WORK_PER_BYTE_MAX).saturating_add(BASE_WORK_MAX);
+        let search = Search::new(document, rules, work_max.min(own_max), pace);
+        search.follow(&self.steps, search.root).await
+    }
+
+    /// Follows paths that are all single ([`Path::is_single`]) level by level, and passes each container
+    /// once for all of them.
+    pub async fn locate_all<'a>(
+        paths: &[Path],
+        document: &'a [u8],
+        work_max: usize,
+        pace: &dyn Pace,
+    ) -> Result<Vec<Location<'a>>, TooCostly> {
+        let search = Search::new(document, PathRules::Current, work_max, pace);
+        let mut locations = vec![Location::Found(search.root); paths.len()];
+        let mut open: Vec<_> = (0..paths.len()).map(|number| (search.root, number)).collect();
+        for level in 0.. {
+            open.retain(|(_, number)| level < paths[*number].steps.len());
+            if open.is_empty() {
+                break;
+            }
+            sorting::sort_by_key(&mut open, |it| it.0.start);
+            let (mut rest, mut deeper) = (&open[..], Vec::new());
+            while let [(parent, _), ..] = *rest {
+                let (group, later) =
+                    rest.split_at(rest.partition_point(|it| it.0.start == parent.start));
+                rest = later;
+                search.step(VALUE_WORK).await?;
+                let selectors: Vec<_> =
+                    group.iter().map(|it| &paths[it.1].steps[level].selectors[0]).collect();
+                let children = pick(parent, &selectors, &search).await;
+                for (&(_, number), child) in group.iter().zip(children) {
+                    let is_last = level + 1 == paths[number].steps.len();
+                    locations[number] = match child {
+                        Some(child) => Location::Found(child),
+                        None if is_last && parent.kind() == Kind::Object => {
+                            Location::Parent(parent)
+                        }
+                        None => Location::Nowhere,
+                    };
+                    deeper.extend(child.map(|child| (child, number)));
+                }
+            }
+            open = deeper;
+        }
+        Ok(locations)
     }
 }
 
@@ -64,6 +129,7 @@ struct Search<'a, 'p> {
     rules: PathRules,
     pace: &'p dyn Pace,
     work: Cell<usize>,
+    work_max: usize,
     /// The length of the longest list so far, whose memory `pace` has been told.
     counted_values: Cell<usize>,
     /// What the operands that begin with `$` have given, by their positions.
@@ -85,12 +151,15 @@ impl Pace for Search<'_, '_> {
     }
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a, 'p> Search<'a, 'p> {
+    fn new(document: &'a [u8], rules: PathRules, work_max: usize, pace: &'p dyn Pace) -> Self {
+        let (root, (work, counted_values, absolutes)) = (Value::root(document), Default::default());
+        Search { root, rules, pace, work, work_max, counted_values, absolutes }
+    }
+
     async fn step(&self, work: usize) -> Result<(), TooCostly> {
         spend(self, work).await;
-        let work_max =
-            self.root.end.saturating_mul(WORK_PER_BYTE_MAX).saturating_add(BASE_WORK_MAX);
-        if self.work.get() > work_max { Err(TooCostly) } else { Ok(()) }
+        if self.work.get() > self.work_max { Err(TooCostly) } else { Ok(()) }
     }
 
     fn keep(&self, value: Value<'a>, found: &mut Vec<Value<'a>>) -> Result<(), TooCostly> {
@@ -147,10 +216,18 @@ impl<'a> Search<'a, '_> {
         value: Value<'a>,
         found: &mut Vec<Value<'a>>,
     ) -> Result<(), TooCostly> {
-        for selector in selectors {
+        let mut picked = Vec::new();
+        if selectors.len() > 1 && self.rules == PathRules::Current && value.is_container() {
+            let selectors: Vec<_> = selectors.iter().collect();
+            picked = Box::pin(pick(value, &selectors, self)).await;
+        }
+        for (number, selector) in selectors.iter().enumerate() {
             self.step(VALUE_WORK).await?;
             let (mut children, mut single) = (value.children(), None);
             match selector {
+                Selector::Name(_) | Selector::Index(_) if !picked.is_empty() => {
+                    single = picked[number]
+                }
                 Selector::Name(name) => single = value.member(name, self).await,
                 Selector::Index(_) | Selector::Slice { .. } if value.kind() != Kind::Array => {}
                 Selector::Index(index) => {

@@ -8,6 +8,7 @@ mod estimates;
 mod etcd;
 mod garbage;
 mod in_place;
+mod json_work;
 mod pauses;
 mod payloads;
 mod pinned;

@@ -81,7 +81,7 @@ fn run(store: &mut Store, name: &str, args: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The lines of the reply, without the lengths.
-fn ask(store: &mut Store, line: &str) -> String {
+pub(super) fn ask(store: &mut Store, line: &str) -> String {
     let words: Vec<&[u8]> = line.split(' ').skip(1).map(str::as_bytes).collect();
     let reply = run(store, line.split(' ').next().expect("it has a name"), &words);
     let reply = String::from_utf8_lossy(&reply);

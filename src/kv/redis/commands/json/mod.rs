@@ -4,16 +4,19 @@
 //! and an error changes nothing. Errors that clients know from Redis have its words, some without a
 //! code.
 
+mod batch;
 mod changes;
 mod reads;
 mod writes;
 
 use super::prelude::*;
 use crate::kv::Stay;
-use crate::kv::json::{Compact, DEPTH_MAX, Edits, Pace, Path, PathRules, TOO_DEEP, Value, compact};
+use crate::kv::json::{
+    Compact, DEPTH_MAX, Edits, Location, Pace, Path, PathRules, TOO_DEEP, Value, compact,
+};
 use crate::kv::redis::context::PART_BYTES;
 use crate::kv::redis::signature::between;
-use crate::kv::rules::CURRENT_PATH_FILTERS;
+use crate::kv::rules::{BOUNDED_JSON_WRITES, CURRENT_PATH_FILTERS};
 use reads::Question;
 use std::cell::Cell;
 
@@ -165,6 +168,13 @@ const NO_DOCUMENT: &str = "Existing key has wrong Redis type";
 const NO_KEY: &str = "ERR could not perform this operation on a key that doesn't exist";
 const NO_PATH: &str = "ERR Path does not exist";
 const TOO_LONG: &str = "ERR the document would be longer than --value-bytes-max; nothing was done";
+const TOO_MUCH_WORK: &str = "ERR the paths are too much work for a write or a transaction; nothing \
+    was done, simplify them or split the command";
+
+/// All clients wait for an entry. So the paths of a command in it may take this much work, about 0.1 s,
+/// and so much more for each byte of its documents and of its triples. Part of the log's format.
+const PATHS_WORK_MAX: usize = 100_000_000;
+const PATHS_WORK_PER_BYTE_MAX: usize = 32;
 
 /// The path of a command that names none.
 const LEGACY_ROOT: &[u8] = b".";
@@ -214,6 +224,10 @@ pub struct Meter<'a> {
     /// The scratch memory in use, and the most that it has been. Only the latter counts.
     scratch_bytes: Cell<usize>,
     peak_bytes: Cell<usize>,
+    /// The work of its paths so far, with that of the versions which they have made.
+    paths_work: Cell<usize>,
+    /// The bytes of the documents and the triples of a command that may have several.
+    input_bytes: Cell<usize>,
 }
 
 impl Pace for Meter<'_> {
@@ -270,7 +284,27 @@ impl Document {
 
 impl<'a> Meter<'a> {
     pub fn new(cx: &'a Context) -> Self {
-        Meter { cx, scratch_bytes: Cell::new(0), peak_bytes: Cell::new(FREE_SCRATCH_BYTES) }
+        let (scratch_bytes, paths_work, input_bytes) = Default::default();
+        let peak_bytes = Cell::new(FREE_SCRATCH_BYTES);
+        Meter { cx, scratch_bytes, peak_bytes, paths_work, input_bytes }
+    }
+
+    fn add_input(&self, bytes: usize) {
+        self.input_bytes.update(|it| it.saturating_add(bytes));
+    }
+
+    fn add_paths_work(&self, work: usize) {
+        self.paths_work.update(|it| it.saturating_add(work));
+    }
+
+    /// The work that the paths may still take, now that they come to this document.
+    fn paths_work_left(&self, text: &[u8]) -> usize {
+        if self.cx.is_read || self.cx.agreed_level < BOUNDED_JSON_WRITES {
+            return usize::MAX;
+        }
+        let bytes = self.input_bytes.get().max(text.len());
+        let work_max = bytes.saturating_mul(PATHS_WORK_PER_BYTE_MAX).saturating_add(PATHS_WORK_MAX);
+        work_max.saturating_sub(self.paths_work.get())
     }
 
     /// The command is about to allocate so many bytes at once. It is given up first if they do not fit.
@@ -304,7 +338,20 @@ impl<'a> Meter<'a> {
     async fn select<'d>(&self, path: &Path, text: &'d [u8]) -> Result<Vec<Value<'d>>, String> {
         let is_current = self.cx.is_read || self.cx.agreed_level >= CURRENT_PATH_FILTERS;
         let rules = if is_current { PathRules::Current } else { PathRules::Level12 };
-        path.select(text, rules, self).await.map_err(|error| error.to_string())
+        let (work_left, before) = (self.paths_work_left(text), self.cx.work.get());
+        let matches = path.select_within(text, rules, work_left, self).await;
+        let work = (self.cx.work.get() - before) as usize;
+        self.add_paths_work(work);
+        matches
+            .map_err(|it| if work > work_left { TOO_MUCH_WORK.to_owned() } else { it.to_string() })
+    }
+
+    /// Empty if that is too much work, so that the next [`Meter::select`] fails.
+    async fn locate<'d>(&self, paths: &[Path], text: &'d [u8]) -> Vec<Location<'d>> {
+        let before = self.cx.work.get();
+        let locations = Path::locate_all(paths, text, self.paths_work_left(text), self).await;
+        self.add_paths_work((self.cx.work.get() - before) as usize);
+        locations.unwrap_or_default()
     }
 
     /// The next version of a document, and the number of changes that have had an effect.
@@ -321,6 +368,7 @@ impl<'a> Meter<'a> {
         self.reserve(bytes).await;
         let text = edits.apply(bytes).await;
         self.cx.step(text.len()).await;
+        self.add_paths_work(text.len());
         Ok((Document::after(Some(old), &text), count))
     }
 }

@@ -133,6 +133,7 @@ pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
     for document in &documents {
         let mut pieces = Pieces::default();
         if let Some(document) = document {
+            meter.add_input(document.text().len());
             pieces.add(&meter, document.text(), &path, path.is_legacy()).await?;
         }
         texts.push(pieces);

@@ -2,9 +2,11 @@
 //! within another, only the outer one is changed.
 
 use super::super::prelude::*;
+use super::batch::Batches;
 use super::{Document, LEGACY_ROOT, Meter, NO_KEY, check_depth};
 use crate::kv::json::{Compact, Edits, Kind, Pace, Path, Value, append};
 use crate::kv::redis::context::Change;
+use crate::kv::rules::BOUNDED_JSON_WRITES;
 use crate::kv::store::EventClass;
 use std::collections::BTreeMap;
 
@@ -52,11 +54,28 @@ pub async fn mset(cx: &Context, mut args: Args<'_>) -> Done {
     let (triples, []) = args.rest().as_chunks() else { return Err(wrong_number(args.name)) };
     let (meter, mut is_complete) = (Meter::new(cx), true);
     let mut documents = BTreeMap::new();
-    for &[key, path, text] in triples {
+    let has_batches = cx.agreed_level >= BOUNDED_JSON_WRITES;
+    let mut batches = if has_batches { Some(Batches::of(cx, triples).await) } else { None };
+    meter.add_input(args_bytes(triples));
+    for (number, &[key, path, text]) in triples.iter().enumerate() {
+        if batches.as_ref().is_some_and(|it| it.is_done(number)) {
+            cx.step(0).await;
+            continue;
+        }
         let (is_pending, kept_bytes) = (documents.contains_key(key), meter.scratch_bytes.get());
         let stored = if is_pending { None } else { Document::find(cx, key).await? };
+        if batches.as_ref().is_some_and(|it| it.is_first(number)) {
+            meter.add_input(stored.as_ref().map_or(0, |it| it.text().len()));
+        }
         let old = documents.get(key).or(stored.as_ref());
-        match written(&meter, old, path, text, Mode::Always).await? {
+        let mut new = None;
+        if let Some((batches, old)) = batches.as_mut().zip(old) {
+            new = Box::pin(batches.run(&meter, old, number)).await?;
+        }
+        if new.is_none() {
+            new = written(&meter, old, path, text, Mode::Always).await?;
+        }
+        match new {
             Some(new) => drop(documents.insert(key, new)),
             None => is_complete = false,
         }
@@ -70,6 +89,10 @@ pub async fn mset(cx: &Context, mut args: Args<'_>) -> Done {
         cx.search(0).await;
     }
     Ok(if is_complete { cx.ok() } else { cx.null() })
+}
+
+fn args_bytes(triples: &[[&[u8]; 3]]) -> usize {
+    triples.as_flattened().iter().map(|word| word.len()).sum()
 }
 
 /// The next version of a document. `None`: the mode forbids the write, or the value has no parent.
