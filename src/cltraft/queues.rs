@@ -7,6 +7,17 @@ use crate::client::Client;
 use crate::kv::QueuesChange;
 use crate::util::json::Object;
 
+/// `protected` is `RULE:PATTERN`, as the status has it.
+fn in_words(protected: &str) -> String {
+    let (rule, pattern) = protected.split_once(':').unwrap_or(("", protected));
+    let queues = match pattern.strip_suffix(r"\x06\x16*") {
+        Some(queue) => format!("the priorities of Celery's queue {queue}"),
+        None if pattern.contains(['*', '?', '[']) => format!("the queues {pattern}"),
+        None => format!("the queue {pattern}"),
+    };
+    format!("protected by the rule {rule}: {queues}")
+}
+
 /// Prints the state after the change.
 pub(super) fn run(
     client: &mut Client,
@@ -39,7 +50,7 @@ pub(super) fn run(
                 "no queue is protected by name; the jobs of the known libraries need none"
                     .to_owned()
             } else {
-                patterns.join("\n")
+                patterns.iter().map(|it| in_words(it)).collect::<Vec<_>>().join("\n")
             };
             format!("{list}\nelements: {held} held, {returned} returned, {parked} parked\n")
         },

@@ -9,12 +9,14 @@ use crate::cltraft::undo::report::{key_objects, shown_examples, shown_key};
 use crate::cltraft::{Exit, table};
 use crate::kv::intents::IntentKind;
 use crate::kv::redis::Db;
+use crate::kv::undo::Undo;
 use crate::kv::{
     AddPolicy, Definitions, DropMark, EntryKind, Envelope, FunctionsChange, IndexChange, Machine,
     Stored,
 };
 use crate::raft::{Entry, Index};
 use crate::util::json::Object;
+use crate::util::sorting;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -48,6 +50,8 @@ struct Destruction {
     group: Option<Group>,
     /// The name of the search index that it drops.
     search_index: Option<Vec<u8>>,
+    /// The last entry that has brought back some of its keys.
+    undone_at: Option<Index>,
 }
 
 type Group = (Db, String);
@@ -75,6 +79,8 @@ struct Search {
     /// The time of the last large removal of such keys.
     large_ms: BTreeMap<Group, u64>,
     swept_ms: u64,
+    /// For entries whose losses an undo has brought back, the last step that has done so.
+    undone: BTreeMap<Index, Index>,
 }
 
 fn is_plain(byte: u8) -> bool {
@@ -96,7 +102,9 @@ impl Destruction {
 
     fn title(&self) -> String {
         let name = self.search_index.as_deref().map(shown_key);
-        name.map_or_else(|| self.what.to_owned(), |name| format!("{} {name:.60}", self.what))
+        let name = name.map_or(String::new(), |name| format!(" {name:.60}"));
+        let undone = self.undone_at.map_or(String::new(), |at| format!(" (undo at entry {at})"));
+        format!("{}{name}{undone}", self.what)
     }
 
     /// The arguments of `cltraft undo` for it. Functions are no keys, so only a restore has them. A swap
@@ -139,6 +147,9 @@ impl Search {
         let definitions = machine.definitions().clone();
         change.apply(entry, machine)?;
         let (store, command) = (machine.store(), Envelope::command_in(&entry.payload));
+        for patch in Undo::of(command).iter().flat_map(|undo| &undo.patches) {
+            self.undone.extend(patch.mistake.map(|mistake| (mistake, index)));
+        }
         let gone =
             || change.keys.iter().filter(|(_, it)| it.before.is_some() && it.after.is_none());
         if change.flushed.is_empty() {
@@ -270,7 +281,13 @@ impl Search {
         self.found.extend(
             joined.into_iter().map(|it| it.removed).filter(|it| it.keys >= LISTED_KEYS_MIN),
         );
-        self.found.sort_by_key(|it| it.index);
+        // A series may span other mistakes, so those take their undos first.
+        sorting::sort_by_key(&mut self.found, |it| it.last_index - it.index);
+        for found in &mut self.found {
+            let steps = self.undone.extract_if(found.index..=found.last_index, |_, _| true);
+            found.undone_at = steps.map(|(_, step)| step).max();
+        }
+        sorting::sort_by_key(&mut self.found, |it| it.index);
         self.found
     }
 }
@@ -349,6 +366,7 @@ pub(in crate::cltraft) fn list(
             let entry = entry.with("last_index", it.last_index).with("undo", it.undo().as_ref());
             let name = it.search_index.as_deref().map(shown_key);
             entry
+                .with("undone_at", it.undone_at)
                 .with("search_index", name.as_ref())
                 .with_all("examples", key_objects(&it.examples))
         });

@@ -106,7 +106,8 @@ pub fn restore(
         }
     };
     users.restore(client, config).map_err(perhaps_done)?;
-    unless_enough(report(file, (keys, digest), &after, output, out))?;
+    let is_well = matches!(verdict, Ok(Exit::Done));
+    unless_enough(report(file, (keys, digest), &after, is_well, output, out))?;
     verdict
 }
 
@@ -143,13 +144,18 @@ fn report(
     file: &FileName,
     (keys, digest): (u64, u64),
     after: &Digest,
+    is_well: bool,
     output: Output,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let is_same = after.digest == digest;
     match output {
         Output::Table => {
-            let verdict = if is_same { "the same" } else { "not that of the backup" };
+            let verdict = match (is_same, is_well) {
+                (true, _) => "the same",
+                (false, true) => "which differs as expected: all is well",
+                (false, false) => "not that of the backup",
+            };
             let (name, now) = (name_of(file), after.digest);
             writeln!(
                 out,

@@ -90,7 +90,7 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         } else {
             "nothing is left to undo"
         };
-        let exit = tell((&report, &indexes), entries, end, plan, to)?;
+        let exit = tell((&report, &indexes), entries, end, "", plan, to)?;
         if report.needs_patches() && !refuses {
             replayed.check_fit().map_err(nothing_done)?;
         }
@@ -100,14 +100,18 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
     if replayed.machine.membership().level < FLOOR_LEVEL {
         return Err(nothing_done(below_floor()));
     }
-    let shown = indexes.lines() + &report.table();
-    complain(&format!("the plan for {}:\n{}", in_words(entries), shown.trim_end()));
+    // Without a question, the result follows at once, and has the same table.
+    let mut shown = String::new();
+    if !plan.is_confirmed {
+        shown = indexes.lines() + &report.table();
+        complain(&format!("the plan for {}:\n{}", in_words(entries), shown.trim_end()));
+    }
     replayed.check_fit().map_err(nothing_done)?;
     if !plan.is_confirmed && !is_confirmed() {
         return Err(nothing_done("the undo was not confirmed: answer y, or add --yes".to_owned()));
     }
     run(&mut replayed, (&report, &indexes), range, entries)
-        .and_then(|it| tell((&it, &indexes), entries, "undone", plan, to))
+        .and_then(|it| tell((&it, &indexes), entries, "undone", &shown, plan, to))
 }
 
 /// The indexes come last, so that no search finds only a part of their keys.
@@ -253,16 +257,23 @@ fn json_of(
     object.with_all("verdicts", report.json()).with_all("indexes", indexes.json())
 }
 
+/// `shown_plan` is not repeated.
 fn tell(
     (report, indexes): (&Report, &IndexPlan),
     entries: [Index; 2],
     end: &str,
+    shown_plan: &str,
     plan: &UndoPlan,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
     let text = || {
-        let named = report.named_keys() + &indexes.lines();
-        format!("{named}{}{}: {end}\n", report.table(), in_words(entries))
+        let table = Some(indexes.lines() + &report.table()).filter(|it| it != shown_plan);
+        format!(
+            "{}{}{}: {end}\n",
+            report.named_keys(),
+            table.unwrap_or_default(),
+            in_words(entries)
+        )
     };
     to.say(text, || json_of((report, indexes), Some(entries), plan.is_dry_run))?;
     if report.keys(Verdict::Counter) > 0 && to.output == Output::Table {

@@ -61,7 +61,9 @@ fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     let shown = cltraft(&source, &["queues", "protect", "huey"]);
     assert_eq!(
         shown,
-        "delivered:huey.redis.*\ndelivered:huey.schedule.*\nelements: 0 held, 0 returned, 0 parked\n"
+        "protected by the rule delivered: the queues huey.redis.*\n\
+         protected by the rule delivered: the queues huey.schedule.*\n\
+         elements: 0 held, 0 returned, 0 parked\n"
     );
     let mut worker = Resp::connect(&source, 0);
     worker.expect(&[
@@ -76,6 +78,10 @@ fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     assert!(
         cltraft(&target, &["queues", "unprotect", "huey"]).starts_with("no queue is protected")
     );
+    assert!(cltraft(&target, &["queues", "protect", "celery:mail"]).starts_with(
+        "protected by the rule next-pop: the queue mail\n\
+         protected by the rule next-pop: the priorities of Celery's queue mail\n"
+    ));
 }
 
 #[test]

@@ -157,7 +157,11 @@ fn one_undo_brings_back_an_index_and_all_keys_that_its_drop_has_deleted() {
     let words = rows[0].split_once("cltraft ").expect("it was found").1.split(' ');
     let mut words: Vec<_> = words.take(2).collect();
     words.push("--yes");
-    cltraft_exits(&cluster, &words, 0);
+    let said = cltraft_exits(&cluster, &words, 0);
+    assert_eq!(said.matches("keys that come back").count(), 1, "{said}");
+    assert!(
+        !listed.contains("undo at") && cltraft_exits(&cluster, &["undo"], 0).contains("undo at")
+    );
     client.expect(&[(COUNT_BOOKS, "[:1052]"), (CARTS, "+OK"), ("FLUSHALL", "+OK")]);
     let flush = cluster.client().digest().expect("a digest").index.to_string();
     cltraft_exits(&cluster, &["undo", &flush, "--match", "book:*", "--yes"], 0);
