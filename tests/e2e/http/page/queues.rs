@@ -21,6 +21,8 @@ fn queues_have_their_lengths_waiters_and_lag_for_those_who_may_read_them() {
     redis.expect(&[
         ("RPUSH plain a b c", ":3"),
         ("HSET record f v", ":1"),
+        ("LPUSH limiter 1", ":1"),
+        ("EXPIRE limiter 1000", ":1"),
         ("XADD bull:mail:events 1-1 f v", "1-1"),
         ("SELECT 3", "+OK"),
         ("LPUSH bull:mail:wait 1 2", ":2"),

@@ -149,7 +149,8 @@ impl<'a> Viewer<'a> {
         None
     }
 
-    /// `None`: the user may not read the key, or it is a library's record that nobody waits for.
+    /// `None`: the user may not read the key, or nobody waits for it and it is no queue. That holds for
+    /// a library's own records, and for unknown keys that expire, such as those of rate limiters.
     fn candidate(
         &mut self,
         db: Db,
@@ -169,15 +170,13 @@ impl<'a> Viewer<'a> {
         };
         let blocked = self.waiting.waiters_of(db, key).map(|(_, waiters)| waiters).sum();
         let is_internal = library.as_ref().is_some_and(|it| it.state == JobState::Internal);
-        (blocked > 0 || !is_internal).then_some(Candidate {
-            db,
-            key,
-            key_type,
-            collection,
-            length: collection.map_or(0, |record| record.collection().cardinality()),
-            library,
-            blocked,
-        })
+        let length = collection.map_or(0, |record| record.collection().cardinality());
+        let found = Candidate { db, key, key_type, collection, length, library, blocked };
+        let is_temporary = key_type != Type::Stream
+            && collection.is_some_and(|record| record.stay().expires_at() > 0)
+            && found.library.is_none()
+            && !self.is_protected(&found);
+        (blocked > 0 || !(is_internal || is_temporary)).then_some(found)
     }
 
     fn is_protected(&self, found: &Candidate<'_>) -> bool {
