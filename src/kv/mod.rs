@@ -104,7 +104,7 @@ pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
 pub(crate) use indexes::{
     Definitions, DropMark, IndexAnswer, IndexBudget, IndexChange, IndexQuestion, IndexRead,
-    ReadStep, RunningSearch, SavedIndex,
+    IndexSummary, ReadStep, RunningSearch, SavedIndex,
 };
 pub(crate) use lifetime::due::{NEVER_MS, RemoveDue, Times, UsedKey};
 pub(crate) use lifetime::eviction::{Candidate, Candidates, Evictable, Eviction, EvictionPolicy};

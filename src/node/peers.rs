@@ -1,6 +1,6 @@
 //! The other nodes to which there is a working connection, and what each has said of itself.
 
-use super::{DiskSpace, Standing};
+use super::{DiskSpace, SearchState, Standing};
 use crate::kv::{FeatureLevel, Limits};
 use crate::raft::{NodeId, number};
 use crate::util::vec_map::VecMap;
@@ -34,6 +34,9 @@ struct Connection {
     sent_standing: Option<Standing>,
     /// The last status that the peer has sent.
     status: Option<PeerStatus>,
+    search_state: SearchState,
+    /// This node's own, as the peer knows it.
+    sent_search_state: SearchState,
 }
 
 /// See [`super::NodeMessage::NodeStatus`].
@@ -54,6 +57,8 @@ impl Peers {
             has_first_entry: false,
             sent_standing: None,
             status: None,
+            search_state: SearchState::default(),
+            sent_search_state: SearchState::default(),
         };
         self.0.insert(id, connection);
     }
@@ -93,6 +98,25 @@ impl Peers {
         if let Some(connection) = self.0.get_mut(&id) {
             connection.status = Some(status);
         }
+    }
+
+    pub fn search_state(&self, id: NodeId) -> Option<SearchState> {
+        self.0.get(&id).map(|connection| connection.search_state)
+    }
+
+    pub fn set_search_state(&mut self, id: NodeId, state: SearchState) {
+        if let Some(connection) = self.0.get_mut(&id) {
+            connection.search_state = state;
+        }
+    }
+
+    /// The peers that do not know this state of this node yet, or all `again`. The caller sends it.
+    pub fn take_unaware_of_search(&mut self, state: SearchState, again: bool) -> Vec<NodeId> {
+        let unaware = self.0.values_mut().filter_map(|it| {
+            let is_new = std::mem::replace(&mut it.sent_search_state, state) != state;
+            (is_new || again).then_some(it.peer.id)
+        });
+        unaware.collect()
     }
 
     pub fn set_standing(&mut self, id: NodeId, standing: Standing) {

@@ -6,6 +6,7 @@
 //! `--requirepass`.
 
 use super::Node;
+use super::rebuild::Rebuild;
 use crate::kv::{DEFAULT_USER, Users};
 use crate::raft::Index;
 
@@ -54,6 +55,7 @@ pub(super) struct ServiceState {
     pub awaits_disk: bool,
     /// See [`Node::start_published_ms`].
     published_ms: u64,
+    pub rebuild: Rebuild,
 }
 
 /// What a node has to apply after its start.
@@ -76,6 +78,7 @@ impl ServiceState {
             stuck_ticks: 0,
             awaits_disk: false,
             published_ms: 0,
+            rebuild: Rebuild::default(),
         }
     }
 }

@@ -177,6 +177,7 @@ impl Node {
         let old = std::mem::replace(&mut self.machine, machine);
         self.machine.free_slowly(old);
         self.log_growth.restart();
+        self.service.rebuild = Default::default();
         // These writes were committed, but their results are only in the state now.
         self.lose_traces();
         for (_, write) in self.writes.extract(|index, _| *index <= chunk.position.index) {

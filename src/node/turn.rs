@@ -132,6 +132,7 @@ impl Node {
             self.search();
             self.serve_indexes();
         }
+        self.follow_rebuild();
         self.continue_commands();
         self.free_some();
         Ok(self.take_outgoing())

@@ -14,6 +14,7 @@ use super::observe::page::{Sample, Totals};
 use crate::kv::SettingChange;
 use crate::net::{ConnId, Port, ask_this_process_to_stop};
 use crate::node::DiskSpace;
+use crate::protocol::binary::message::Message;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
@@ -99,6 +100,15 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// Tells the other nodes whether this one can search: at each change, and once a second.
+    fn tell_search_state(&mut self, now: Instant) {
+        let (is_stopping, again) = (self.stopping.is_some(), self.records.samples.is_due(now));
+        let (state, unaware) = self.replica.inputs().take_search_news(is_stopping, again);
+        for peer in unaware {
+            self.peers.send_ahead(&mut self.net, peer, &Message::SearchState(state), now);
+        }
+    }
+
     /// Goes on with what operators have asked for with Redis's commands and flags.
     pub(super) fn serve_operators(&mut self, now: Instant) {
         let is_awaited = self.awaits_logins();
@@ -170,6 +180,7 @@ impl<D: Disk> Server<D> {
             handlers.redis.tell_here(channel, &message);
             publish_event(&handlers.all, net, channel, &message);
         }
+        self.tell_search_state(now);
         if self.records.samples.is_due(now) {
             self.sample(now);
             self.look_at_departure(now);

@@ -93,7 +93,7 @@ impl<D: Disk> Server<D> {
         *reported_at = Some(now);
         let (Some(leader), None) = (node.raft().leader(), &self.stopping) else { return };
         let unreached = node.unreached_voters();
-        let is_fit = self.service == Service::Serving;
+        let is_fit = self.service == Service::Serving && !node.is_rebuilding();
         let reports = [
             Some(Message::UnreachedVoters(unreached)),
             is_fit.then_some(Message::LeaderPriority(self.priorities.own)),

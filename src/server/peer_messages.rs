@@ -60,6 +60,7 @@ impl<D: Disk> Server<D> {
             Message::Listener { listener, event } => {
                 self.receive_listener_event(from, listener, event)
             }
+            Message::SearchState(state) => self.replica.inputs().note_search_state(from, state),
             Message::SentinelPort(port) => self.peers.note_sentinel_port(from, port),
             Message::Subscribers(counts) => {
                 self.handlers.redis.pubsub_mut().note_elsewhere(from, counts)

@@ -293,6 +293,7 @@ pub fn notes(reports: &[ServerReport]) -> Vec<String> {
         if fields.get("appendfsync_allowed") == "everysec" {
             notes.push(line(&format!("{}: {}", fields.name(), fields.get("durability"))));
         }
+        notes.extend(fields.given("builds").map(|it| line(&format!("{}: {it}", fields.name()))));
         let refused = fields.0.iter().filter(|(key, _)| key.starts_with(REFUSED));
         notes.extend(refused.map(|(_, what)| line(&format!("{}: {what}", fields.name()))));
     }

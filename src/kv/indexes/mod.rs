@@ -14,12 +14,14 @@ mod definitions;
 mod derived;
 mod drop_mark;
 mod read;
+mod summary;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use definitions::{Definitions, IndexChange, SavedIndex};
 pub(crate) use drop_mark::DropMark;
 pub(crate) use read::{IndexAnswer, IndexQuestion, IndexRead, ReadStep, RunningSearch};
+pub(crate) use summary::IndexSummary;
 
 use super::{Machine, Outcome};
 use crate::util::codec::Malformed;

@@ -133,10 +133,15 @@ pub(crate) struct SearchIndex {
     pub(super) words: usize,
     /// The share of vectors in the records.
     pub(super) vector_bytes: usize,
+    /// How many keys are posted with [`LEFT_OUT`].
+    left_out_keys: usize,
     pub(super) failures: Failures,
     /// The same for each field.
     pub(super) field_failures: Vec<Failures>,
 }
+
+/// The number of each key that has a value which does not fit its field. No document has it.
+const LEFT_OUT: u32 = u32::MAX;
 
 /// SipHash, because no client can make many names collide in it.
 fn key_label(key: &[u8]) -> Vec<u8> {
@@ -184,6 +189,7 @@ impl SearchIndex {
             update: None,
             words: 0,
             vector_bytes: 0,
+            left_out_keys: 0,
             failures: Failures::default(),
             field_failures,
         }
@@ -195,6 +201,25 @@ impl SearchIndex {
 
     pub fn len(&self) -> usize {
         self.current.documents.len()
+    }
+
+    /// How many of the present keys have a value that does not fit its field.
+    pub fn left_out_keys(&self) -> usize {
+        self.left_out_keys
+    }
+
+    fn set_left_out(&mut self, key: &[u8], is_left_out: bool) {
+        if !is_left_out && self.left_out_keys == 0 {
+            return;
+        }
+        let (postings, label) = (&mut self.current.postings, key_label(key));
+        let others = postings.len() - self.left_out_keys;
+        if is_left_out {
+            postings.insert(&label, LEFT_OUT);
+        } else {
+            postings.remove(&label, LEFT_OUT);
+        }
+        self.left_out_keys = postings.len() - others;
     }
 
     pub fn is_idle(&self) -> bool {
@@ -217,7 +242,10 @@ impl SearchIndex {
     pub fn begin_update(&mut self, key: &[u8], state: Option<KeyState>) {
         assert!(self.is_idle(), "an index updates one key at a time");
         let number = self.current.number_of(key);
-        let Some(state) = state else { return self.replace(key, number, None) };
+        let Some(state) = state else {
+            self.set_left_out(key, false);
+            return self.replace(key, number, None);
+        };
         if let Some(number) = number
             && let Some(old) = self.current.documents.get(number)
             && old.digest == state.digest
@@ -244,6 +272,7 @@ impl SearchIndex {
                 self.failures.add(reason, &key);
                 self.field_failures[*field].add(reason, &key);
             }
+            self.set_left_out(&key, result.is_err());
             self.replace(&key, number, result.ok());
             *work = work.saturating_sub(POSTING_WORK as u64);
         }

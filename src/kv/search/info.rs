@@ -156,7 +156,7 @@ impl SearchIndex {
     fn figures(&self) -> Pairs<'static> {
         let (documents, postings) = (&self.current.documents, &self.current.postings);
         // Each key has one more posting, by which its number is found.
-        let records = postings.len() - documents.len();
+        let records = postings.len() - documents.len() - self.left_out_keys();
         let average = |sum: usize, count: usize| Item::Double(sum as f64 / count.max(1) as f64);
         vec![
             ("num_docs", Item::Integer(documents.len() as u64)),

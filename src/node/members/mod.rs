@@ -15,6 +15,7 @@ pub use bootstrap::Standing;
 use super::answers::{failure, overloaded};
 use super::peers::Peers;
 use super::pipeline::LeaderWait;
+use super::rebuild::lets_others_lead;
 use super::submission::RequestIds;
 use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
 use crate::kv::{Answer, FailureCode, MemberRequest};
@@ -36,6 +37,8 @@ pub(super) struct Members {
     departure: Departure,
     /// The process is about to exit, and refuses new requests.
     is_leaving: bool,
+    /// The process will exit soon, and the node stays a member.
+    is_stopping: bool,
 }
 
 impl Members {
@@ -47,6 +50,7 @@ impl Members {
             disk_transfer: DiskTransfer::default(),
             departure: Departure::default(),
             is_leaving: false,
+            is_stopping: false,
         }
     }
 
@@ -108,6 +112,7 @@ impl Node {
     // Inputs.
 
     pub(super) fn tick_members(&mut self) {
+        self.update_candidacy();
         let (members, mut cluster) = self.members_and_cluster();
         members.bootstrap.tick(&mut cluster);
         members.applicants.tick(&mut cluster);
@@ -304,6 +309,9 @@ impl Node {
             Some((_, Some(id))) if id == self.raft.id() => {
                 return self.answer_changed(origin, self.raft.commit_index());
             }
+            Some((name, Some(id))) if lets_others_lead(id, &self.raft, &self.peers) => {
+                return self.not_possible(origin, format!("{name} rebuilds its search indexes"));
+            }
             Some((_, Some(id))) => Some(id),
             None => None,
         };
@@ -320,21 +328,30 @@ impl Node {
 
     /// The process will exit soon, so this node leads only if no other can win.
     pub(crate) fn avoid_leadership(&mut self) {
-        self.raft.avoid_leadership(true);
+        self.set_stopping(true);
+    }
+
+    fn set_stopping(&mut self, is_stopping: bool) {
+        self.members.is_stopping = is_stopping;
+        self.update_candidacy();
+    }
+
+    fn update_candidacy(&mut self) {
+        self.raft.avoid_leadership(self.members.is_stopping || self.lets_others_lead());
     }
 
     /// The process is about to exit. A leader transfers leadership. Clients that follow redirects are
     /// sent to another node, and the others are served on. Returns whether a transfer has begun.
     pub fn leave(&mut self) -> bool {
         self.members.is_leaving = true;
-        self.raft.avoid_leadership(!self.members.departure.is_wanted);
+        self.set_stopping(!self.members.departure.is_wanted);
         self.hand_over(None).is_ok()
     }
 
     /// As [`Node::leave`], and the node also leaves the cluster for good. It may lead meanwhile, because
     /// several nodes may leave at once, and it transfers leadership again.
     pub fn leave_for_good(&mut self) {
-        self.raft.avoid_leadership(false);
+        self.set_stopping(false);
         self.members.is_leaving = true;
         self.members.departure.begin();
     }

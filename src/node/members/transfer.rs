@@ -10,6 +10,7 @@ use super::Cluster;
 use crate::kv::{Answer, FailureCode};
 use crate::node::answers::failure;
 use crate::node::peers::Peers;
+use crate::node::rebuild::lets_others_lead;
 use crate::node::{DiskSpace, Origin};
 use crate::raft::{NodeId, Raft, Term, number};
 
@@ -110,10 +111,11 @@ impl DiskTransfer {
     }
 }
 
-/// Whether the node is a voter that answers, and has free disk space.
+/// Whether the node is a voter that answers, has free disk space, and would not decline.
 pub(super) fn may_lead(id: NodeId, raft: &Raft, peers: &Peers) -> bool {
     raft.membership().is_voter(id)
         && raft.was_heard_lately(id)
+        && !lets_others_lead(id, raft, peers)
         && peers.status(id).is_some_and(|status| status.disk == DiskSpace::Ok)
 }
 

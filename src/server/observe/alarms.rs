@@ -140,7 +140,8 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
             ". Start it, or check the network. If its disk is lost, start it empty once a leader exists"
         }
         ProblemKind::Behind => {
-            ". It catches up by itself; if it does not, its disk or the network is too slow"
+            ". It catches up by itself; if it does not, its disk, the network or the indexing for \
+             search is slower than the writes"
         }
         ProblemKind::ClockWrong => {
             ". Check NTP on that machine. Keys expire on time while a majority of the clocks is right"
@@ -158,6 +159,8 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::ArchiveStopped
         | ProblemKind::SaveFailed
         | ProblemKind::TwoClusters
+        | ProblemKind::IndexRebuild
+        | ProblemKind::IndexMemory
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -190,6 +193,8 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::ArchiveStopped => "advances again, or was ended",
         ProblemKind::SaveFailed => "has no failed save of Redis's files any more",
         ProblemKind::TwoClusters => "knows of no second cluster any more",
+        ProblemKind::IndexRebuild => "has ended the rebuild of its search indexes",
+        ProblemKind::IndexMemory => "has the memory for its search indexes again",
         _ => "is well again",
     }
 }

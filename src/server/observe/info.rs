@@ -81,7 +81,7 @@ impl View<'_> {
         ])
     }
 
-    /// What `WHY` says, a field for each line.
+    /// What `WHY` says, a field for each line. `builds` is for `cltraft status`.
     fn health_section(&self) -> Vec<(String, String)> {
         let why = self.why();
         let lines = std::iter::once(why.headline).chain(why.details);
@@ -90,7 +90,8 @@ impl View<'_> {
         let problems = why.problems.iter().map(problem).enumerate();
         let problems = problems.map(|(at, text)| (format!("problem_{at}"), text));
         let health = std::iter::once(("health".to_string(), why.level.name().to_string()));
-        health.chain(named).chain(problems).collect()
+        let builds = self.builds_in_words().map(|it| ("builds".to_owned(), it));
+        health.chain(named).chain(problems).chain(builds).collect()
     }
 
     pub(super) fn server_section(&self) -> Vec<(String, String)> {

@@ -2,7 +2,7 @@
 //! `_total` for what only grows.
 
 use super::problems::ProblemKind;
-use super::{View, etcd_metrics, process, queue_metrics};
+use super::{View, etcd_metrics, indexes, process, queue_metrics};
 use crate::logging;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
@@ -20,6 +20,7 @@ pub fn exposed(view: &View<'_>) -> Vec<u8> {
     put_requests(view, &mut out);
     put_connections(view, &mut out);
     put_storage(view, &mut out);
+    indexes::put_metrics(view, &mut out);
     put_turns(view, &mut out);
     etcd_metrics::put(view, &mut out);
     out.into_bytes()

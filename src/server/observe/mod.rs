@@ -12,6 +12,7 @@ pub mod events;
 mod four_letter_words;
 mod hosts;
 mod http;
+mod indexes;
 mod info;
 pub mod log_lines;
 mod members;

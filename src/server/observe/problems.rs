@@ -46,10 +46,12 @@ pub enum ProblemKind {
     ArchiveStopped,
     SaveFailed,
     TwoClusters,
+    IndexRebuild,
+    IndexMemory,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 25] = [
+    pub const ALL: [ProblemKind; 27] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -75,6 +77,8 @@ impl ProblemKind {
         ProblemKind::ArchiveStopped,
         ProblemKind::SaveFailed,
         ProblemKind::TwoClusters,
+        ProblemKind::IndexRebuild,
+        ProblemKind::IndexMemory,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -105,6 +109,8 @@ impl ProblemKind {
             ProblemKind::ArchiveStopped => "archive_stopped",
             ProblemKind::SaveFailed => "save_failed",
             ProblemKind::TwoClusters => "two_clusters",
+            ProblemKind::IndexRebuild => "index_rebuild",
+            ProblemKind::IndexMemory => "index_memory",
         }
     }
 }
@@ -140,6 +146,8 @@ impl View<'_> {
         problems.extend(self.lagging());
         problems.extend(self.disk_problems());
         problems.extend(self.other_problems());
+        let of_indexes = self.index_problem();
+        problems.extend(of_indexes.map(|(kind, what)| self.own(kind, Level::Degraded, what)));
         problems.extend(self.wrong_clocks());
         problems.extend(self.stopped_archive());
         problems

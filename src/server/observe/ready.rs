@@ -78,7 +78,8 @@ impl View<'_> {
         if raft.is_leader() && self.is_out_of_space() {
             reasons.extend(self.own_disk());
         }
-        reasons.extend(self.unreached().or_else(|| self.lags()).or_else(|| self.holds_clients()));
+        let unserved = self.unreached().or_else(|| self.lags()).or_else(|| self.holds_clients());
+        reasons.extend(unserved.or_else(|| self.rebuild().filter(|_| node.stands_back())));
         reasons
     }
 
@@ -126,6 +127,11 @@ impl View<'_> {
             Some(0) => None,
             // Every other member works on the same long entry.
             Some(_) if self.node.is_applying_news() => None,
+            Some(behind) if self.node.machine().index_backlog_bytes() > 0 => {
+                let what =
+                    format!("it is {behind} entries behind, and busy indexing them for search");
+                Some((ProblemKind::Behind, what))
+            }
             Some(behind) => Some((ProblemKind::Behind, format!("it is {behind} entries behind"))),
         }
     }

@@ -161,12 +161,13 @@ impl View<'_> {
         instance
     }
 
-    /// Members do not report whether they serve, but they report a full disk, which stalls them.
+    /// Members do not report whether they serve. But they report a full disk, which stalls them, and a
+    /// rebuild, for which searches wait.
     fn refuses_clients(&self, id: NodeId) -> bool {
         if id == self.node.raft().id() {
-            return self.node.is_loading();
+            return self.node.is_loading() || self.node.stands_back();
         }
-        self.node.disk_of(id) == Some(DiskSpace::Full)
+        self.node.disk_of(id) == Some(DiskSpace::Full) || self.node.peer_stands_back(id)
     }
 
     fn replicas(&self) -> Vec<InstanceFields> {

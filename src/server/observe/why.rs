@@ -203,6 +203,7 @@ impl View<'_> {
             remarks.push(format!("{}: waits to be taken in", applicant.name));
         }
         remarks.extend(self.peers.refused_nodes(self.now).map(str::to_string));
+        remarks.extend(self.builds_in_words().map(|it| format!("{}: {it}", self.config.name)));
         remarks
     }
 }

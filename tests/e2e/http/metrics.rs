@@ -256,7 +256,7 @@ fn the_reference_lists_what_a_leader_exports() {
     let leader = cluster.await_leader();
     etcd_call(&cluster, leader, "maintenance/status", "{}");
     cluster.await_voters(&[0, 1]);
-    cluster.nc(leader, "QUEUES PROTECT rq\nRPUSH rq:queue:a job\n");
+    cluster.nc(leader, "QUEUES PROTECT rq\nRPUSH rq:queue:a job\nFT.CREATE i SCHEMA a TAG\n");
     let (own, of_etcd): (Vec<_>, Vec<_>) = reference_rows(&metrics_text(&cluster, leader))
         .into_iter()
         .partition(|row| !row.starts_with("| `etcd_") && !row.starts_with("| `grpc_"));

@@ -3,6 +3,7 @@
 //! Some tests need Chromium, which `cargo test` does not. `CHROMIUM` names another program.
 
 mod data;
+mod indexes;
 mod queues;
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK, await_condition, wait_for_exit};

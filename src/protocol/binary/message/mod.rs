@@ -18,7 +18,7 @@ pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::peer;
 use crate::kv::{FLOOR_LEVEL, FeatureLevel};
-use crate::node::NodeMessage;
+use crate::node::{NodeMessage, SearchState};
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{Membership, NodeId};
 use crate::util::codec::{
@@ -26,6 +26,8 @@ use crate::util::codec::{
     read_list,
 };
 use std::rc::Rc;
+
+const SEARCH_STATE_VERSION: FeatureLevel = 13;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
@@ -68,6 +70,7 @@ pub(crate) enum Message {
         id: u64,
         query: Query,
     },
+    SearchState(SearchState),
     /// The sender's `--sentinel-port`, which the other members name to their clients.
     SentinelPort(u16),
     /// A setting outside the log, which only release 0.8.0 sends. It has no effect.
@@ -125,6 +128,7 @@ newer_kinds! {
     MemoryLimit = 0x7b;
     LoadedScript = 0x7c;
     Subscribers = 0x7d;
+    SearchState = 0x7e;
 }
 
 impl Message {
@@ -152,6 +156,7 @@ impl Message {
             Message::Finding { .. } => NewerKind::Finding,
             Message::Counters { .. } => NewerKind::Counters,
             Message::Listener { .. } => NewerKind::Listener,
+            Message::SearchState(_) => NewerKind::SearchState,
             Message::SentinelPort(_) => NewerKind::SentinelPort,
             Message::Setting(_) => NewerKind::Setting,
             Message::Subscribers(_) => NewerKind::Subscribers,
@@ -161,10 +166,11 @@ impl Message {
 
     /// The oldest protocol version whose peers may be sent this. The node checks its own messages.
     pub fn version(&self) -> FeatureLevel {
-        if let Message::Query { query: Query::Pause(_), .. } = self {
-            return PauseOrder::VERSION;
+        match self {
+            Message::Query { query: Query::Pause(_), .. } => PauseOrder::VERSION,
+            Message::SearchState(_) => SEARCH_STATE_VERSION,
+            _ => FLOOR_LEVEL,
         }
-        FLOOR_LEVEL
     }
 
     /// Appends the message as the payload of a frame.
@@ -213,6 +219,7 @@ impl Message {
                 put_u64(out, *listener);
                 event.put(out);
             }
+            Message::SearchState(state) => put_u8(out, *state as u8),
             Message::SentinelPort(port) => put_u16(out, *port),
             Message::Setting(setting) => out.extend_from_slice(setting),
             Message::Subscribers(counts) => counts.put(out),
@@ -253,6 +260,10 @@ impl Message {
             },
             NewerKind::AskDurable => Message::Durability(Durability::Ask(reader.u64("index")?)),
             NewerKind::Durable => Message::Durability(Durability::Has(reader.u64("index")?)),
+            NewerKind::SearchState => {
+                let state = SearchState::ALL.get(usize::from(reader.u8("search state")?));
+                Message::SearchState(*state.ok_or(Malformed("search state"))?)
+            }
             NewerKind::SentinelPort => Message::SentinelPort(reader.u16("sentinel port")?),
             NewerKind::Ping | NewerKind::Pong => {
                 Message::Ping(Ping::read(kind == NewerKind::Pong, reader)?)

@@ -37,6 +37,8 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
         (Message::LeaderPriority(3), b"\x61\x03"),
         (Message::UnreachedVoters(vec![7]), b"\x63\0\0\0\x01\0\0\0\0\0\0\0\x07"),
         (Message::HasListeners(true), b"\x68\x01"),
+        (Message::SearchState(SearchState::Unable), b"\x7e\x01"),
+        (Message::SearchState(SearchState::StandsBack), b"\x7e\x02"),
         (Message::Durability(Durability::Ask(7)), b"\x6d\0\0\0\0\0\0\0\x07"),
         (Message::Durability(Durability::Has(7)), b"\x6e\0\0\0\0\0\0\0\x07"),
         (Message::SentinelPort(26379), b"\x6f\x67\x0b"),

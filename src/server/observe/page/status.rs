@@ -7,6 +7,7 @@ use crate::protocol::binary::hello::VERSION_MAX;
 use crate::raft::{Entry, Payload};
 use crate::server::admission::memory;
 use crate::server::observe::View;
+use crate::server::observe::indexes::with_indexes;
 use crate::util::json::{JsonValue, Object};
 use crate::util::stamp::unix_ms;
 
@@ -17,8 +18,16 @@ const LATEST_SAMPLES: usize = 10;
 
 /// The present state.
 pub fn status(view: &View<'_>) -> String {
-    let parts =
-        [with_node, with_health, with_members, with_log, with_store, with_latest, with_events];
+    let parts = [
+        with_node,
+        with_health,
+        with_members,
+        with_log,
+        with_store,
+        with_indexes,
+        with_latest,
+        with_events,
+    ];
     document(parts.iter().fold(Object::default(), |object, with| with(object, view)))
 }
 

@@ -1,5 +1,7 @@
 //! Nodes that have yet to meet the other members, or to hear that they are none any more.
 
+mod rebuilds;
+
 use crate::support::processes::{Cluster, sleep, unix_time};
 use crate::support::resp::Resp;
 use std::time::Duration;
