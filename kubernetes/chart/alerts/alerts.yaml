@@ -43,9 +43,10 @@ spec:
             description: >-
               Its machine or its pod is down. If it is not to come back, remove it with `cltraft member
               remove`, so that it does not count towards the majority.
+        # A node that is unready only because it rebuilds its search indexes still votes.
         - alert: RaftkvNoSpare
           expr: >-
-            (count by (namespace, job) (raftkv_ready == 1)
+            (count by (namespace, job) (raftkv_ready == 1 or ignoring (problem) raftkv_problems{problem="index_rebuild"} > 0)
             <= floor(max by (namespace, job) (raftkv_members{counts_as="voter"}) / 2) + 1)
             and max by (namespace, job) (raftkv_members{counts_as="voter"}) > 2
           for: 5m
@@ -138,6 +139,22 @@ spec:
           annotations:
             summary: "{{ $value }} jobs are parked, and do not run"
             description: "`cltraft why` names a queue, and `cltraft queues unpark` puts them back."
+        - alert: RaftkvIndexLeavesOutKeys
+          expr: max by (namespace, job, index) (raftkv_search_index_left_out_keys) > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: The search index {{ $labels.index }} leaves out {{ $value }} keys
+            description: No search finds them. FT.INFO names the last one, and the value that does not fit its field.
+        - alert: RaftkvIndexNotBuilt
+          expr: raftkv_search_index_built_ratio < 1 and delta(raftkv_search_index_built_ratio[2m]) <= 0
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ or $labels.pod $labels.instance }} does not advance in building the search index {{ $labels.index }}"
+            description: Its searches fail or wait there. `cltraft why` says whether the node lacks memory.
         - alert: RaftkvSlowDisk
           expr: >-
             histogram_quantile(0.99,

@@ -151,6 +151,41 @@ tests:
                 The loss of one more node stops the cluster
               description: >-
                 2 nodes are ready, which is no more than a majority needs.
+  - name: a node that rebuilds its indexes is a spare, and only a build that stands still is reported
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 3x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-0"}', values: 1x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-1"}', values: 1x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-2"}', values: 0x40}
+      - {series: 'raftkv_problems{namespace="n",pod="raft-2",problem="index_rebuild"}', values: 1x40}
+      - {series: 'raftkv_search_index_built_ratio{namespace="n",pod="raft-0",index="kb"}', values: 1x40}
+      - {series: 'raftkv_search_index_built_ratio{namespace="n",pod="raft-1",index="kb"}', values: 0x40}
+      - {series: 'raftkv_search_index_built_ratio{namespace="n",pod="raft-2",index="kb"}', values: 0+0.02x40}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: RaftkvNoSpare}
+      - eval_time: 8m
+        alertname: RaftkvIndexNotBuilt
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, pod: raft-1, index: kb}
+            exp_annotations:
+              summary: raft-1 does not advance in building the search index kb
+              description: Its searches fail or wait there. `cltraft why` says whether the node lacks memory.
+  - name: one index leaves out keys, until they are mended
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_search_index_left_out_keys{namespace="n",pod="raft-0",index="kb"}', values: 37x30 0x10}
+      - {series: 'raftkv_search_index_left_out_keys{namespace="n",pod="raft-1",index="kb"}', values: 37x30 0x10}
+      - {series: 'raftkv_search_index_left_out_keys{namespace="n",pod="raft-0",index="carts"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftkvIndexLeavesOutKeys
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, index: kb}
+            exp_annotations:
+              summary: The search index kb leaves out 37 keys
+              description: No search finds them. FT.INFO names the last one, and the value that does not fit its field.
+      - {eval_time: 9m, alertname: RaftkvIndexLeavesOutKeys}
   - name: one is not ready
     interval: 15s
     input_series:
