@@ -90,7 +90,7 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         } else {
             "nothing is left to undo"
         };
-        let exit = tell((&report, &indexes), entries, end, "", plan, to)?;
+        let exit = tell((&report, &indexes), entries, end, None, plan, to)?;
         if report.needs_patches() && !refuses {
             replayed.check_fit().map_err(nothing_done)?;
         }
@@ -101,9 +101,9 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         return Err(nothing_done(below_floor()));
     }
     // Without a question, the result follows at once, and has the same table.
-    let mut shown = String::new();
-    if !plan.is_confirmed {
-        shown = indexes.lines() + &report.table();
+    let shown_plan = (!plan.is_confirmed).then_some(&report);
+    if shown_plan.is_some() {
+        let shown = indexes.lines() + &report.table();
         complain(&format!("the plan for {}:\n{}", in_words(entries), shown.trim_end()));
     }
     replayed.check_fit().map_err(nothing_done)?;
@@ -111,7 +111,7 @@ pub(super) fn undo(client: Client, plan: &UndoPlan, to: &mut To<'_>) -> Result<E
         return Err(nothing_done("the undo was not confirmed: answer y, or add --yes".to_owned()));
     }
     run(&mut replayed, (&report, &indexes), range, entries)
-        .and_then(|it| tell((&it, &indexes), entries, "undone", &shown, plan, to))
+        .and_then(|it| tell((&it, &indexes), entries, "undone", shown_plan, plan, to))
 }
 
 /// The indexes come last, so that no search finds only a part of their keys.
@@ -262,12 +262,13 @@ fn tell(
     (report, indexes): (&Report, &IndexPlan),
     entries: [Index; 2],
     end: &str,
-    shown_plan: &str,
+    shown_plan: Option<&Report>,
     plan: &UndoPlan,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
     let text = || {
-        let table = Some(indexes.lines() + &report.table()).filter(|it| it != shown_plan);
+        let is_known = shown_plan.is_some_and(|it| it.has_same_counts(report));
+        let table = (!is_known).then(|| indexes.lines() + &report.table());
         format!(
             "{}{}{}: {end}\n",
             report.named_keys(),

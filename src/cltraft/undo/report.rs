@@ -137,6 +137,12 @@ impl Report {
         self.tallies.get(&verdict).map_or(0, |it| it.keys)
     }
 
+    /// Whether both tables are the same but for their examples.
+    pub fn has_same_counts(&self, other: &Report) -> bool {
+        let counts = |(verdict, it): (&Verdict, &Tally)| (*verdict, it.keys, it.elements);
+        self.tallies.iter().map(counts).eq(other.tallies.iter().map(counts))
+    }
+
     pub fn needs_patches(&self) -> bool {
         self.tallies.keys().any(|verdict| verdict.needs_patch())
     }

@@ -38,9 +38,12 @@ fn a_flush_that_nobody_has_followed_is_undone_exactly_and_only_after_a_yes() {
     exits(3, &cluster, &undo);
     assert_eq!(cluster.client().digest().unwrap().keys, 0);
 
-    let mut asking = command(&cluster, &undo).stdin(Stdio::piped()).spawn().unwrap();
+    let mut asking = command(&cluster, &undo);
+    let mut asking = asking.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     asking.stdin.take().unwrap().write_all(b"y\n").unwrap();
-    assert!(asking.wait().unwrap().success());
+    let output = asking.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.starts_with("entry "), "no second table: {said}");
     assert_eq!(cluster.client().digest().unwrap().digest, digest.digest);
     client.expect(&[("HGETALL small", "[z 1 a 2]")]);
 
