@@ -58,8 +58,10 @@ impl Node {
         self.is_rebuilding() && !self.service.rebuild.is_needed
     }
 
+    /// That begins while it catches up, because its rebuild follows.
     pub(super) fn lets_others_lead(&self) -> bool {
-        self.stands_back() && has_able_follower(&self.raft, &self.peers)
+        let will_rebuild = !self.has_caught_up_once() && !self.machine.definitions().is_empty();
+        (will_rebuild || self.stands_back()) && has_able_follower(&self.raft, &self.peers)
     }
 
     pub(crate) fn peer_stands_back(&self, id: NodeId) -> bool {
