@@ -9,6 +9,7 @@ use crate::kv::collections::Type;
 use crate::kv::redis::Db;
 
 const RESQUE_QUEUE: &[u8] = b"resque:queue:";
+const QUEUE_IN_NAMESPACE: &[u8] = b":queue:";
 const HUEY_QUEUE: &[u8] = b"huey.redis.";
 const HUEY_SCHEDULE: &[u8] = b"huey.schedule.";
 /// With priorities, Huey puts a time of so many bytes before its message.
@@ -23,8 +24,7 @@ pub(crate) const KNOWN_QUEUE_PREFIXES: [&[u8]; 7] =
 
 /// Whether an element of this key is a job. `store` is the key's database.
 pub(super) fn is_known_job(store: &Store, key: &[u8], key_type: Type, element: &[u8]) -> bool {
-    let has_class = || contains(element, b"\"class\"");
-    let is_of_sidekiq = || jobs::sidekiq_id(element).is_some() && has_class();
+    let is_of_sidekiq = || jobs::sidekiq_id(element).is_some() && contains(element, b"\"class\"");
     if contains(key, HUEY_QUEUE) || contains(key, HUEY_SCHEDULE) {
         is_huey_message(element)
     } else if key_type != Type::List {
@@ -33,11 +33,53 @@ pub(super) fn is_known_job(store: &Store, key: &[u8], key_type: Type, element: &
         // RQ queues only the ids of its jobs.
         store.record(&[&key[..at], RQ_JOB, element].concat()).is_some()
     } else if contains(key, RESQUE_QUEUE) {
-        element.starts_with(b"{") && has_class() && contains(element, b"\"args\"")
+        is_resque_job(element)
     } else {
         (contains(key, b"queue:") && is_of_sidekiq())
-            || (jobs::celery_tag(element).is_some() && contains(element, b"\"task\":"))
+            || is_celery_task(element)
+            || is_job_in_namespace(store, key, element)
     }
+}
+
+fn is_resque_job(element: &[u8]) -> bool {
+    element.starts_with(b"{") && contains(element, b"\"class\"") && contains(element, b"\"args\"")
+}
+
+/// The body may have any serializer and compression, so only the envelope tells. In protocol 1, that
+/// does not name the task. But unlike a result or an event, it says where the reply goes.
+fn is_celery_task(element: &[u8]) -> bool {
+    let has = |field: &[u8]| contains(element, field);
+    jobs::celery_tag(element).is_some()
+        && (has(b"\"task\":") || (has(b"\"correlation_id\":") && has(b"\"reply_to\":")))
+}
+
+/// Splits `NAMESPACE:queue:NAME` into `NAMESPACE:` and the name.
+fn split_namespace(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    let at = position_of(key, QUEUE_IN_NAMESPACE)?;
+    Some((&key[..=at], &key[at + QUEUE_IN_NAMESPACE.len()..]))
+}
+
+fn is_listed(store: &Store, namespace: &[u8], queue: &[u8]) -> bool {
+    let queues = store.record(&[namespace, b"queues"].concat());
+    queues.is_some_and(|it| it.key_type() == Type::Set && it.collection().field(queue).is_some())
+}
+
+/// A setting replaces the prefix `rq` or `resque`. Both libraries list their queues in a set: RQ by key,
+/// and Resque by name.
+fn is_job_in_namespace(store: &Store, key: &[u8], element: &[u8]) -> bool {
+    split_namespace(key).is_some_and(|(namespace, name)| {
+        let has_hash = || store.record(&[namespace, b"job:", element].concat()).is_some();
+        (is_listed(store, namespace, key) && has_hash())
+            || (is_listed(store, namespace, name) && is_resque_job(element))
+    })
+}
+
+/// A queue is listed only with its first job, but a worker registers before it waits.
+fn may_be_queue_in_namespace(store: &Store, key: &[u8]) -> bool {
+    split_namespace(key).is_some_and(|(namespace, name)| {
+        [key, name].iter().any(|queue| is_listed(store, namespace, queue))
+            || store.record(&[namespace, b"workers"].concat()).is_some()
+    })
 }
 
 /// A pickle names the module of its class. Huey may compress it with gzip or zlib.
@@ -84,13 +126,18 @@ fn is_empty_or_has_jobs(store: &Store, db: Db, key: &[u8]) -> bool {
 
 /// Whether a pop may be that of a library's worker, and so needs a holder. Other pops are spared the
 /// cost. This node's state may be behind, so an empty queue counts if its name fits.
-pub(crate) fn may_pop_known_job(store: &Store, db: Db, command: &str, key: &[u8]) -> bool {
+pub(crate) fn may_pop_known_job(
+    store: &Store,
+    db: Db,
+    command: &str,
+    (key, last_key): (&[u8], &[u8]),
+) -> bool {
     if [RQ_QUEUE, RESQUE_QUEUE, HUEY_QUEUE].iter().any(|name| contains(key, name)) {
         return true;
     }
     // The queues of Sidekiq and Celery have common names, but their workers use only this command.
     if command != "brpop" {
-        return false;
+        return store.database(db).is_some_and(|store| may_be_queue_in_namespace(store, key));
     }
     let has_task = |store: &Store| {
         let is_task = |key_type, element: &[u8]| {
@@ -99,7 +146,10 @@ pub(crate) fn may_pop_known_job(store: &Store, db: Db, command: &str, key: &[u8]
         ask_oldest(store, key, is_task) == Some(true)
     };
     let is_declared = |store: &Store| store.record(&[CELERY_BINDINGS, key].concat()).is_some();
-    contains(key, CELERY_PRIORITY)
+    // With any separator, a worker of Celery names the list of the last priority last.
+    let has_priorities = key != last_key && last_key.starts_with(key) && last_key.ends_with(b"9");
+    has_priorities
+        || contains(key, CELERY_PRIORITY)
         || (contains(key, b"queue:") && is_empty_or_has_jobs(store, db, key))
         || store.database(db).is_some_and(|store| has_task(store) || is_declared(store))
 }

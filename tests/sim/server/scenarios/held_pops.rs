@@ -1,5 +1,6 @@
 //! Protected queues: what confirms a pop, and what gives its elements back.
 
+use super::blocking::registered;
 use crate::support::processes::{Cluster, STEADY, await_condition, sleep};
 use crate::support::resp::Resp;
 use std::time::Duration;
@@ -221,6 +222,56 @@ fn without_a_setting_the_jobs_of_the_known_libraries_return_and_nothing_else() {
         cluster.kill(victim);
         sleep(Duration::from_secs(30));
         client.expect(&[("DBSIZE", if are_jobs { ":9" } else { ":1" })]);
+    }
+}
+
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
+#[test]
+fn the_other_settings_of_a_library_do_not_end_the_protection() {
+    let envelope = |more| {
+        format!(
+            r#"{{"body":"","headers":{{}},"properties":{{"correlation_id":"c",{more}"delivery_tag":"t"}}}}"#
+        )
+    };
+    let (of_protocol_1, result) = (envelope(r#""reply_to":"","#), envelope(""));
+    let wrapped = r#"{"class":"Sidekiq::ActiveJob::Wrapper","wrapped":"Mail","args":[{"job_id":"j"}],"jid":"a"}"#;
+    let resque_job = r#"{"class":"Mail","args":[]}"#;
+    // Each has a queue, an element, its pop, and whether it is a job.
+    let lists = [
+        ("old", &*of_protocol_1, "BRPOP old old:9 0", true),
+        ("results", &result, "BRPOP results results:9 0", false),
+        ("app:mail", CELERY_TASK, "BRPOP app:mail app:mail:3 app:mail:6 app:mail:9 0", true),
+        ("queue:rails", wrapped, "BRPOP queue:rails 0", true),
+        ("jobs:queue:a", "7", "BLPOP jobs:queue:a 0", true),
+        ("jobs:queue:unlisted", "7", "BLPOP jobs:queue:unlisted 0", false),
+        ("resque:shop:queue:a", resque_job, "BLPOP resque:shop:queue:a 0", true),
+        ("resque:shop:queue:b", "permit", "BLPOP resque:shop:queue:b 0", false),
+    ];
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+    client.pipeline(&[
+        "SADD jobs:workers w",
+        "SADD jobs:queues jobs:queue:a",
+        "HSET jobs:job:7 status queued",
+        "SADD resque:shop:queues a b",
+    ]);
+    cluster.await_same_applied();
+    let _workers = lists.map(|(queue, element, pop, _)| {
+        let mut worker = registered(&cluster, victim, pop);
+        client.expect(&[(&format!("RPUSH {queue} {element}"), ":1")]);
+        assert!(worker.hear().contains(element), "{pop}");
+        worker
+    });
+    let mut huey = registered(&cluster, victim, "BZPOPMIN huey.redis.a 0");
+    client.expect(&[("ZADD huey.redis.a 0 12345678..huey.registry..", ":1")]);
+    huey.hear();
+    cluster.kill(victim);
+    sleep(Duration::from_secs(30));
+    client.expect(&[("ZCARD huey.redis.a", ":1")]);
+    for (queue, _, _, is_job) in lists {
+        client.expect(&[(&format!("LLEN {queue}"), if is_job { ":1" } else { ":0" })]);
     }
 }
 

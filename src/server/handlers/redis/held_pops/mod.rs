@@ -203,7 +203,10 @@ impl RedisHandler {
     #[inline]
     pub(super) fn may_pop_known_job(&self, node: &Node, call: &Call<'_>) -> bool {
         let (store, name) = (node.machine().store(), call.row.name);
-        is_pop(name) && call.keys().any(|key| may_pop_known_job(store, self.info.db, name, key))
+        let last_key = is_pop(name).then(|| call.keys().last()).flatten();
+        last_key.is_some_and(|last| {
+            call.keys().any(|key| may_pop_known_job(store, self.info.db, name, (key, last)))
+        })
     }
 
     fn note_command(
