@@ -266,6 +266,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::ReturnPop
             | Opcode::ReleaseHolds
             | Opcode::SettleDeliveries
+            | Opcode::DecideDeliveries
             | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })

@@ -5,7 +5,7 @@
 
 use crate::kv::{
     COLLECTIONS_LEVEL, EntryKind, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9,
-    LEVEL_10, LEVEL_11, LEVEL_12, USERS_LEVEL,
+    LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, USERS_LEVEL,
 };
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
@@ -90,6 +90,8 @@ opcodes! {
         Unpark = 46,
         /// Confirms or returns what pops for waiting clients have taken.
         SettleDeliveries = 56,
+        /// Claims such pops before their replies are sent, or revokes those that nobody has claimed.
+        DecideDeliveries = 53,
         /// Creates or drops a search index.
         ChangeIndex = 57,
         /// Changes settings of the cluster.
@@ -243,6 +245,7 @@ impl Opcode {
                 (Family::Other(Queues), LEVEL_9, Other, ByLength)
             }
             Opcode::SettleDeliveries => (Family::Other(Queues), LEVEL_10, Other, ByLength),
+            Opcode::DecideDeliveries => (Family::Other(Queues), LEVEL_13, Other, ByLength),
             Opcode::ChangeFunctions => (Family::Other(Functions), LEVEL_8, Other, ByLength),
             Opcode::ChangeIndex => (Family::Other(Index), LEVEL_12, Other, ByLength),
             Opcode::Configure => (Family::Other(Settings), LEVEL_10, Other, ByLength),

@@ -113,3 +113,5 @@ pub const CURRENT_PATH_FILTERS: FeatureLevel = LEVEL_13;
 pub const BOUNDED_JSON_WRITES: FeatureLevel = LEVEL_13;
 /// The jobs of the known libraries are held in any queue, without a pattern.
 pub const KNOWN_JOBS: FeatureLevel = LEVEL_13;
+/// The node of a waiting client claims a pop before it replies, and nobody else returns it then.
+pub const CLAIMED_DELIVERIES: FeatureLevel = LEVEL_13;

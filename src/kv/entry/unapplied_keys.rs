@@ -88,11 +88,12 @@ impl UnappliedKeys {
 }
 
 impl QueuesChange {
-    /// Whether the entry ends holds or deliveries, and returns nothing.
+    /// Whether the entry ends holds, or ends or claims deliveries, and returns nothing.
     pub(crate) fn only_confirms(command: &[u8]) -> bool {
         match QueuesChange::decode(command) {
             Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
             Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),
+            Ok(QueuesChange::ClaimDeliveries(_)) => true,
             _ => false,
         }
     }

@@ -194,6 +194,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::ReturnPop
             | Opcode::ReleaseHolds
             | Opcode::SettleDeliveries
+            | Opcode::DecideDeliveries
             | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })

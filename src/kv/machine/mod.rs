@@ -31,9 +31,9 @@ use super::{
 };
 use super::{EntryKind, Envelope};
 use crate::kv::rules::{
-    COMPACTED_SESSIONS, COUNTED_TRANSACTIONS, DELIVERIES, ETCD_PUT_SPARES_COLLECTIONS,
-    FOLLOWED_IMPORTS, FOLLOWING_SUSPENDS_EXPIRY, LOGGED_SETTINGS, NOTED_COPIES, ORDERED_DIGEST,
-    SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
+    CLAIMED_DELIVERIES, COMPACTED_SESSIONS, COUNTED_TRANSACTIONS, DELIVERIES,
+    ETCD_PUT_SPARES_COLLECTIONS, FOLLOWED_IMPORTS, FOLLOWING_SUSPENDS_EXPIRY, LOGGED_SETTINGS,
+    NOTED_COPIES, ORDERED_DIGEST, SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
 };
 use crate::raft::{Entry, Index, Membership, Payload, Position};
 use crate::util::codec::Malformed;
@@ -334,6 +334,9 @@ impl Machine {
         self.store.set_agreed_level(membership.level);
         if membership.level < NOTED_COPIES {
             self.queues.forget_copies();
+        }
+        if membership.level < CLAIMED_DELIVERIES {
+            self.queues.deliveries.forget_claims();
         }
         if membership.level < DELIVERIES {
             self.queues.drop_deliveries(membership.level);
@@ -788,6 +791,12 @@ impl Machine {
     #[cfg(feature = "simulation")]
     pub fn has_open_deliveries(&self) -> bool {
         !self.queues.deliveries().is_empty()
+    }
+
+    /// The keys of the pops whose replies may leave, and are not settled yet.
+    #[cfg(feature = "simulation")]
+    pub fn claimed_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.queues.deliveries().claimed_keys()
     }
 
     /// For readers that keep an old version of the keys.

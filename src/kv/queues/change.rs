@@ -3,8 +3,11 @@
 use super::rules::PATTERN_BYTES_MAX;
 use super::{HeldPop, Holder, Protected};
 use crate::kv::entry::opcode::Opcode;
+use crate::kv::{Outcome, parse_integer};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, put_u64, read_list};
+use crate::util::resp::{put_array, put_integer};
+use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum QueuesChange {
@@ -27,6 +30,14 @@ pub(crate) enum QueuesChange {
         sent: Vec<Index>,
         returned: Vec<Index>,
     },
+    /// Likewise. The node of these pops wants to send their replies (`deliveries/claims.rs`).
+    ClaimDeliveries(Vec<Index>),
+    /// Likewise. These pops return unless they are claimed.
+    RevokeDeliveries(Vec<Index>),
+}
+
+fn read_pops(reader: &mut Reader<'_>) -> Result<Vec<Index>, Malformed> {
+    read_list(reader, |reader| reader.u64("index of a pop"))
 }
 
 impl QueuesChange {
@@ -38,13 +49,29 @@ impl QueuesChange {
     }
 
     pub fn settles_deliveries(command: &[u8]) -> bool {
-        command.first() == Some(&(Opcode::SettleDeliveries as u8))
+        let opcode = command.first().and_then(|byte| Opcode::from_byte(*byte));
+        matches!(opcode, Some(Opcode::SettleDeliveries | Opcode::DecideDeliveries))
     }
 
-    /// The pops whose deliveries a command returns.
+    /// The outcome of an entry that concerns deliveries.
+    pub(super) fn reply_with_pops(pops: &BTreeSet<Index>) -> Outcome {
+        let mut reply = Vec::new();
+        put_array(&mut reply, pops.len());
+        pops.iter().for_each(|index| put_integer(&mut reply, *index as i64));
+        Outcome::reply(reply)
+    }
+
+    /// The pops that such an outcome names, the oldest first.
+    pub fn pops_in_reply(reply: &[u8]) -> Vec<Index> {
+        let numbers = reply.split(|byte| *byte == b':').skip(1);
+        numbers.filter_map(|it| Some(parse_integer(it.trim_ascii_end())? as Index)).collect()
+    }
+
+    /// The pops whose deliveries a command returns, at least if no reply has been claimed.
     pub fn returned_deliveries(command: &[u8]) -> Vec<Index> {
         match QueuesChange::settles_deliveries(command).then(|| QueuesChange::decode(command)) {
             Some(Ok(QueuesChange::SettleDeliveries { returned, .. })) => returned,
+            Some(Ok(QueuesChange::RevokeDeliveries(pops))) => pops,
             _ => Vec::new(),
         }
     }
@@ -74,6 +101,11 @@ impl QueuesChange {
                     put_list(&mut out, pops, |out, index| put_u64(out, *index));
                 }
             }
+            QueuesChange::ClaimDeliveries(pops) | QueuesChange::RevokeDeliveries(pops) => {
+                out.push(Opcode::DecideDeliveries as u8);
+                put_bool(&mut out, matches!(self, QueuesChange::ClaimDeliveries(_)));
+                put_list(&mut out, pops, |out, index| put_u64(out, *index));
+            }
             QueuesChange::Return(taken) => {
                 out.push(Opcode::ReturnPop as u8);
                 taken.encode(&mut out);
@@ -102,8 +134,13 @@ impl QueuesChange {
         } else if kind == Opcode::ReleaseHolds as u8 {
             QueuesChange::Release(read_list(&mut reader, Holder::read)?)
         } else if kind == Opcode::SettleDeliveries as u8 {
-            let mut pops = || read_list(&mut reader, |reader| reader.u64("index of a pop"));
-            QueuesChange::SettleDeliveries { sent: pops()?, returned: pops()? }
+            let sent = read_pops(&mut reader)?;
+            QueuesChange::SettleDeliveries { sent, returned: read_pops(&mut reader)? }
+        } else if kind == Opcode::DecideDeliveries as u8 {
+            match reader.bool("whether deliveries are claimed")? {
+                true => QueuesChange::ClaimDeliveries(read_pops(&mut reader)?),
+                false => QueuesChange::RevokeDeliveries(read_pops(&mut reader)?),
+            }
         } else if kind == Opcode::Unpark as u8 {
             let pattern = Some(reader.blob("pattern")?).filter(|it| it.len() <= PATTERN_BYTES_MAX);
             QueuesChange::Unpark(pattern.ok_or(Malformed("pattern of a queue"))?.to_vec())

@@ -34,7 +34,7 @@ use super::{EntryMoment, FeatureLevel, Outcome, Store, glob, parse_integer};
 use crate::kv::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, NOTED_COPIES, RECORDED_JOBS};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
-use crate::util::resp::{error_reply, put_array, put_integer};
+use crate::util::resp::{error_reply, put_integer};
 use crate::util::sorting;
 use crate::util::vec_map::VecMap;
 use deliveries::{Deliveries, key_hash};
@@ -78,7 +78,7 @@ pub(crate) struct Queues {
 impl Queues {
     /// Then a snapshot has no queues.
     pub fn is_empty(&self) -> bool {
-        self.is_idle() && self.returned_elements == 0
+        self.is_idle() && self.returned_elements == 0 && self.deliveries.newest_revoked == 0
     }
 
     /// Whether nothing is named by a pattern, or held.
@@ -173,7 +173,8 @@ impl Queues {
     /// 0 while nothing is protected or held, so that older nodes have the same digest.
     #[inline]
     pub(super) fn digest(&self) -> u64 {
-        self.patterns_digest.wrapping_add(self.holds_digest).wrapping_add(self.deliveries.digest)
+        let deliveries = self.deliveries.digest.wrapping_add(self.deliveries.newest_revoked);
+        self.patterns_digest.wrapping_add(self.holds_digest).wrapping_add(deliveries)
     }
 
     /// Never less than it takes in a snapshot.
@@ -184,6 +185,7 @@ impl Queues {
             + WaitingCopy::BYTES_MAX * self.copies.len()
             + self.held_bytes
             + self.deliveries.bytes
+            + if self.deliveries.newest_revoked > 0 { 96 } else { 0 }
     }
 }
 
@@ -259,7 +261,7 @@ impl Queues {
     }
 
     pub(super) fn drop_deliveries(&mut self, level: FeatureLevel) {
-        self.deliveries = Deliveries::default();
+        self.deliveries.clear();
         self.forget_if_unused(level);
     }
 
@@ -343,7 +345,7 @@ impl Queues {
     }
 
     /// The outcome is the reply: how many patterns or holds have changed, or which deliveries have
-    /// returned.
+    /// returned or may be sent.
     pub(super) fn apply(
         &mut self,
         change: QueuesChange,
@@ -378,12 +380,13 @@ impl Queues {
             QueuesChange::SettleDeliveries { sent, returned } => {
                 let back = self.deliveries.settle(&sent, &returned, store, at);
                 self.forget_if_unused(store.agreed_level());
-                let mut reply = Vec::new();
-                put_array(&mut reply, back.len());
-                for index in back {
-                    put_integer(&mut reply, index as i64);
-                }
-                return Outcome::reply(reply);
+                return QueuesChange::reply_with_pops(&back);
+            }
+            QueuesChange::ClaimDeliveries(pops) => {
+                return QueuesChange::reply_with_pops(&self.deliveries.claim(&pops));
+            }
+            QueuesChange::RevokeDeliveries(pops) => {
+                return QueuesChange::reply_with_pops(&self.deliveries.revoke(&pops, store, at));
             }
             QueuesChange::Release(holders) => self.end_holds(&holders, 0, store, at),
             QueuesChange::Unpark(pattern) => match parking::unpark(&pattern, store, at) {
@@ -464,7 +467,7 @@ impl Queues {
                 put_u8(out, **count);
             });
             put_u64(out, self.returned_elements);
-            put_u64(out, (self.holds.len() + self.deliveries.saved().len()) as u64);
+            put_u64(out, (self.holds.len() + self.deliveries.saved_count()) as u64);
             self.copies.iter().for_each(|(id, copy)| copy.encode(*id, out));
         });
     }

@@ -166,10 +166,19 @@ fn a_snapshot_has_the_holds_of_its_moment() {
 
 /// Pops for a waiting client. Returns the index of the entry.
 fn deliver(machine: &mut Machine, name: &str, arguments: &str) -> Index {
+    deliver_at(machine, (LEVEL_10, false), name, arguments)
+}
+
+fn deliver_at(
+    machine: &mut Machine,
+    (level, awaits_claim): (FeatureLevel, bool),
+    name: &str,
+    arguments: &str,
+) -> Index {
     let arguments: Vec<&[u8]> = arguments.split(' ').map(str::as_bytes).collect();
     let (words, node) = (&Invocation::encode_words(name, &arguments), holder(0, 0).to_bytes(0));
     let plain = Invocation::new(row_named(name), words, 1000);
-    let pop = Invocation { level: LEVEL_10, holder: Some(&node), is_delivery: true, ..plain };
+    let pop = Invocation { level, holder: Some(&node), is_delivery: true, awaits_claim, ..plain };
     let op = RedisOp::to_write(0, Writing::Command(pop));
     apply(machine, Command::Write { request: None, op }.to_bytes());
     machine.applied()
@@ -200,6 +209,41 @@ fn deliveries_keep_their_order_across_a_snapshot_that_older_programs_can_read() 
     assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a c d");
     assert_eq!(run(&mut loaded, "xreadgroup group g new streams s t > >"), "s 1-0 f v t 1-0 f v");
     assert_eq!(loaded.queues(), &Queues::default());
+}
+
+#[test]
+fn the_first_of_a_claim_and_a_revocation_wins_also_across_a_snapshot() {
+    let machine = &mut Machine::default();
+    let at_level = |level| Rc::new(Membership { level, ..Membership::default() });
+    machine.set_membership(0, at_level(LEVEL_13));
+    let claim = |pops: &[Index]| QueuesChange::ClaimDeliveries(pops.to_vec()).to_bytes();
+    let revoke = |pops: &[Index]| QueuesChange::RevokeDeliveries(pops.to_vec()).to_bytes();
+    assert_eq!(claim(&[7]), b"\x35\x01\0\0\0\x01\0\0\0\0\0\0\0\x07");
+    assert_eq!(revoke(&[]), b"\x35\0\0\0\0\0");
+    run(machine, "rpush q own early late open");
+    let [own, early, late, open] =
+        [false, true, true, true].map(|it| deliver_at(machine, (LEVEL_13, it), "blpop", "q 0"));
+    assert_eq!(apply(machine, claim(&[early])), format!(":{early}"));
+    assert_eq!(apply(machine, revoke(&[own, early, late])), format!(":{late}"));
+    let ends: Vec<_> =
+        machine.queues().deliveries.saved().map(|it| it.words[0].last().copied()).collect();
+    assert_eq!(ends, [Some(2), Some(2), Some(1), Some(1), None]);
+
+    machine.begin_snapshot();
+    let (snapshot, mut loaded) = finish_and_load_snapshot(machine);
+    assert_eq!((loaded.queues(), loaded.digest()), (machine.queues(), machine.digest()));
+    assert!(snapshot.len() <= machine.snapshot_bytes());
+    assert_eq!(apply(&mut loaded, claim(&[early, late])), format!(":{early}"));
+    assert_eq!(run(&mut loaded, "lrange q 0 -1"), "late");
+    apply(&mut loaded, Command::Write { request: None, op: WriteOp::Flush }.to_bytes());
+    loaded.begin_snapshot();
+    loaded = finish_and_load_snapshot(&mut loaded).1;
+    assert_eq!(apply(&mut loaded, claim(&[late, open])), format!(":{open}"));
+
+    machine.set_membership(0, at_level(LEVEL_12));
+    let deliveries = machine.queues().deliveries();
+    assert!(!deliveries.is_claimed(own) && !deliveries.awaits_claim(open));
+    assert_eq!(deliveries.saved_count(), 4);
 }
 
 #[test]

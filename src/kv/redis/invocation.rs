@@ -8,8 +8,8 @@ use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Sees, Writing, commands, extent};
 use crate::kv::collections::{Collection, Type};
 use crate::kv::{
-    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, LEVEL_12, NEVER_MS,
-    NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, LEVEL_12, LEVEL_13,
+    NEVER_MS, NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -28,6 +28,7 @@ const HAS_MOMENT: u8 = 8;
 const HAS_LEVEL: u8 = 16;
 const HAS_HOLDER: u8 = 32;
 const IS_DELIVERY: u8 = 64;
+const AWAITS_CLAIM: u8 = 128;
 
 /// A command, with everything besides the state that its result depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +51,8 @@ pub(crate) struct Invocation<'a> {
     pub holder: Option<&'a [u8; 32]>,
     /// The leader pops for a client that waits at the holder's node (`kv/queues/deliveries/`).
     pub is_delivery: bool,
+    /// That is another node, which has to claim the delivery before it sends the reply.
+    pub awaits_claim: bool,
     /// The name in lower case and the arguments, as [`crate::kv::Blobs`]. Only the command itself
     /// decodes them.
     pub words: &'a [u8],
@@ -69,6 +72,7 @@ impl<'a> Invocation<'a> {
             moment: None,
             holder: None,
             is_delivery: false,
+            awaits_claim: false,
             words,
         }
     }
@@ -87,6 +91,7 @@ impl<'a> Invocation<'a> {
             (self.level > COLLECTIONS_LEVEL, HAS_LEVEL),
             (self.holder.is_some(), HAS_HOLDER),
             (self.is_delivery, IS_DELIVERY),
+            (self.awaits_claim, AWAITS_CLAIM),
         ];
         put_u8(out, flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
         if self.level > COLLECTIONS_LEVEL {
@@ -106,16 +111,15 @@ impl<'a> Invocation<'a> {
     #[inline(always)]
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let flags = reader.u8("flags of a command")?;
-        if flags >= 2 * IS_DELIVERY {
-            return Err(Malformed("flags of a command"));
-        }
         let level = if flags & HAS_LEVEL != 0 { read_level(reader)? } else { COLLECTIONS_LEVEL };
         let value_bytes_max = reader.u32("longest value")?;
         let mut moment = || Ok((reader.u64("time of a command")?, reader.u64("seed")?));
         let moment = (flags & HAS_MOMENT != 0).then(&mut moment).transpose()?;
         let holder = if flags & HAS_HOLDER != 0 { Some(read_holder(reader, level)?) } else { None };
-        let is_delivery = flags & IS_DELIVERY != 0;
-        if is_delivery && (holder.is_none() || level < LEVEL_10) {
+        let (is_delivery, awaits_claim) = (flags & IS_DELIVERY != 0, flags & AWAITS_CLAIM != 0);
+        if (is_delivery && (holder.is_none() || level < LEVEL_10))
+            || (awaits_claim && (!is_delivery || level < LEVEL_13))
+        {
             return Err(Malformed("flags of a command"));
         }
         let words = reader.blob("words of a command")?;
@@ -135,6 +139,7 @@ impl<'a> Invocation<'a> {
             moment,
             holder,
             is_delivery,
+            awaits_claim,
             words,
         })
     }

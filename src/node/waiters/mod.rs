@@ -127,8 +127,8 @@ impl Node {
     }
 
     /// The client waits until the answer with this ticket comes. This node must have applied the state
-    /// in which the command has found nothing.
-    pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) {
+    /// in which the command has found nothing. Returns whether another node will pop for it.
+    pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) -> bool {
         let origin = Origin::Client { ticket, users: command.users, arrival: self.next_id() };
         let is_pop = command.request.is_write();
         let place = match self.present_leader().filter(|_| is_pop) {
@@ -144,6 +144,7 @@ impl Node {
             self.waiters.queues.list_supplied(&command.awaited, &self.machine);
         }
         self.waiters.own.insert(id, OwnWaiter { origin, command, place });
+        matches!(place, Place::Registered(_))
     }
 
     /// Ends a wait. Its answer is a release, unless the command has been executed already. Returns

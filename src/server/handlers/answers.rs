@@ -45,6 +45,7 @@ impl Handlers {
             ReplyTo::Request(id) => self.answer_frame(&asked, id, answer, node, net),
             ReplyTo::Slot(slot) => self.answer_slot(&asked, slot, answer, node, net, admission),
             ReplyTo::ReturnedPop => self.redis.blocking.note_settlement(&answer),
+            ReplyTo::Claims => self.redis.blocking.note_claims(ticket, &answer, net.woke()),
             ReplyTo::Waiter(id) | ReplyTo::Parked(id) => {
                 Waking::of(self).answer_waiter(&asked.recipient, id, answer, node, net)
             }

@@ -82,6 +82,8 @@ pub enum ReplyTo {
     Parked(WaiterId),
     /// Nobody: the node puts back what it has popped for a client that has left.
     ReturnedPop,
+    /// The blocking commands whose replies wait for this entry.
+    Claims,
 }
 
 impl Asked {

@@ -34,7 +34,7 @@ fn blocked(cluster: &Cluster, node: usize, lines: &str) -> Resp {
     client
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn nothing_is_lost_to_a_client_that_has_left_or_timed_out() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);

@@ -37,6 +37,8 @@ pub struct Node {
     wakes_at: Cell<Micros>,
     pub paused_until: Cell<Micros>,
     pub turns: Cell<u64>,
+    /// When its processes have ended.
+    pub exits: RefCell<Vec<Micros>>,
     /// After its last turn, a power cut could have lost committed entries.
     pub has_unsynced: Cell<bool>,
     /// A power cut has come then, and the node is not sure again yet.
@@ -70,6 +72,7 @@ impl Cluster {
             wakes_at: Cell::new(0),
             paused_until: Cell::new(0),
             turns: Cell::new(0),
+            exits: RefCell::default(),
             has_unsynced: Cell::new(false),
             has_forgotten: Cell::new(false),
         };
@@ -164,6 +167,7 @@ impl Cluster {
         self.tell(|| format!("raft-{number} exits"));
         node.machine.rest_until(self.now());
         node.paused_until.set(0);
+        node.exits.borrow_mut().push(self.now());
         simulation::on(node.machine.clone(), || drop(node.server.take()));
     }
 

@@ -56,8 +56,8 @@ pub enum Harm<'a> {
     Refusal(&'a str),
     Closed,
     Silence,
-    /// An element that the client has received returns to its key all the same, or a write that the
-    /// client has resent is done twice.
+    /// A write that the client has resent is done twice. Below level 13, also that an element which the
+    /// client has received returns to its key.
     Duplicate,
 }
 

@@ -18,6 +18,8 @@ pub struct Journal {
     pub pops: Vec<Pop>,
     /// Each with the number of tags that precede it.
     pub returns: Vec<(usize, Returned)>,
+    /// For the keys whose pops were claimed: when the last of those was settled. `None`: it is still open.
+    pub claims: BTreeMap<Vec<u8>, Option<Micros>>,
     /// For each lease, the end of the turn that committed its removal.
     pub leases: BTreeMap<LeaseId, Option<Micros>>,
     /// For the nodes that know no leader: from the end of the first such turn of their newest process
@@ -83,6 +85,13 @@ impl Journal {
         self.tags.push(tag);
     }
 
+    fn note_claims(&mut self, now: Micros) {
+        for settled_at in self.claims.values_mut() {
+            settled_at.get_or_insert(now);
+        }
+        self.claims.extend(self.state.claimed_keys().map(|key| (key.to_vec(), None)));
+    }
+
     pub fn observe(&mut self, node: usize, raft: &Raft, turn: Range<Micros>) {
         if raft.is_leader() || raft.term() > self.term {
             self.led_at.insert(node, turn.end);
@@ -113,6 +122,7 @@ impl Journal {
             }
             self.digests.insert(index, self.state.digest());
             self.committed.push(entry.clone());
+            self.note_claims(turn.end);
             let leases = self.state.store().leases();
             self.leases.extend(leases.iter().map(|(id, _)| (id, None)));
             for (_, ended) in self.leases.iter_mut().filter(|(id, _)| leases.get(**id).is_none()) {

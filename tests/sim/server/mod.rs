@@ -360,7 +360,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     run.cluster.run(store::check_setting(run));
     logging::print_lines(false);
     let mut history = run.history.borrow_mut();
-    let writes = returns::add_to_history(&mut history, &run.cluster);
+    let writes = returns::add_to_history(&mut history, &run.cluster, run.plan.first_level);
     oracle::check(&history, &writes);
     for operation in history.iter() {
         run.count(match operation.outcome {

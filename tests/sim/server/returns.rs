@@ -1,15 +1,20 @@
 //! Elements that a blocking pop has taken, and that a later entry puts back.
 //!
 //! Such a pop did not happen for its client, though others may have missed the element meanwhile. So the
-//! oracle gets the pop and the push as operations of nobody.
+//! oracle gets the pop and the push as operations of nobody. Only below level 13 may an element return
+//! that a client has received.
 
 use super::cluster::Cluster;
 use super::excuses::{Complaint, Harm};
 use super::oracle::{NOBODY, Operation, Outcome};
+use raftkv::kv::FeatureLevel;
 use raftkv::raft::Index;
 
 const RETURN_POP: u8 = 44;
 const SETTLE_DELIVERIES: u8 = 56;
+const REVOKE_DELIVERIES: [u8; 2] = [53, 0];
+/// From this level on, an acknowledged pop is never undone.
+pub const FINAL_POPS: FeatureLevel = 13;
 /// Pushes the first argument behind those further ones that lie at the head of the list.
 const PUSH_BEHIND: &str = "local t={ARGV[1]} for i=2,#ARGV do \
     if redis.call('lindex',KEYS[1],0)==ARGV[i] then table.insert(t,2,redis.call('lpop',KEYS[1])) end \
@@ -32,7 +37,7 @@ pub enum Returned {
 }
 
 impl Returned {
-    /// Follows both entries and both envelopes in docs/internals/peer-protocol.md. `None`: it is
+    /// Follows these entries and both envelopes in docs/internals/peer-protocol.md. `None`: it is
     /// another entry.
     pub fn read(command: &[u8], reply: &str) -> Option<Vec<Returned>> {
         fn text(bytes: &mut &[u8]) -> Option<String> {
@@ -44,7 +49,7 @@ impl Returned {
             Some(47) => command.get(29..)?,
             _ => command,
         };
-        if command.first() == Some(&SETTLE_DELIVERIES) {
+        if command.first() == Some(&SETTLE_DELIVERIES) || command.starts_with(&REVOKE_DELIVERIES) {
             let indexes = reply.lines().skip(1).map(|it| it[1..].parse().expect("an index"));
             return Some(indexes.map(Returned::Entry).collect());
         }
@@ -77,7 +82,11 @@ fn add_write(history: &mut Vec<Operation>, line: String) -> usize {
 }
 
 /// Returns the writes in the order of the log.
-pub fn add_to_history(history: &mut Vec<Operation>, cluster: &Cluster) -> Vec<usize> {
+pub fn add_to_history(
+    history: &mut Vec<Operation>,
+    cluster: &Cluster,
+    first_level: FeatureLevel,
+) -> Vec<usize> {
     let journal = cluster.journal.borrow();
     let (mut writes, mut pushes) = (journal.tags.clone(), Vec::new());
     let mut returned_at = vec![None; journal.pops.len()];
@@ -102,7 +111,8 @@ pub fn add_to_history(history: &mut Vec<Operation>, cluster: &Cluster) -> Vec<us
         let (key, element, score) = (&pop.words[0], &pop.words[1], pop.words.get(2));
         let is_delivery = matches!(returned, Returned::Entry(_));
         if let Some(at) = received_at(pop) {
-            assert!(is_delivery, "{:?} returns, but its client has it", pop.words);
+            let may_repeat = is_delivery && first_level < FINAL_POPS;
+            assert!(may_repeat, "{:?} returns, but its client has it", pop.words);
             let Operation { connection, sent_at, .. } = history[writes[pop.place]];
             let node = cluster.tcp.borrow().ends[connection ^ 1].machine;
             let during = sent_at..at + cluster.excuses.borrow().silence_max;

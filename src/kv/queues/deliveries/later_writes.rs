@@ -84,7 +84,7 @@ impl Deliveries {
                     self.remove(id);
                 }
             }
-            Op::FlushAll => *self = Deliveries::default(),
+            Op::FlushAll => self.clear(),
             Op::Command(command) if command.row.signature.name == "ltrim" => {
                 self.note_trim(db, &command)
             }

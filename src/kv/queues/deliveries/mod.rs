@@ -2,12 +2,14 @@
 //! not protected. That client or its node may have gone, so the state keeps the elements until an entry
 //! says whether the reply was sent (`server/handlers/redis/blocking/settling.rs`). It needs level 10.
 //!
-//! If nobody knows whether the reply was sent, a plain pop returns, because a repeat is better than a
-//! loss. `BLMOVE` and `XREADGROUP` keep their own record of what they hand out, so they stay done.
+//! If nobody knows whether the reply was sent, the delivery stays done if its node has claimed it
+//! (`claims.rs`). Below level 13 there are no claims: a plain pop returns, and may come twice. `BLMOVE`
+//! and `XREADGROUP` keep their own record of what they hand out, so they stay done.
 //!
 //! Held elements share the lifetime of their key, which the pop may have removed (`later_writes.rs`).
 //! They return in the order of their pops, whichever entry returns them (`elements.rs`, `entries.rs`).
 
+mod claims;
 mod elements;
 mod entries;
 mod later_writes;
@@ -17,6 +19,7 @@ use super::{HeldPop, Holder, QueuesChange};
 use crate::kv::redis::{Db, Invocation};
 use crate::kv::{EntryMoment, Store};
 use crate::raft::{Index, NodeId};
+use claims::Claim;
 use entries::HeldEntries;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -52,6 +55,7 @@ struct Delivery {
     expires_at: u64,
     /// The elements are back in their list. Those of the pops up to this index have to go behind them.
     returned_before: Option<Index>,
+    claim: Claim,
 }
 
 impl Delivery {
@@ -83,7 +87,7 @@ impl Delivery {
     fn digest(&self, id: DeliveryId) -> u64 {
         let returned = self.returned_before.unwrap_or(0);
         let numbers = [id.index, id.part, self.node, self.expires_at, returned, self.key_hash()];
-        xxh3_64(numbers.map(u64::to_be_bytes).as_flattened())
+        xxh3_64(numbers.map(u64::to_be_bytes).as_flattened()).wrapping_add(self.claim as u64)
     }
 }
 
@@ -101,6 +105,8 @@ pub(crate) struct Deliveries {
     pub(super) bytes: usize,
     /// While a pop is applied: the expiry time that its key had before.
     popped_expires_at: u64,
+    /// The highest index of a pop that was revoked; 0: none.
+    pub(super) newest_revoked: Index,
 }
 
 impl Deliveries {
@@ -135,12 +141,26 @@ impl Deliveries {
         self.parts_of(index).next().is_some()
     }
 
-    /// Whether this pop is open, and returns even if its reply may have been sent.
+    /// Whether this pop is open, and returns if its node cannot tell what has become of the reply.
     pub fn returns_in_doubt(&self, index: Index) -> bool {
-        self.parts_of(index).any(|id| match &self.all[&id].taken {
-            Taken::Elements(hold) => hold.moved_to.is_none() && hold.returns != WAS_MOVED,
-            Taken::Entries(_) => false,
+        self.parts_of(index).map(|id| &self.all[&id]).any(|it| match (it.claim, &it.taken) {
+            (Claim::Awaited, _) => true,
+            (Claim::Made, _) | (Claim::NotNeeded, Taken::Entries(_)) => false,
+            (Claim::NotNeeded, Taken::Elements(hold)) => {
+                hold.moved_to.is_none() && hold.returns != WAS_MOVED
+            }
         })
+    }
+
+    /// The keys of the open deliveries that are claimed.
+    #[cfg(feature = "simulation")]
+    pub(in crate::kv) fn claimed_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.all.values().filter(|it| it.is_open() && it.claim == Claim::Made).map(|it| it.key().1)
+    }
+
+    /// No pop returns any more.
+    pub(super) fn clear(&mut self) {
+        *self = Deliveries { newest_revoked: self.newest_revoked, ..Deliveries::default() };
     }
 
     /// The entry that ends these pops, of which nobody knows whether their replies were sent.
@@ -195,7 +215,8 @@ impl Deliveries {
         let entries = HeldEntries::of_reply(db, pop, reply).into_iter().flatten();
         let parts = elements.map(Taken::Elements).into_iter().chain(entries.map(Taken::Entries));
         for (part, taken) in (0..).zip(parts) {
-            let delivery = Delivery { node, taken, expires_at, returned_before: None };
+            let claim = Claim::of(pop);
+            let delivery = Delivery { node, taken, expires_at, returned_before: None, claim };
             self.insert(DeliveryId { index, part }, Box::new(delivery));
         }
     }

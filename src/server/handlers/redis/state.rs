@@ -117,7 +117,7 @@ impl RedisState {
         let answered = self.streamed.send(clients, node, net, now);
         self.pass_on_key_events(node, spare_bytes);
         self.pubsub.known_commit = node.raft().known_commit();
-        self.tracking.invalidate(clients, node, net);
+        self.tracking.invalidate(clients, &self.blocking, node, net);
         self.deliver_published(clients, node.machine().applied(), net, now);
         answered
     }

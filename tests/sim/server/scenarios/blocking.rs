@@ -114,7 +114,10 @@ fn a_waiter_at_any_node_is_served_before_the_next_command_and_shares_its_commit(
             assert_eq!(waiter.hear(), reply, "{waiting}");
             // One round trip is that between the clients and their nodes.
             let took = (unix_time() - began).as_secs_f64() / ROUND_TRIP.as_secs_f64() - 1.0;
-            assert!(took < if writes_at == nodes[0] { 1.8 } else { 2.6 }, "{waiting}: {took}");
+            let commit = if writes_at == nodes[0] { 1.8 } else { 2.6 };
+            let claim =
+                if waits_at == nodes[0] || waiting.starts_with("XREAD ") { 0.0 } else { 2.1 };
+            assert!(took < commit + claim, "{waiting}: {took}");
             writer.hear();
             assert_eq!(
                 writer.hear(),
@@ -140,7 +143,7 @@ fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn what_is_popped_for_a_node_that_has_just_frozen_goes_to_the_next_waiter_alone() {
     let (cluster, [leader, follower, other]) = three_nodes(&QUICK);
@@ -223,9 +226,9 @@ fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
     cluster.await_same_applied();
     let is_open = || cluster.inspect(leader, |node| node.machine().has_open_deliveries());
     await_condition("all replies are settled", || is_open() == Some(false));
-    // The replies of one turn are settled together.
+    // The replies of one turn are claimed together, and settled together.
     let settlements = entries() - (before + 2 + 3 + 1);
-    assert!((1..3 + 1).contains(&settlements), "{settlements}");
+    assert!((2..2 * 3 + 1).contains(&settlements), "{settlements}");
     assert_eq!(number(&cluster, follower, "blocked_clients"), WAITERS - 3 + 2);
 }
 
@@ -282,7 +285,7 @@ fn waiters_are_unblocked_killed_and_bound_by_new_acl_rules_but_never_idle() {
     assert_eq!(next.hear(), "[l a]");
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn a_session_waits_and_pops_once_under_its_number() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);

@@ -6,11 +6,11 @@ use crate::support::resp::Resp;
 use std::time::Duration;
 
 /// Longer than the leader waits for a silent node.
-const LONG_SILENCE: Duration = Duration::from_secs(7);
+pub(super) const LONG_SILENCE: Duration = Duration::from_secs(7);
 const READ_GROUP: &str = "XREADGROUP GROUP g old COUNT 1 BLOCK 0 STREAMS s >";
 
 /// The leader pops before it learns that a follower's client has left. The writer is its own client.
-fn distant_nodes(flags: &[&str]) -> (Cluster, [usize; 3], Resp) {
+pub(super) fn distant_nodes(flags: &[&str]) -> (Cluster, [usize; 3], Resp) {
     let (cluster, nodes) = three_nodes(flags);
     cluster.set_latency(ROUND_TRIP / 2);
     let mut writer = Resp::connect(&cluster, nodes[0]);
@@ -18,11 +18,16 @@ fn distant_nodes(flags: &[&str]) -> (Cluster, [usize; 3], Resp) {
     (cluster, nodes, writer)
 }
 
-fn await_reply(client: &mut Resp, line: &str, reply: &str) {
+fn set_level(client: &mut Resp, level: u32) {
+    assert!(!client.ask(&format!("RAFT LEVEL {level}")).starts_with('-'));
+    sleep(10 * ROUND_TRIP);
+}
+
+pub(super) fn await_reply(client: &mut Resp, line: &str, reply: &str) {
     await_condition(&format!("{line} to give {reply}"), || client.ask(line) == reply);
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn every_pop_for_a_client_that_has_just_left_returns() {
     let (cluster, [_, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -105,7 +110,7 @@ fn the_pops_of_several_nodes_return_in_their_order() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn a_group_delivers_again_what_no_consumer_was_sent() {
     let (cluster, [leader, follower, _], mut writer) = distant_nodes(&STEADY);
@@ -152,11 +157,14 @@ fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiti
     assert_eq!(waiter.hear(), "[l b]");
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
-fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
-    for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
+fn a_pop_returns_if_its_node_is_killed_before_the_claim() {
+    // From level 13 on, the pop of the leader's own client is its claim.
+    let cases = [(12, 0), (12, 1), (13, 1)].map(|it| [(it, false), (it, true)]).concat();
+    for ((level, victim), restarts) in cases {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        set_level(&mut writer, level);
         let mut waiter = registered(&cluster, nodes[victim], "BLPOP l 0");
         writer.send_line("RPUSH l a");
         // The followers have the entries by then, and the leader does not know that yet.
@@ -171,11 +179,21 @@ fn a_pop_returns_if_its_node_is_killed_before_the_reply() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An acknowledged pop is never undone, unless its queue is protected.
 #[test]
-fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
+fn a_pop_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
+    fail_between_reply_and_report(13, "[]");
+}
+
+#[test]
+fn at_level_12_a_plain_pop_returns_then() {
+    fail_between_reply_and_report(12, "[p]");
+}
+
+fn fail_between_reply_and_report(level: u32, plain: &str) {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
+        set_level(&mut writer, level);
         writer.expect(&[("XGROUP CREATE s h $", "+OK")]);
         let waiting = [
             "BLPOP plain 0",
@@ -187,7 +205,8 @@ fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_an
         let mut waiters = waiting.map(|it| registered(&cluster, nodes[victim], it));
         writer.send_at_once(&["RPUSH plain p", "RPUSH l a b", "XADD s 1 f v"]);
         // What is needed for the replies has left the victim by then, and the report has not.
-        sleep(ROUND_TRIP * if victim == 0 { 5 } else { 7 } / 4);
+        let at_follower = if level == 12 { 7 } else { 11 };
+        sleep(ROUND_TRIP * if victim == 0 { 5 } else { at_follower } / 4);
         for other in nodes {
             cluster.delay_link(nodes[victim], other, 10 * ROUND_TRIP);
         }
@@ -198,9 +217,9 @@ fn a_move_or_a_read_of_a_group_stays_done_if_its_node_fails_between_the_reply_an
         if restarts {
             cluster.start_node(nodes[victim]);
         }
-        await_reply(&mut next, "LPOP plain", "p");
-        sleep(LONG_SILENCE);
+        sleep(2 * LONG_SILENCE);
         next.expect(&[
+            ("LRANGE plain 0 -1", plain),
             ("LRANGE l 0 -1", "[]"),
             ("LRANGE own 0 -1", "[a]"),
             ("XREADGROUP GROUP g new STREAMS s >", "(nil2)"),
@@ -242,7 +261,7 @@ fn each_element_comes_once_while_the_node_of_its_waiter_is_removed() {
     }
 }
 
-/// Promise: An element is not lost to a waiting client that has left, or whose node fails.
+/// Promise: An acknowledged pop is never undone, unless its queue is protected.
 #[test]
 fn what_was_sent_stays_away_when_its_node_stops_or_fails() {
     for (victim, is_killed) in [(0, false), (0, true), (1, false), (1, true)] {

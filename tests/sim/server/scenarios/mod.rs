@@ -4,6 +4,7 @@ mod abandoned;
 mod aborts;
 mod balancers;
 mod blocking;
+mod claims;
 mod clocks;
 mod deliveries;
 mod denials;

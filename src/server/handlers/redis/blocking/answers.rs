@@ -1,11 +1,12 @@
 //! What the answer to a waiter's request leads to.
 
+use super::claims::ClaimedReply;
 use super::settling::Dispatch;
 use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::is_null;
 use crate::kv::{Answer, Cause, Failure, FailureCode};
 use crate::net::Net;
-use crate::node::Node;
+use crate::node::{Node, Ticket};
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::redis::slots::SlotId;
@@ -39,31 +40,48 @@ impl Waking<'_> {
             self.blocking.abandoned.push(recipient.conn);
         }
         self.blocking.settlements.remove_in_flight(id);
+        let mut claimed = None;
         if is_held
             && let Answer::Written { outcome, index, .. } = &answer
             && let Some(reply) =
                 outcome.as_reply().filter(|it| !is_null(it) && !it.starts_with(b"-"))
         {
-            self.settle_pop(id, *index, reply, node);
+            claimed = self.settle_pop(id, *index, reply, node).then_some(*index);
         }
         if self.blocking.departed.remove(&id).is_none()
             && let Some(end) = self.blocking.note_answer(id, recipient.arrived, answer, net.woke())
         {
-            self.finish_waiter(id, end, net);
+            match (end, claimed) {
+                (Ending::Reply(reply), Some(index)) => {
+                    self.blocking.begin_claim(id, index, reply, net.woke())
+                }
+                (end, _) => self.finish_waiter(id, end, net),
+            }
         }
     }
 
-    /// A held pop has taken elements in the entry with this index.
-    fn settle_pop(&mut self, id: WaiterId, index: Index, reply: &[u8], node: &Node) {
+    /// A held pop has taken elements in the entry with this index. Returns whether its reply has to wait
+    /// for a claim.
+    fn settle_pop(&mut self, id: WaiterId, index: Index, reply: &[u8], node: &Node) -> bool {
         let Blocking { waiters, departed, settlements, .. } = &mut *self.blocking;
         let (pop, dispatch) = match (waiters.get(&id), departed.get(&id)) {
+            (Some(waiter), _) if waiter.is_registered && node.claims_deliveries() => {
+                (waiter.command.as_request(), Dispatch::Undecided)
+            }
             (Some(waiter), _) => (waiter.command.as_request(), Dispatch::Sent),
             (None, Some(pop)) => (pop, Dispatch::Unsent),
-            (None, None) => return,
+            (None, None) => return false,
         };
-        if pop.is_write() {
-            settlements.note(index, dispatch, node.is_kept_elsewhere(pop, reply));
+        if !pop.is_write() {
+            return false;
         }
+        let is_kept_elsewhere = node.is_kept_elsewhere(pop, reply);
+        let dispatch = match dispatch {
+            Dispatch::Undecided if is_kept_elsewhere => Dispatch::Sent,
+            dispatch => dispatch,
+        };
+        settlements.note(index, dispatch, is_kept_elsewhere);
+        dispatch == Dispatch::Undecided
     }
 
     /// A blocked `XREAD` has found more than fits into memory. Returns the slot for its reply.
@@ -109,6 +127,16 @@ impl Blocking {
     /// The answer to an entry that settles or returns parked pops.
     pub fn note_settlement(&mut self, answer: &Answer) {
         self.settlements.has_failed |= matches!(answer, Answer::Failed(_));
+    }
+
+    /// The answer to an entry that claims the pops of replies.
+    pub fn note_claims(&mut self, ticket: Ticket, answer: &Answer, now: Instant) {
+        self.claims.note_answer(ticket, answer, now);
+    }
+
+    fn begin_claim(&mut self, waiter: WaiterId, index: Index, reply: Vec<u8>, now: Instant) {
+        self.waiters.entry(waiter).and_modify(|it| it.stage = Stage::Claiming);
+        self.claims.add(ClaimedReply { waiter, index, reply, deadline: now + self.outage_timeout });
     }
 
     /// Returns how the command ends, unless its client goes on waiting.

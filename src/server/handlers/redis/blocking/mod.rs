@@ -8,12 +8,14 @@
 //! 2. If there was nothing, it *settles*: it waits until this node has applied the state that said so.
 //! 3. Then it is *parked* in the node (`node/waiters/`), which answers with its reply, or
 //!    releases it. After a release it goes on with step 2.
+//! 4. If another node has popped for it, its reply waits for a claim (`claims.rs`).
 //!
 //! A parked waiter is withdrawn before it ends, because its pop may be in the log already. If its client
 //! has left by then, the elements return to their key (`settling.rs`). So do those of any other pop
 //! after a wait. Only a pop that finds its element on arrival is final, as it is in Redis.
 
 mod answers;
+mod claims;
 mod serving;
 mod settling;
 
@@ -38,6 +40,7 @@ use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use crate::server::handlers::table::RedisClients;
 use crate::server::handlers::{Handler, Handlers};
+use claims::Claims;
 use settling::Settlements;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -62,6 +65,8 @@ struct Waiter {
     moved: Option<Box<str>>,
     /// When it was parked for the first time.
     parked_at: Option<Instant>,
+    /// Its last request has parked it at another node.
+    is_registered: bool,
     /// It asks again before it is parked again ([`BlockingCommand::poll`]).
     is_polled: bool,
     /// It ends as soon as it has no request in flight.
@@ -79,6 +84,7 @@ enum Stage {
         /// The node has released it, so the state may have something for it.
         is_released: bool,
     },
+    Claiming,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +108,7 @@ pub struct Blocking {
     /// The held pops of clients that cannot get their answers any more.
     departed: BTreeMap<WaiterId, Request>,
     settlements: Settlements,
+    claims: Claims,
     /// Connections whose clients have left while they waited, and that are not closed yet.
     abandoned: Vec<ConnId>,
     /// The waiters that settle, by the index that has to be applied.
@@ -150,6 +157,7 @@ impl Blocking {
             blocked: 0,
             departed: BTreeMap::new(),
             settlements: Settlements::default(),
+            claims: Claims::default(),
             abandoned: Vec::new(),
             settling: BTreeSet::new(),
             deadlines: BTreeSet::new(),
@@ -166,7 +174,13 @@ impl Blocking {
 
     /// Whether the log has been told of all replies to parked pops.
     pub fn are_pops_settled(&self) -> bool {
-        self.settlements.are_reported()
+        self.settlements.are_reported() && self.claims.is_empty()
+    }
+
+    /// Whether the client's pop is done, and its reply waits for a claim.
+    pub fn is_claiming(&self, client: &RedisHandler) -> bool {
+        let waiter = client.slots.waiter().and_then(|id| self.waiters.get(&id));
+        waiter.is_some_and(|it| it.stage == Stage::Claiming)
     }
 
     pub fn blocked_clients(&self) -> usize {
@@ -180,7 +194,7 @@ impl Blocking {
 
     /// Whether the next turn has something to do for waiters.
     pub fn has_work(&self, node: &Node) -> bool {
-        !self.due.is_empty() || self.may_settle(node)
+        !self.due.is_empty() || self.claims.has_work() || self.may_settle(node)
     }
 
     fn may_settle(&self, node: &Node) -> bool {
@@ -249,7 +263,7 @@ impl Blocking {
             self.postponed.insert(id);
             return;
         }
-        waiter.stage = Stage::InFlight(what);
+        (waiter.stage, waiter.is_registered) = (Stage::InFlight(what), false);
         let mut request = waiter.command.request(what, &node.cluster_limits().limits);
         if what == Try::Pop
             && has_waited
@@ -272,7 +286,8 @@ impl Blocking {
         let (ticket, awaited) =
             (requests.enter(recipient, &request), waiter.command.awaited.clone());
         let users = client.info.login.authority(node);
-        node.park(id, ticket, ParkedCommand { awaited, request, routing, users, waited_ms });
+        let command = ParkedCommand { awaited, request, routing, users, waited_ms };
+        waiter.is_registered = node.park(id, ticket, command);
     }
 }
 
@@ -326,6 +341,7 @@ impl RedisHandler {
             has_found_nothing: false,
             moved: None,
             parked_at: None,
+            is_registered: false,
             is_polled: false,
             end: None,
             failures: None,

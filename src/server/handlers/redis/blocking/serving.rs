@@ -1,6 +1,8 @@
 //! What a turn does for waiters: it sends their next requests, and ends them.
 
 use super::answers::Ending;
+use super::claims::ClaimedReply;
+use super::settling::Dispatch;
 use super::{Blocking, End, Stage, WaiterId, Waking};
 use crate::kv::{Failure, FailureCode};
 use crate::net::{ConnId, Net};
@@ -21,6 +23,8 @@ const WAITER_STEPS: usize = 7;
 const CHECKS_PER_TICK: usize = 256;
 
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+const UNCLAIMED: &str = "this node was cut off while it had the reply, so the element returns unless \
+    its key is gone; outcome unknown, ask another node";
 
 /// The connections whose waiters have ended in a turn.
 #[derive(Debug, Default)]
@@ -52,6 +56,7 @@ impl Blocking {
         self.has_no_leader = is_long;
         self.is_paused = false;
         self.settlements.tick(node);
+        self.claims.tick();
         if node.raft().is_removed() {
             self.close_all();
         }
@@ -142,7 +147,7 @@ impl Waking<'_> {
         now: Instant,
     ) -> Ended {
         let blocking = &mut *self.blocking;
-        blocking.settlements.settle(node, self.requests, now);
+        blocking.claims.ask(node, self.requests, now);
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {
@@ -155,6 +160,10 @@ impl Waking<'_> {
         let ended =
             Ended { abandoned: std::mem::take(&mut blocking.abandoned), answered: Vec::new() };
         let mut serving = Serving { waking: self, node, net, admission, now, steps: 0, ended };
+        for (reply, is_granted) in std::mem::take(&mut serving.waking.blocking.claims.decided) {
+            serving.end_claim(reply, is_granted);
+        }
+        serving.waking.blocking.settlements.settle(serving.node, serving.waking.requests, now);
         // This may be the last turn.
         while (is_stopping || serving.steps < BLOCKING_STEPS_PER_TURN)
             && let Some(id) = serving.waking.blocking.due.pop_first()
@@ -166,6 +175,28 @@ impl Waking<'_> {
 }
 
 impl Serving<'_> {
+    /// Sends the reply, or returns its elements.
+    fn end_claim(&mut self, claimed: ClaimedReply, is_granted: bool) {
+        let ClaimedReply { waiter: id, index, reply, .. } = claimed;
+        let blocking = &mut *self.waking.blocking;
+        let waiter = blocking.waiters.get(&id).map(|it| (it.conn, it.end == Some(End::Close)));
+        let is_sent = is_granted && waiter.is_some_and(|(conn, _)| !self.net.has_hung_up(conn));
+        let dispatch = if is_sent { Dispatch::Sent } else { Dispatch::Unsent };
+        blocking.settlements.note_claimed(index, dispatch);
+        let Some((conn, is_closing)) = waiter else { return };
+        let ending = if is_sent {
+            Ending::Reply(reply)
+        } else if is_closing || self.net.has_hung_up(conn) {
+            blocking.remove(id);
+            return self.ended.abandoned.push(conn);
+        } else {
+            let (code, message) = (FailureCode::OutcomeUnknown, UNCLAIMED.to_owned());
+            Ending::Failed(Failure { code, message, leader: None })
+        };
+        self.waking.finish_waiter(id, ending, self.net);
+        self.ended.answered.push(conn);
+    }
+
     /// Ends a waiter or sends its next request, if there is a reason.
     fn advance(&mut self, id: WaiterId) {
         let blocking = &mut *self.waking.blocking;
@@ -174,7 +205,7 @@ impl Serving<'_> {
         let (conn, command) = (waiter.conn, &waiter.command);
         let next = match waiter.stage {
             Stage::InFlight(Try::Park) => return self.advance_parked(id),
-            Stage::InFlight(_) => return,
+            Stage::InFlight(_) | Stage::Claiming => return,
             Stage::Due(what) => Some(what),
             Stage::Settling { .. } => None,
         };

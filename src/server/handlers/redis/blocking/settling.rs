@@ -1,12 +1,11 @@
 //! Tells the log whether this node has sent the replies to its held pops (`kv/queues/deliveries/`).
 //!
-//! That follows each reply at once, because an element may come twice if the node fails in between. A
-//! delivery whose answer was lost returns. Those from before a restart are in doubt, as are those of a
-//! silent node, which the leader settles (`../held_pops/settling.rs`).
+//! A delivery returns if its client has left, or its answer was lost. Those from before a restart are in
+//! doubt, as are those of a silent node, which the leader settles (`../held_pops/settling.rs`).
 
 use crate::kv::{Grant, QueuesChange, Request};
 use crate::net::ConnId;
-use crate::node::{Node, Routing, WaiterId};
+use crate::node::{Node, Routing, Ticket, WaiterId};
 use crate::raft::Index;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use std::collections::BTreeMap;
@@ -17,8 +16,12 @@ const SETTLING_CLIENT: u64 = u64::MAX - 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dispatch {
+    /// The reply waits for its claim (`claims.rs`).
+    Undecided,
     Sent,
     Unsent,
+    /// An earlier process had the client. The pop returns unless that process has claimed it.
+    Unclaimed,
 }
 
 #[derive(Debug)]
@@ -64,6 +67,14 @@ impl Settlements {
         self.is_due = true;
     }
 
+    /// Like `note`, after a claim. A claimed pop stays done anyway, so the report of a reply can share a
+    /// later entry.
+    pub fn note_claimed(&mut self, index: Index, dispatch: Dispatch) {
+        let was_due = self.is_due;
+        self.note(index, dispatch, false);
+        self.is_due = was_due || dispatch == Dispatch::Unsent;
+    }
+
     pub fn tick(&mut self, node: &Node) {
         self.has_ticked = true;
         if node.has_caught_up_once() {
@@ -91,7 +102,10 @@ impl Settlements {
         let has_failed = std::mem::take(&mut self.has_failed);
         self.answered.retain(|index, pop| {
             pop.is_reported &= !has_failed;
-            *index > applied || deliveries.is_open(*index)
+            match pop.dispatch {
+                Dispatch::Unclaimed => deliveries.awaits_claim(*index),
+                _ => *index > applied || deliveries.is_open(*index),
+            }
         });
         let decided = self.in_flight.values().copied().min().unwrap_or(applied);
         let own = deliveries
@@ -102,8 +116,14 @@ impl Settlements {
         if let Some(caught_up_at) = self.caught_up_at.filter(|_| !unknown.is_empty()) {
             node.retain_unanswerable(&mut unknown);
             for index in unknown {
-                let returns = index > caught_up_at || deliveries.returns_in_doubt(index);
-                self.note(index, if returns { Dispatch::Unsent } else { Dispatch::Sent }, false);
+                let dispatch = if index <= caught_up_at && deliveries.awaits_claim(index) {
+                    Dispatch::Unclaimed
+                } else if index > caught_up_at || deliveries.returns_in_doubt(index) {
+                    Dispatch::Unsent
+                } else {
+                    Dispatch::Sent
+                };
+                self.note(index, dispatch, false);
             }
         }
     }
@@ -117,30 +137,46 @@ impl Settlements {
         }
         let deliveries = node.machine().queues().deliveries();
         let unreported = self.answered.iter_mut().filter(|(index, pop)| {
-            !pop.is_reported && (!pop.is_kept_elsewhere || deliveries.is_open(**index))
+            !pop.is_reported
+                && pop.dispatch != Dispatch::Undecided
+                && (!pop.is_kept_elsewhere || deliveries.is_open(**index))
         });
-        let (mut sent, mut returned) = (Vec::new(), Vec::new());
+        let (mut sent, mut returned, mut revoked) = (Vec::new(), Vec::new(), Vec::new());
         for (index, pop) in unreported.take(QueuesChange::SETTLED_POPS_MAX) {
             pop.is_reported = true;
             match pop.dispatch {
                 Dispatch::Sent => sent.push(*index),
                 Dispatch::Unsent => returned.push(*index),
+                Dispatch::Unclaimed => revoked.push(*index),
+                Dispatch::Undecided => {}
             }
         }
-        self.is_due = sent.len() + returned.len() == QueuesChange::SETTLED_POPS_MAX;
+        self.is_due = sent.len() + returned.len() + revoked.len() == QueuesChange::SETTLED_POPS_MAX;
         if !sent.is_empty() || !returned.is_empty() {
-            propose(&QueuesChange::SettleDeliveries { sent, returned }, node, requests, now);
+            let change = QueuesChange::SettleDeliveries { sent, returned };
+            propose(&change, ReplyTo::ReturnedPop, node, requests, now);
+        }
+        if !revoked.is_empty() {
+            let change = QueuesChange::RevokeDeliveries(revoked);
+            propose(&change, ReplyTo::ReturnedPop, node, requests, now);
         }
     }
 }
 
-fn propose(change: &QueuesChange, node: &mut Node, requests: &mut Requests, now: Instant) {
+pub(super) fn propose(
+    change: &QueuesChange,
+    reply: ReplyTo,
+    node: &mut Node,
+    requests: &mut Requests,
+    now: Instant,
+) -> Ticket {
     let request = Request::Write { command: change.to_bytes().into() };
-    let ticket = requests.enter(Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, now), &request);
+    let ticket = requests.enter(Recipient::new(ConnId::NONE, reply, now), &request);
     node.request_as(
         Grant::UNCONDITIONAL.encode(),
         ticket,
         request,
         Routing::Forward { client: SETTLING_CLIENT, after: 0 },
     );
+    ticket
 }

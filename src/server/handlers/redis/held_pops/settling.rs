@@ -31,6 +31,26 @@ enum Verdict {
     Returns,
 }
 
+/// Only its node knows whether a claimed delivery was sent, so it stays open until that is removed.
+fn settlement_of_deliveries(node: &Node, silent: &[NodeId]) -> Option<QueuesChange> {
+    let deliveries = node.machine().queues().deliveries();
+    let (mut unclaimed, mut in_doubt) = (Vec::new(), Vec::new());
+    for (index, id) in deliveries.open().filter(|(_, id)| silent.contains(id)) {
+        if deliveries.awaits_claim(index) {
+            unclaimed.push(index);
+        } else if !deliveries.is_claimed(index) || !node.raft().membership().contains(id) {
+            in_doubt.push(index);
+        }
+        if unclaimed.len() + in_doubt.len() == QueuesChange::SETTLED_POPS_MAX {
+            break;
+        }
+    }
+    if !unclaimed.is_empty() {
+        return Some(QueuesChange::RevokeDeliveries(unclaimed));
+    }
+    (!in_doubt.is_empty()).then(|| deliveries.settlement_in_doubt(in_doubt.into_iter()))
+}
+
 impl HeldPops {
     /// Once per tick.
     pub fn settle(
@@ -103,13 +123,10 @@ impl HeldPops {
         if !silent.iter().all(|id| node.return_pops_of(*id)) {
             return None;
         }
-        let queues = node.machine().queues();
-        let unsettled = queues.deliveries().open().filter(|(_, id)| silent.contains(id));
-        let mut pops =
-            unsettled.map(|(index, _)| index).take(QueuesChange::SETTLED_POPS_MAX).peekable();
-        if pops.peek().is_some() {
-            return Some(queues.deliveries().settlement_in_doubt(pops));
+        if let Some(change) = settlement_of_deliveries(node, &silent) {
+            return Some(change);
         }
+        let queues = node.machine().queues();
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
         let all: Vec<_> = own.chain(orphans.map(|hold| (hold, Verdict::Returns))).collect();

@@ -11,6 +11,7 @@ mod prefixes;
 
 pub(crate) use listeners::OutboundEvent;
 
+use super::blocking::Blocking;
 use super::slots::SlotId;
 use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
@@ -354,7 +355,13 @@ impl Old {
 
 impl Tracking {
     /// Once a turn: tells clients which of their cached keys have changed.
-    pub fn invalidate(&mut self, clients: &mut RedisClients<'_>, node: &Node, net: &mut Net) {
+    pub fn invalidate(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        blocking: &Blocking,
+        node: &Node,
+        net: &mut Net,
+    ) {
         let unanswered = std::mem::take(&mut self.unanswered);
         if self.clients.is_empty() {
             return;
@@ -369,7 +376,7 @@ impl Tracking {
                 let slot = client.slots.next_id();
                 self.delayed.push((conn, slot, old));
             } else if client.version() == Version::Resp3 {
-                if unanswered.contains(&client.info.id) {
+                if unanswered.contains(&client.info.id) || blocking.is_claiming(client) {
                     self.after_pop.push((conn, old));
                 } else {
                     clients.push(conn, old.message(Version::Resp3), net);
@@ -377,8 +384,11 @@ impl Tracking {
             }
         }
         for (conn, old) in std::mem::take(&mut self.after_pop) {
-            let waits = clients.get_mut(conn).is_some_and(|it| it.slots.waiter().is_some());
-            if waits && node.has_unanswered_pops() {
+            let awaits_reply = clients.get_mut(conn).is_some_and(|it| {
+                blocking.is_claiming(it)
+                    || (it.slots.waiter().is_some() && node.has_unanswered_pops())
+            });
+            if awaits_reply {
                 self.after_pop.push((conn, old));
             } else {
                 clients.push(conn, old.message(Version::Resp3), net);
