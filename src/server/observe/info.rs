@@ -32,35 +32,40 @@ pub type Sections = Vec<Section>;
 impl View<'_> {
     /// The fields of the binary status. Released programs expect a member's role without a name there.
     pub fn sections(&self) -> Sections {
-        self.sections_with("")
+        self.sections_with("", &[])
     }
 
-    /// `role_label` stands before the role of each member.
+    /// `role_label` stands before the role of each member. Only the `wanted` sections are computed.
     #[cold]
-    fn sections_with(&self, role_label: &str) -> Sections {
+    fn sections_with(&self, role_label: &str, wanted: &[String]) -> Sections {
         let is_cluster = self.handlers.redis.is_cluster_at(self.port);
-        vec![
-            ("Server", self.server_section()),
-            ("Clients", self.clients_section()),
-            ("Memory", self.memory_section()),
-            ("Persistence", self.persistence_section()),
-            ("Stats", self.stats_section()),
-            ("Replication", self.replication_section()),
-            ("CPU", cpu_section()),
-            ("Cluster", fields(&[("cluster_enabled", &u8::from(is_cluster))])),
-            ("Keyspace", self.keyspace_section()),
-            ("Queues", self.queues_section()),
-            ("Raft", self.raft_section()),
-            ("Members", self.members_section(role_label)),
-            ("Peers", self.peers_section()),
-            ("Health", self.health_section()),
-        ]
+        let mut sections = Sections::new();
+        let mut add = |title, fields: &dyn Fn() -> Vec<(String, String)>| {
+            if is_wanted(title, wanted) || (title == "Keyspace" && is_wanted("Store", wanted)) {
+                sections.push((title, fields()));
+            }
+        };
+        add("Server", &|| self.server_section());
+        add("Clients", &|| self.clients_section());
+        add("Memory", &|| self.memory_section());
+        add("Persistence", &|| self.persistence_section());
+        add("Stats", &|| self.stats_section());
+        add("Replication", &|| self.replication_section());
+        add("CPU", &cpu_section);
+        add("Cluster", &|| fields(&[("cluster_enabled", &u8::from(is_cluster))]));
+        add("Keyspace", &|| self.keyspace_section());
+        add("Queues", &|| self.queues_section());
+        add("Raft", &|| self.raft_section());
+        add("Members", &|| self.members_section(role_label));
+        add("Peers", &|| self.peers_section());
+        add("Health", &|| self.health_section());
+        sections
     }
 
     /// Like `sections`, but for `INFO` with these arguments. Three sections are long, and come only on
     /// request.
     pub(super) fn sections_for(&self, wanted: &[String], stats: &CommandStats) -> Sections {
-        let mut sections = self.sections_with("role=");
+        let mut sections = self.sections_with("role=", wanted);
         separate_store_section(&mut sections, self.port.is_standalone());
         let module =
             |(name, ver): &(_, _)| ("module".to_owned(), format!("name={name},ver={ver},api=1"));
@@ -544,23 +549,25 @@ pub fn fields(fields: &[(&str, &dyn Display)]) -> Vec<(String, String)> {
     fields.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-/// The text of `INFO`: all sections, or those that are named, in any case.
-pub fn text(sections: &Sections, wanted: &[String]) -> String {
+/// `INFO` has all sections, or those that are named, in any case.
+fn is_wanted(title: &str, wanted: &[String]) -> bool {
     let everything = ["all", "default", "everything"];
-    let is_wanted = |title: &str| {
-        wanted.is_empty()
-            || wanted
-                .iter()
-                .any(|name| name.eq_ignore_ascii_case(title) || everything.contains(&name.as_str()))
-    };
+    wanted.is_empty()
+        || wanted
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(title) || everything.contains(&name.as_str()))
+}
+
+/// The text of `INFO`.
+pub fn text(sections: &Sections, wanted: &[String]) -> String {
     let mut text = String::new();
-    for (title, fields) in sections.iter().filter(|(title, _)| is_wanted(title)) {
+    for (title, fields) in sections.iter().filter(|(title, _)| is_wanted(title, wanted)) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }
         text.push_str(&format!("# {title}\r\n"));
         for (name, value) in fields {
-            text.push_str(&field_line(name, value));
+            put_field(&mut text, name, value);
         }
     }
     text
@@ -568,12 +575,18 @@ pub fn text(sections: &Sections, wanted: &[String]) -> String {
 
 /// A field in Redis's grammar, whatever names and free texts contain. A name ends at the first colon. A
 /// value with a comma and an equals sign is a list of `name=value`, and parsers fail at any other item.
-fn field_line(name: &str, value: &str) -> String {
+fn put_field(out: &mut String, name: &str, value: &str) {
+    let is_plain = |text: &str, separator| {
+        text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != separator)
+    };
+    if is_plain(name, b':') && is_plain(value, b',') {
+        return out.extend([name, ":", value, "\r\n"]);
+    }
     let mut value = clean(value);
     if value.contains(',') && value.split(',').any(|item| item.matches('=').count() != 1) {
         value = value.replace('=', "\\x3d");
     }
-    format!("{}:{value}\r\n", clean(name).replace(':', "_"))
+    out.extend([&*clean(name).replace(':', "_"), ":", &value, "\r\n"]);
 }
 
 /// A section in one line, for the log.
@@ -592,6 +605,23 @@ mod tests {
         sizes.iter().for_each(|(bytes, text)| assert_eq!(human(*bytes), *text));
         assert_eq!(human(3 << 40), "3.00T");
         assert_eq!(human(5000 << 40), "5000.00T");
+    }
+
+    #[test]
+    fn no_name_or_value_breaks_the_grammar() {
+        let pairs: [(_, &dyn Display); 5] = [
+            ("plain", &"a:b=c"),
+            ("a:b", &1),
+            ("lines", &"a\r\nb\u{7f}\u{202e}"),
+            ("list", &"a=1,b=2"),
+            ("prose", &"a=1, or less"),
+        ];
+        let sections = vec![("One", fields(&pairs)), ("Other", Vec::new())];
+        assert_eq!(
+            text(&sections, &["one".to_owned()]),
+            "# One\r\nplain:a:b=c\r\na_b:1\r\nlines:a\\r\\nb\\u{7f}\\u{202e}\r\nlist:a=1,b=2\r\n\
+             prose:a\\x3d1, or less\r\n"
+        );
     }
 
     #[test]
