@@ -9,6 +9,7 @@ from harness import TIMEOUT_SECONDS, URL, await_condition, stop, worker
 
 app = Celery("celery_jobs", broker=f"{URL}/0", backend=f"{URL}/1")
 app.conf.task_acks_late = True
+app.conf.broker_transport_options = {"socket_timeout": 10}
 
 
 @app.task
