@@ -180,12 +180,13 @@ impl Journal {
         is_changed: &dyn Fn() -> bool,
     ) -> io::Result<()> {
         if self.checked != Some(applied) && !self.needs_save && is_changed() {
-            if self.present.is_none() || !is_marked(files) {
+            let is_marked = is_marked(files);
+            if self.present.is_none() || !is_marked {
                 self.needs_save = !increment::has_own_manifest(files, data_dir)?;
             }
             if self.needs_save {
                 retire_originals(files, data_dir)?;
-            } else if !is_marked(files) {
+            } else if !is_marked {
                 increment::mark(files)?;
             }
         }

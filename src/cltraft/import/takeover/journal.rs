@@ -14,7 +14,8 @@ pub(super) fn has_data(files: &RedisFiles) -> Result<bool, String> {
     let (path, base) = (files.journal(), files.part("1.base.rdb"));
     let manifest = std::fs::read_to_string(files.manifest()).unwrap_or_default();
     let is_base_whole = files.increment().metadata().is_ok_and(|it| it.len() == 0);
-    if !is_marked(files) && !(is_base_whole && path.exists() && manifest.contains(COMMENT_START)) {
+    let is_beside_base = is_base_whole && path.exists() && manifest.contains(COMMENT_START);
+    if !is_marked(files) && !is_beside_base {
         return Ok(false);
     }
     if hash_of(&base).is_ok_and(|hash| !manifest.contains(&comment_on_base(hash))) {
