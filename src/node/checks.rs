@@ -24,6 +24,10 @@ pub(super) struct Checked {
     pub id: Option<RequestId>,
     pub needs: Needs,
     pub growth_bytes: usize,
+    /// At the leader: the most that it costs the search indexes, and whether it gives them a new
+    /// definition.
+    pub index_bytes: usize,
+    pub defines_index: bool,
     /// A step makes a value out of whole keys.
     pub builds: bool,
     /// The most that the words of a long step take while it runs.
@@ -171,7 +175,7 @@ impl Node {
         match EntryKind::of(command) {
             EntryKind::Load => checked = self.check_load(command)?,
             EntryKind::Functions => self.check_functions(command)?,
-            EntryKind::Index => self.check_index_change(command)?,
+            EntryKind::Index => checked.defines_index = self.check_index_change(command)?,
             EntryKind::Queues => {
                 self.check_agreed_level(Command::level(command))?;
                 self.config.limits.check_queues(command)?;
@@ -219,10 +223,16 @@ impl Node {
         if self.judges_space() && adds() { self.check_space_for_library() } else { Ok(()) }
     }
 
-    fn check_index_change(&self, command: &[u8]) -> Result<(), Failure> {
+    /// Returns whether it may begin a build.
+    fn check_index_change(&self, command: &[u8]) -> Result<bool, Failure> {
         self.check_agreed_level(Command::level(command))?;
-        let adds = self.cluster_limits().limits.decode_index_change(command)?.added().is_some();
-        if self.judges_space() && adds { self.check_space_for_library() } else { Ok(()) }
+        let change = self.cluster_limits().limits.decode_index_change(command)?;
+        let Some(added) = change.added() else { return Ok(false) };
+        if self.judges_space() {
+            self.check_space_for_library()?;
+        }
+        // Programs repeat their `FT.CREATE` at each start. A pending write may drop the index.
+        Ok(self.writes.len() > 0 || self.machine.definitions().get(added.name()) != Some(added))
     }
 
     /// Libraries are small, so only the configured limit counts, which a follower can check too.
@@ -267,7 +277,9 @@ impl Node {
         };
         let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
         let heavy_work = if is_heavy { needs.work } else { 0 };
-        let checked = Checked { needs, heavy_work, growth_bytes, ..Checked::default() };
+        let index_bytes = self.check_index_cost_of(&command, bytes, measured_growth.is_some())?;
+        let checked =
+            Checked { needs, heavy_work, growth_bytes, index_bytes, ..Checked::default() };
         Ok(match command {
             Command::Write { request: id, op } => {
                 // Nobody waits for the answer to the effects of a script.
@@ -346,7 +358,8 @@ impl Node {
         self.check_agreed_level(Command::level(bytes))?;
         let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
         let earliest_expiry_ms = Some(load.earliest_expiry());
-        Ok(Checked { needs, growth_bytes, earliest_expiry_ms, ..Checked::default() })
+        let index_bytes = self.check_index_cost_of_load(&load)?;
+        Ok(Checked { needs, growth_bytes, index_bytes, earliest_expiry_ms, ..Checked::default() })
     }
 
     /// Refuses what would take a part of a restore for the whole. A node that is behind cannot tell.
@@ -365,7 +378,7 @@ impl Node {
 
     /// Other nodes leave it to their leader whether there is space. A waiting request is checked again.
     #[inline]
-    fn judges_space(&self) -> bool {
+    pub(super) fn judges_space(&self) -> bool {
         self.raft.is_leader() && !self.may_inherit_space()
     }
 }

@@ -98,6 +98,7 @@ pub enum ForwardBody {
         waited_ms: u64,
         pop: Bytes,
     },
+    /// Nobody waits any more for the registered pop, or the search, with this id.
     WithdrawPop {
         registration: u64,
     },

@@ -40,7 +40,9 @@ pub fn leader() -> Node {
 /// Returns how many entries it has applied. Every builder counts as large.
 pub fn turn(node: &mut Node) -> Index {
     node.release_queue_untried();
-    flush(node)
+    let applied = flush(node);
+    node.step_indexes();
+    applied
 }
 
 /// Like [`turn`], but the lanes stay as they are.
@@ -71,7 +73,7 @@ pub fn send_many(node: &mut Node, count: usize, line: impl Fn(usize) -> String) 
 }
 
 pub fn finish(node: &mut Node) {
-    while node.has_work(Waits::default()) {
+    while node.has_work(Waits::default()) || node.has_index_steps() {
         turn(node);
     }
 }
@@ -94,4 +96,10 @@ pub fn add_sorted_sets(node: &mut Node, count: usize) {
     let members: String = (0..1000).map(|number| format!(" {number} member:{number}")).collect();
     send_many(node, count, |number| format!("zadd z{number}{members}"));
     finish(node);
+}
+
+/// `line` has the arguments of `FT.CREATE`.
+pub fn create_index(node: &mut Node, line: &str) {
+    let command = crate::kv::IndexChange::creating(line).to_bytes().into();
+    node.request(1, Request::Write { command }, Routing::Redirect);
 }

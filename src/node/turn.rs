@@ -210,6 +210,7 @@ impl Node {
         let mut upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto
             && bytes < bytes_max
+            && !self.has_index_backlog()
             && self.machine.store().work() < work_before + work_max
         {
             let index = self.machine.applied() + 1;
@@ -219,8 +220,7 @@ impl Node {
             self.read_before_entry(index);
             let level = self.machine.membership().level;
             let Some(entry) = entry_at(&self.raft, &self.reread, index) else {
-                let is_on_disk = index <= self.raft.log().evicted().index;
-                assert!(is_on_disk, "what is committed is in the log");
+                assert!(index <= self.raft.log().evicted().index, "a committed entry is on disk");
                 break;
             };
             let (term, cost_bytes) = (entry.term, entry.cost_bytes());

@@ -4,7 +4,8 @@
 //! or replace a later one. A write that has reached a leader's log cannot be taken back, but it is not
 //! repeated if that entry is lost.
 //!
-//! Requests also wait while their node stands still, and the other nodes go on without it.
+//! Requests also wait while their node stands still, and the other nodes go on without it. A search ends
+//! with its client too, because it may take long.
 //!
 //! TCP does not tell a client that has left from one that has only closed its sending half. But one that
 //! closes with its last bytes has not timed out. It keeps its requests through a short wait, and through
@@ -65,6 +66,9 @@ impl<D: Disk> Server<D> {
     /// Once per turn, before the flush can repeat a request. Costs nothing while the leader answers.
     #[inline]
     pub(super) fn drop_abandoned(&mut self, has_tick: bool, now: Instant) {
+        if has_tick && self.replica.node().has_index_reads() {
+            self.end_abandoned_searches(now);
+        }
         let before = self.waiting.since;
         let is_waiting =
             self.replica.node().awaits_leader() || self.handlers.access.penalties.has_deadlines();
@@ -75,6 +79,20 @@ impl<D: Disk> Server<D> {
         } else if has_tick && self.handlers.redis.oversight.has_pause() {
             self.close_departed(now);
         }
+    }
+
+    fn end_abandoned_searches(&mut self, now: Instant) {
+        let Server { handlers, net, replica, .. } = self;
+        replica.inputs().end_abandoned_searches(&|ticket| {
+            let Some(asked) = handlers.requests.find(ticket) else { return false };
+            let Recipient { conn, arrived, .. } = asked.recipient;
+            handlers.all.get(&conn).is_none_or(|handler| {
+                let is_short = now < arrived + SHORT_WAIT;
+                let may_listen =
+                    (is_short || sends_lines(handler)) && net.has_hung_up_at_once(conn);
+                net.has_hung_up(conn) && !may_listen
+            })
+        });
     }
 
     /// Closing also drops the rest of a pipeline, which must not run without its beginning.

@@ -1,44 +1,18 @@
-//! What saves of Redis's files and transfers of RDB files need from the server: time, and disk space.
-//!
-//! They get a slice at the end of each turn, when its replies have left: a third as long as the turn, so
-//! that they end under any load, and then for as long as the node would sleep. So a lone request waits
-//! for one short step at most.
+//! What saves of Redis's files and transfers of RDB files need from the server: steps
+//! (`spare_time.rs`), and disk space.
 
 use super::{Server, ServerError};
 use crate::host;
-use crate::net::Net;
 use crate::raft::{Entry, Index, Position};
 use crate::replica::Replica;
 use crate::takeover::JournalSource;
 use crate::wal::{Disk, SnapshotFile};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// One long turn must not cause another, and an idle node has to keep turning.
-const SLICE_MAX: Duration = Duration::from_millis(2);
 /// One step per turn keeps up with the log of a busy node.
 const JOURNAL_STEP_BYTES: usize = 1 << 20;
 
 impl<D: Disk> Server<D> {
-    /// Ends the turn that began at `now`.
-    #[inline]
-    pub(super) fn go_on_with_saves(&mut self, now: Instant) -> Result<(), ServerError> {
-        let has_transfers = !self.handlers.redis.rdb_transfers.is_empty();
-        let began = host::now();
-        if self.step_saves(now)? {
-            let (share, sleeps_until) = ((began - now) / 3, self.deadline(began));
-            let may_go_on = |net: &Net, at: Instant| {
-                at - began < SLICE_MAX
-                    && (at - began < share || (at < sleeps_until && !net.has_input()))
-            };
-            while may_go_on(&self.net, host::now()) && self.step_saves(now)? {}
-        }
-        if has_transfers {
-            self.do_what_clients_want(now);
-            self.push();
-        }
-        Ok(())
-    }
-
     /// Whether a save or a transfer can go on without further input.
     #[inline]
     pub(super) fn saves_have_work(&self) -> bool {
@@ -47,7 +21,7 @@ impl<D: Disk> Server<D> {
     }
 
     /// Takes one step of the save and of each transfer. Returns whether another can follow at once.
-    fn step_saves(&mut self, now: Instant) -> Result<bool, ServerError> {
+    pub(super) fn step_saves(&mut self, now: Instant) -> Result<bool, ServerError> {
         let Server { handlers, replica, net, .. } = self;
         let transfers = &mut handlers.redis.rdb_transfers;
         if !transfers.is_empty() {

@@ -46,6 +46,7 @@ mod silence;
 mod slow_leader;
 mod sockets;
 mod sole_member;
+mod spare_time;
 mod stopping;
 mod surveys;
 mod syncing;
@@ -387,11 +388,11 @@ impl<D: Disk> Server<D> {
         self.share_durability(flushed);
         self.share_listeners();
         self.push();
-        self.go_on_with_saves(now)?;
+        self.use_spare_time(now)?;
         let ended = host::now();
         self.turned(now, ended);
         self.rest.look(had_input, &self.replica, ended);
-        self.wakes_at = if self.saves_have_work() { ended } else { self.deadline(ended) };
+        self.wakes_at = if self.has_long_work() { ended } else { self.deadline(ended) };
         Ok(Some(self.net.prepare_wait(self.wakes_at, ended)))
     }
 

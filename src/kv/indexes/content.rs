@@ -25,13 +25,18 @@ impl Content for Collection {
     }
 }
 
+/// `None`: no index takes such a key.
+pub(super) fn key_type_of(of_key: Type) -> Option<KeyType> {
+    match of_key {
+        Type::Hash => Some(KeyType::Hash),
+        Type::Json => Some(KeyType::Json),
+        _ => None,
+    }
+}
+
 /// What an index of this type takes from a key. `None`: the key has another type.
 pub(super) fn state_of(record: KeyRecord<'_>, key_type: KeyType) -> Option<KeyState> {
-    let wanted = match key_type {
-        KeyType::Hash => Type::Hash,
-        KeyType::Json => Type::Json,
-    };
-    (record.key_type() == wanted).then(|| {
+    (key_type_of(record.key_type()) == Some(key_type)).then(|| {
         let collection = record.collection();
         KeyState {
             modified: record.modified(),

@@ -140,12 +140,21 @@ impl ReadOp {
         let ReadOp::Redis(read) = self else { return None };
         if let Reading::Index(read) = &read.what { Some(read) } else { None }
     }
+
+    #[inline]
+    pub(crate) fn is_index_search(&self) -> bool {
+        self.index_read().is_some_and(|read| read.question == IndexQuestion::Search)
+    }
 }
 
 impl RunningSearch {
     pub fn memory_bytes(&self) -> usize {
         self.search.memory_bytes()
     }
+}
+
+fn no_index_for_search(name: &[u8]) -> Vec<u8> {
+    error_reply(&format!("No such index {}", shown_name(name)))
 }
 
 fn page_of_keys(live: &LiveIndex, table: &Table, start: &[u8]) -> Vec<u8> {
@@ -229,9 +238,7 @@ impl Machine {
             // A definition that this version cannot read can still be dropped.
             (IndexQuestion::Prefixes, Some(_)) => {}
             (_, Some(error)) => reply = error_reply(&error),
-            (IndexQuestion::Search, None) => {
-                reply = error_reply(&format!("No such index {}", shown_name(name)));
-            }
+            (IndexQuestion::Search, None) => reply = no_index_for_search(name),
             (_, None) => reply = error_reply(&no_such_index(name)),
         }
         reply
@@ -247,6 +254,17 @@ impl Machine {
         };
         self.discard_search(*it);
         step
+    }
+
+    pub(crate) fn has_index_of(&self, running: &RunningSearch) -> bool {
+        self.definitions().get(running.search.index_name()).is_some()
+    }
+
+    /// Ends a search whose index is gone.
+    pub(crate) fn end_without_index(&mut self, running: RunningSearch) -> ReadStep {
+        let reply = no_index_for_search(running.search.index_name());
+        self.discard_search(running);
+        IndexAnswer::done(reply, &[])
     }
 
     /// Frees over the next turns what only this search has kept of its index.

@@ -17,13 +17,44 @@ fn apply(machine: &mut Machine, command: Vec<u8>) -> Outcome {
     machine.apply(&Entry { index, term: 1, payload }).unwrap().unwrap().outcome
 }
 
-fn send(machine: &mut Machine, line: &str) {
+fn entry_of(line: &str) -> Vec<u8> {
     let words = words(line);
     let row = row_named(str::from_utf8(words[0]).unwrap());
-    apply(
-        machine,
-        Invocation::new(row, &[], u32::MAX).to_entry(0, row.signature.name, &words[1..]),
-    );
+    Invocation::new(row, &[], u32::MAX).to_entry(0, row.signature.name, &words[1..])
+}
+
+fn send(machine: &mut Machine, line: &str) {
+    apply(machine, entry_of(line));
+}
+
+fn work_on(machine: &mut Machine, work: u64, room_bytes: usize) {
+    machine.update_indexes(IndexBudget { work, room_bytes });
+    machine.build_indexes(IndexBudget { work, room_bytes });
+    machine.free_indexes(&mut { work });
+}
+
+/// Works until nothing is left to do within this limit. Returns the most memory that the indexes had.
+fn settle(machine: &mut Machine, limit_bytes: usize) -> usize {
+    let room = |machine: &Machine| limit_bytes.saturating_sub(machine.store().index_bytes());
+    let mut most_bytes = 0;
+    for _ in 0..100_000 {
+        if !machine.has_index_work(room(machine)) {
+            return most_bytes;
+        }
+        work_on(machine, 50_000, room(machine));
+        most_bytes = most_bytes.max(machine.store().index_bytes());
+    }
+    panic!("the indexes never rest");
+}
+
+fn is_searchable(machine: &mut Machine, name: &str) -> bool {
+    let read = IndexRead::new(IndexQuestion::Search, &[name.as_bytes(), b"*"], Version::Resp2);
+    matches!(machine.begin_index_read(&read, usize::MAX, &mut { u64::MAX }), ReadStep::Done(_))
+}
+
+/// So many words, none of which another text has.
+fn text(number: usize, words: usize) -> String {
+    Vec::from_iter((0..words).map(|word| format!("w{number}x{word}"))).join(",")
 }
 
 fn flush(machine: &mut Machine) {
@@ -32,6 +63,13 @@ fn flush(machine: &mut Machine) {
 
 fn saved(line: &str) -> SavedIndex {
     SavedIndex::of(&Definition::parse(&words(line)).unwrap())
+}
+
+impl IndexChange {
+    /// `line` has the arguments of `FT.CREATE`.
+    pub(crate) fn creating(line: &str) -> IndexChange {
+        IndexChange::Create(saved(line))
+    }
 }
 
 fn change(machine: &mut Machine, change: &IndexChange) -> String {
@@ -122,7 +160,7 @@ fn a_search_finds_what_a_scan_finds_at_its_beginning_wherever_the_work_pauses() 
             }
             let scale = rng.u32(8..19);
             let room_bytes = if rng.u8(..50) == 0 { 0 } else { usize::MAX };
-            machine.update_indexes(IndexBudget { work: rng.u64(1..1 << scale), room_bytes });
+            work_on(machine, rng.u64(1..1 << scale), room_bytes);
             machine.free_some(crate::kv::FreeBudget::of(usize::MAX, usize::MAX));
             let work = &mut rng.u64(1..1 << scale);
             let (step, expected) = match running.take() {
@@ -144,9 +182,7 @@ fn a_search_finds_what_a_scan_finds_at_its_beginning_wherever_the_work_pauses() 
         }
         drop(running);
         flush(machine);
-        while machine.has_index_work(usize::MAX) {
-            machine.update_indexes(IndexBudget { work: 10_000, room_bytes: usize::MAX });
-        }
+        settle(machine, usize::MAX);
         assert!(!machine.uses_indexes() && machine.store().index_bytes() == 0);
     }
     assert!(paused > 100 && found > 1000, "{paused} {found}");
@@ -157,7 +193,7 @@ fn a_build_without_memory_waits_and_causes_no_turn() {
     let machine = &mut new_machine();
     send(machine, "hset a1 g g1 t x");
     create(machine);
-    machine.update_indexes(IndexBudget { work: u64::MAX, room_bytes: 0 });
+    settle(machine, 0);
     let read = IndexRead::new(IndexQuestion::Search, &words("i *"), Version::Resp2);
     let step = machine.begin_index_read(&read, usize::MAX, &mut { u64::MAX });
     assert!(matches!(step, ReadStep::AwaitsBuild));
@@ -168,28 +204,102 @@ fn a_build_without_memory_waits_and_causes_no_turn() {
 fn a_build_that_does_not_fit_gives_its_memory_to_the_others_until_there_is_room() {
     let machine = &mut new_machine();
     for number in 0..1000 {
-        let words: Vec<_> = (0..50).map(|word| format!("w{number}x{word}")).collect();
-        send(machine, &format!("hset a{number} g g1 t {}", words.join(",")));
+        send(machine, &format!("hset a{number} g g1 t {}", text(number, 50)));
     }
     change(machine, &IndexChange::Create(saved("large SCHEMA t TAG")));
     change(machine, &IndexChange::Create(saved("small SCHEMA g TAG")));
-    let settle = |machine: &mut Machine, limit_bytes: usize| {
-        let room = |machine: &Machine| limit_bytes.saturating_sub(machine.store().index_bytes());
-        while machine.has_index_work(room(machine)) {
-            machine.update_indexes(IndexBudget { work: 50_000, room_bytes: room(machine) });
-        }
-    };
-    let search = |machine: &mut Machine, name: &str| {
-        let read = IndexRead::new(IndexQuestion::Search, &[name.as_bytes(), b"*"], Version::Resp2);
-        machine.begin_index_read(&read, usize::MAX, &mut { u64::MAX })
-    };
     settle(machine, 400_000);
-    assert!(matches!(search(machine, "small"), ReadStep::Done(_)));
-    assert!(matches!(search(machine, "large"), ReadStep::AwaitsBuild));
+    assert!(is_searchable(machine, "small") && !is_searchable(machine, "large"));
+    assert!(machine.store().reserved_bytes() > 1_000_000, "it keeps its room");
     assert!(machine.store().index_bytes() < 250_000, "{}", machine.store().index_bytes());
     (10..1000).for_each(|number| send(machine, &format!("hdel a{number} g t")));
     settle(machine, 400_000);
-    assert!(matches!(search(machine, "large"), ReadStep::Done(_)));
+    assert!(is_searchable(machine, "large") && machine.store().reserved_bytes() == 0);
+}
+
+#[test]
+fn an_index_that_outgrows_the_memory_gives_way_until_the_large_key_is_gone() {
+    let machine = &mut new_machine();
+    create(machine);
+    (0..100).for_each(|number| send(machine, &format!("hset a{number} g g1 t x")));
+    settle(machine, 1 << 20);
+    send(machine, &format!("hset a50 t {}", text(0, 100_000)));
+    let most_bytes = settle(machine, 1 << 20);
+    assert!(most_bytes < 4 << 20 && machine.has_suspended_index(), "{most_bytes}");
+    send(machine, "hdel a50 t");
+    settle(machine, 1 << 20);
+    assert!(is_searchable(machine, "i"));
+}
+
+#[test]
+fn a_build_reserves_its_size_early_also_if_its_first_keys_are_the_smallest() {
+    let machine = &mut new_machine();
+    for number in 1000..2000 {
+        let words = if number < 1500 { 10 } else { 100 };
+        send(machine, &format!("hset a{number} g g1 t {}", text(number, words)));
+    }
+    create(machine);
+    while !machine.knows_index_sizes() {
+        work_on(machine, 50_000, usize::MAX);
+    }
+    let (early_bytes, reserved_bytes) =
+        (machine.store().index_bytes(), machine.store().reserved_bytes());
+    settle(machine, usize::MAX);
+    let bytes = machine.store().index_bytes();
+    assert!(early_bytes < bytes / 10, "{early_bytes} of {bytes}");
+    let forecast = early_bytes + reserved_bytes;
+    assert!((bytes * 9 / 10..bytes * 3 / 2).contains(&forecast), "{forecast} for {bytes}");
+}
+
+#[test]
+fn the_largest_key_keeps_the_room_in_which_it_is_read() {
+    let machine = &mut new_machine();
+    create(machine);
+    settle(machine, usize::MAX);
+    send(machine, &format!("hset a t {}", text(0, 30_000)));
+    let most_bytes = settle(machine, usize::MAX);
+    let store = machine.store();
+    assert!(store.index_bytes() < most_bytes, "{most_bytes}");
+    assert!(store.index_bytes() + store.reserved_bytes() >= most_bytes, "{most_bytes}");
+    send(machine, "hdel a t");
+    settle(machine, usize::MAX);
+    assert_eq!(machine.store().reserved_bytes(), 0);
+}
+
+#[test]
+fn a_write_costs_at_least_what_its_indexes_take_and_nothing_outside_them() {
+    let machine = &mut new_machine();
+    let (words, numbers) = (text(0, 20_000), Vec::from_iter((0..20_000).map(|it| it.to_string())));
+    let document = format!(r#"{{"t":"{words}","n":[{}]}}"#, numbers.join(","));
+    create(machine);
+    for line in
+        ["j PREFIX 1 a SCHEMA t TAG SORTABLE", "k ON JSON PREFIX 1 a SCHEMA $.t TEXT $.n NUMERIC"]
+    {
+        change(machine, &IndexChange::Create(saved(line)));
+    }
+    settle(machine, usize::MAX);
+    for (line, is_indexed) in [
+        (format!("hset a1 other 1 t {words}"), true),
+        (format!("hset a2 other {words}"), false),
+        (format!("hset c t {words}"), false),
+        ("copy c a3".to_owned(), true),
+        ("copy c a4 db 1".to_owned(), false),
+        ("rename c b".to_owned(), true),
+        (format!("json.set a5 $ {document}"), true),
+        (format!("json.mset c $ 1 a6 $ {document}"), true),
+    ] {
+        let entry = entry_of(&line);
+        let Ok(Command::Write { op, .. }) = Command::decode(&entry) else { panic!("{line:.20}") };
+        let (cost, before) =
+            (machine.index_cost_of(op.ops(), &entry, 0), machine.store().index_bytes());
+        send(machine, &line);
+        let taken = settle(machine, usize::MAX).saturating_sub(before);
+        assert!(taken <= cost && cost < 6 * taken + 1000, "{line:.20}: {cost} for {taken}");
+        assert_eq!(taken > 1000, is_indexed, "{line:.20}");
+    }
+    let entry = entry_of("rename a1 a7");
+    let Ok(Command::Write { op, .. }) = Command::decode(&entry) else { panic!("a write") };
+    assert_eq!(machine.index_cost_of(op.ops(), &entry, 1 << 20), 0);
 }
 
 #[test]
@@ -197,7 +307,7 @@ fn a_flush_that_is_rolled_back_leaves_the_definitions_and_the_contents() {
     let machine = &mut new_machine();
     create(machine);
     send(machine, "hset a1 g g1 t x");
-    machine.update_indexes(IndexBudget { work: u64::MAX, room_bytes: usize::MAX });
+    settle(machine, usize::MAX);
     let at = crate::kv::EntryMoment { index: machine.applied() + 1, now_ms: 0 };
     let (_, store) = machine.indexes_and_store();
     store.begin();

@@ -37,7 +37,7 @@ mod write;
 #[cfg(feature = "server")]
 pub(super) use commands::rdb;
 pub(crate) use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};
-pub(super) use commands::{Position, count_by_score};
+pub(super) use commands::{Position, count_by_score, restored_text_bytes};
 pub use databases::Db;
 pub(crate) use databases::{
     ByDb, DATABASES, DB_OUT_OF_RANGE, USUAL_DATABASES, level_of_db, put_db, read_db, split_db,

@@ -7,6 +7,8 @@ use crate::kv::collections::{allocation_bytes, shared_bytes};
 use std::rc::Rc;
 
 pub(super) const PAGE_SLOTS: usize = 128;
+/// What an index takes for its first key, besides the key's own memory.
+pub(crate) const FIRST_PAGE_BYTES: usize = size_of::<Page>();
 
 /// An indexed hash or JSON document.
 #[derive(Clone)]

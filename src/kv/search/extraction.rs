@@ -23,6 +23,9 @@ const POSITIONS_BETWEEN_STRINGS: u32 = 100;
 const STEM_WEIGHT: f64 = 0.2;
 const TERM_WORK: usize = 100;
 const STEM_WORK: usize = 500;
+/// So often at most is the text of an entry in memory until its record is whole. It counts from the
+/// start, so that the node can give up the key before it takes that much in one step.
+const ENTRY_COPIES: usize = 3;
 
 /// Why a key is not in the index.
 pub(super) struct Unfit {
@@ -184,6 +187,7 @@ impl<'a> Extraction<'a> {
                 _ => Some(lowercase(text)),
             };
             self.unposted.extend(value.map(|it| (Class::SortValue(self.field).label(&[]), it)));
+            self.meter.hold(ENTRY_COPIES * text.len());
             self.meter.spend(text.len()).await;
         }
         match field.kind {
@@ -249,7 +253,7 @@ impl<'a> Extraction<'a> {
             (self.labels.len() as u32, self.field as u16, class == Class::Stem);
         self.terms.push(Term { start, end, field, is_stem, position: self.position });
         // Sorting needs the list twice.
-        self.meter.hold(2 * size_of::<Term>());
+        self.meter.hold(2 * size_of::<Term>() + ENTRY_COPIES * (end - start) as usize);
         Ok(())
     }
 
@@ -316,6 +320,7 @@ impl<'a> Extraction<'a> {
             return Err(format!("Invalid vector length. Expected {expected} bytes, got {found}"));
         }
         self.count_read(blob.len())?;
+        self.meter.hold(ENTRY_COPIES * blob.len());
         shape.put_stored(stored, blob);
         self.meter.spend(TERM_WORK + blob.len()).await;
         Ok(())

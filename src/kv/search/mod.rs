@@ -19,6 +19,7 @@
 
 mod arguments;
 mod candidates;
+mod cost;
 mod create;
 mod definition;
 mod documents;
@@ -47,9 +48,12 @@ mod text;
 mod values;
 mod vectors;
 
+pub(crate) use cost::{Cost, Rates};
 pub(crate) use definition::{
     Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Metric, VectorField,
 };
+pub(crate) use documents::FIRST_PAGE_BYTES;
+pub(crate) use extraction::INDEXED_BYTES_MAX;
 pub(crate) use index::{Remains, SearchIndex};
 pub(crate) use run::Search;
 pub use sandbox::replay_searches;

@@ -48,6 +48,10 @@ impl Search {
         Some(self.task.resume(Some(keys), work)?.unwrap_or_else(|error| error_reply(&error)))
     }
 
+    pub fn index_name(&self) -> &[u8] {
+        &self.snapshot.schema.definition.name
+    }
+
     /// The memory of its candidates, its hits and its reply so far.
     pub fn memory_bytes(&self) -> usize {
         self.task.held_bytes()
@@ -62,6 +66,6 @@ impl Search {
 
 impl fmt::Debug for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Search(\"{}\")", self.snapshot.schema.definition.name.escape_ascii())
+        write!(f, "Search(\"{}\")", self.index_name().escape_ascii())
     }
 }

@@ -22,6 +22,7 @@ pub(super) struct Reclaimed {
     pub stored_bytes_min: usize,
     /// The memory of this node's search indexes.
     pub index_bytes: usize,
+    reserved_bytes: usize,
 }
 
 impl fmt::Debug for Reclaimed {
@@ -107,6 +108,16 @@ impl Store {
     /// Indexes count as a part of the store, so that its limits and eviction see them.
     pub(in crate::kv) fn set_index_bytes(&mut self, bytes: usize) {
         self.reclaimed.index_bytes = bytes;
+    }
+
+    pub(in crate::kv) fn set_reserved_bytes(&mut self, bytes: usize) {
+        self.reclaimed.reserved_bytes = bytes;
+    }
+
+    /// The memory that the indexes do not have now, but will need.
+    #[inline]
+    pub(crate) fn reserved_bytes(&self) -> usize {
+        self.reclaimed.reserved_bytes
     }
 
     pub(crate) fn index_bytes(&self) -> usize {

@@ -9,16 +9,19 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+/// Indexing a short key takes about as long as so many further bytes would.
+const KEY_BACKLOG_BYTES: usize = 1024;
+
 #[derive(Default)]
 pub(in crate::kv) struct Watch {
     /// The numbers of those who follow each prefix.
     followers: BTreeMap<Vec<u8>, Vec<usize>>,
-    /// The lengths of these prefixes. There are few, even if there are many prefixes.
+    /// The lengths that prefixes have had. There are few, even if there are many prefixes.
     lengths: BTreeSet<usize>,
     /// The keys that were written, and that the followers have not read again.
     stale: BTreeSet<Key>,
-    /// The bytes of the values that have become stale since no key was.
-    stale_bytes: usize,
+    /// The bytes that the followers have to read of the keys that have become stale since no key was.
+    backlog_bytes: usize,
 }
 
 impl Watch {
@@ -26,21 +29,24 @@ impl Watch {
         self.stale.len()
     }
 
-    pub fn stale_bytes(&self) -> usize {
-        self.stale_bytes
+    pub fn backlog_bytes(&self) -> usize {
+        self.backlog_bytes
     }
 
     pub fn take_stale(&mut self) -> Option<Key> {
         let key = self.stale.pop_first();
         if self.stale.is_empty() {
-            self.stale_bytes = 0;
+            self.backlog_bytes = 0;
         }
         key
     }
 
-    pub fn forget_prefixes(&mut self) {
-        self.followers.clear();
-        self.lengths.clear();
+    pub fn remove_prefix(&mut self, prefix: &[u8], follower: usize) {
+        let Some(followers) = self.followers.get_mut(prefix) else { return };
+        followers.retain(|other| *other != follower);
+        if followers.is_empty() {
+            self.followers.remove(prefix);
+        }
     }
 
     pub fn add_prefix(&mut self, prefix: &[u8], follower: usize) {
@@ -48,9 +54,13 @@ impl Watch {
         self.lengths.insert(prefix.len());
     }
 
-    pub fn followers_of(&self, key: &[u8]) -> impl Iterator<Item = usize> {
-        let prefixes = self.lengths.iter().map_while(|length| key.get(..*length));
-        prefixes.filter_map(|prefix| self.followers.get(prefix)).flatten().copied()
+    /// Those that somebody may follow.
+    pub fn prefixes_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.lengths.iter().map_while(|length| key.get(..*length))
+    }
+
+    pub fn followers_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = usize> {
+        self.prefixes_of(key).filter_map(|prefix| self.followers.get(prefix)).flatten().copied()
     }
 }
 
@@ -70,8 +80,10 @@ impl Table {
             return;
         };
         let mut watch = watch.borrow_mut();
-        if watch.followers_of(key).next().is_some() && watch.stale.insert(key.into()) {
-            watch.stale_bytes += new.map_or(0, KeyRecord::value_bytes);
+        let followers = watch.followers_of(key).count();
+        if followers > 0 && watch.stale.insert(key.into()) {
+            let bytes = KEY_BACKLOG_BYTES + new.map_or(0, KeyRecord::value_bytes);
+            watch.backlog_bytes += followers * bytes;
         }
     }
 }

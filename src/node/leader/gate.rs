@@ -5,7 +5,8 @@
 //! The gate is closed only for entries that are in the log, so it opens as long as the cluster commits:
 //!
 //! - while the pending writes have too much work or too many bytes, or this disk lacks too many;
-//! - while the pending writes or evictions decide whether a request has space;
+//! - while the pending writes, their indexing or evictions decide whether a request has space;
+//! - while it is too early to tell the size of a search index (`memory/indexes.rs`);
 //! - while scripts or lanes wait and committed entries take further turns. A turn proposes those for a
 //!   fixed time but applies a fixed work, so on a fast processor the queue would only grow;
 //! - before and after a large *builder*, which is a command that makes a value out of whole keys.
@@ -23,7 +24,10 @@ impl Node {
     #[inline]
     pub(crate) fn is_gate_closed(&self) -> bool {
         // The other half is for the last write, and for the leader's own entries.
-        let is_busy = matches!(self.queue.gate, Gate::Awaits(index) if index > self.machine.applied())
+        let is_pending =
+            |index| index > self.machine.applied() || self.writes.index_debt.has_upto(index);
+        let is_busy = matches!(self.queue.gate, Gate::Awaits(index) if is_pending(index))
+            || self.awaits_index_sizes()
             || (self.has_backlog && !self.queue.is_empty())
             || self.writes.work() >= PENDING_WORK_MAX
             || self.raft.uncommitted_bytes().max(self.raft.disk_backlog_bytes())
@@ -37,7 +41,7 @@ impl Node {
         self.queue.gate != Gate::Clear || self.is_gate_closed()
     }
 
-    /// Closes the gate until the present log is applied. Returns false if that may never happen.
+    /// Closes the gate until the log is applied and indexed. Returns false if that may never happen.
     pub(super) fn await_log(&mut self) -> bool {
         self.queue.gate = Gate::Awaits(self.raft.log().last().index);
         self.is_gate_closed()
@@ -69,7 +73,9 @@ impl Node {
     /// Whether the next script may run. It gets Redis's `OOM` only from a store that stays full.
     #[inline]
     pub(crate) fn admit_script(&mut self) -> bool {
-        !(self.is_gate_closed() || (self.is_store_full() && self.await_space(false)))
+        !(self.is_gate_closed()
+            || (self.is_store_full() && self.await_space(false))
+            || (self.has_much_index_debt() && self.await_log()))
     }
 
     /// A script has got that `OOM`. Returns whether it has to run again after the gate has opened.

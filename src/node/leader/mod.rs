@@ -19,6 +19,7 @@ use crate::kv::{Answer, FailureCode, QueuesChange, ReadOp, Request};
 use crate::node::answers::failure;
 use crate::node::checks::{Accepted, Checked};
 use crate::node::long_outcomes;
+use crate::node::memory::indexes::IndexDebt;
 use crate::node::{
     Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
 };
@@ -100,6 +101,7 @@ impl Node {
                 return self.serve_remote(origin, Request::Write { command: pop }, waited_ms);
             }
             ForwardBody::WithdrawPop { registration } => {
+                self.end_withdrawn_search(from, registration);
                 return self.withdraw_remote(from, registration);
             }
         };
@@ -167,6 +169,8 @@ impl Node {
         self.announcing = Default::default();
         self.queue.gate = queue::Gate::Clear;
         self.queue.defers_writes = false;
+        let first_index = self.raft.first_own_index().filter(|_| self.machine.uses_indexes());
+        self.writes.index_debt = IndexDebt::inherited(first_index.map(|first| first - 1));
         if leads.is_some() {
             self.look_for_users();
         }

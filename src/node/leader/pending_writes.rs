@@ -4,6 +4,7 @@ use super::fences::Retry;
 use super::queue::RequestSource;
 use crate::node::Origin;
 use crate::node::in_order::InOrder;
+use crate::node::memory::indexes::IndexDebt;
 use crate::raft::{Index, Term};
 use std::collections::BTreeMap;
 
@@ -31,6 +32,8 @@ pub(in crate::node) struct PendingWrites {
     growth_bytes: usize,
     /// The newest write of each source that may make space in a full store. Some have their answers.
     removals: BTreeMap<RequestSource, Index>,
+    /// It lasts beyond their answers.
+    pub index_debt: IndexDebt,
 }
 
 impl PendingWrites {
@@ -46,8 +49,12 @@ impl PendingWrites {
         self.work
     }
 
-    /// The most that they add to the store.
+    /// The most that they add to the store, with its indexes.
     pub fn growth_bytes(&self) -> usize {
+        self.growth_bytes + self.index_debt.bytes()
+    }
+
+    pub fn data_growth_bytes(&self) -> usize {
         self.growth_bytes
     }
 

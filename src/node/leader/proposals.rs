@@ -120,6 +120,7 @@ impl Node {
                 let growth_bytes = checked.growth_bytes;
                 let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
+                self.writes.index_debt.add(position.index, checked);
                 if let Some(earliest_expiry_ms) = checked.earliest_expiry_ms {
                     self.note_times(position.index, stamp.now_ms, earliest_expiry_ms);
                 }

@@ -96,7 +96,7 @@ impl Node {
             Op::Command(it) => !it.builds_from_keys(),
             _ => false,
         };
-        if !is_short || level > run.level {
+        if !is_short || level > run.level || self.index_cost_of(&command, bytes) > 0 {
             return None;
         }
         let mut needs = NeedsSum::default();

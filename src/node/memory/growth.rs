@@ -182,9 +182,13 @@ impl Capacity {
             }
             Some(max) if bytes >= max.saturating_add(beyond_bytes) && needs_space(max) => {
                 let flag = self.flag_of(max);
+                let reserved = match store.reserved_bytes() {
+                    0 => String::new(),
+                    bytes => format!(" with {bytes} that search indexes will need"),
+                };
                 format!(
-                    "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} ({flag}); \
-                 nothing was done, delete keys"
+                    "{STORE_IS_FULL}: it has {bytes} bytes{reserved}, the limit is {max} ({flag}); \
+                     nothing was done, delete keys"
                 )
             }
             _ => return Ok(()),
@@ -201,10 +205,11 @@ impl Capacity {
     }
 }
 
-/// Tests of applications set `maxmemory` to 1 to get a full store, even if it has no keys.
+/// The size that counts towards the store's limit. Tests of applications set `maxmemory` to 1 to get a
+/// full store, even if it has no keys.
 #[inline]
 pub(in crate::node) fn counted_bytes(store: &Store) -> usize {
-    store.stored_bytes().max(1)
+    (store.stored_bytes() + store.reserved_bytes()).max(1)
 }
 
 #[inline]

@@ -16,6 +16,7 @@ pub(super) mod cache;
 pub(super) mod defragmentation;
 pub(super) mod eviction;
 pub(super) mod growth;
+pub(super) mod indexes;
 pub(super) mod recency;
 pub(super) mod throttling;
 
@@ -230,18 +231,21 @@ impl Node {
         let MemoryUsage { limit_bytes, resident_bytes, .. } = usage;
         let voters_pressure_bytes =
             if self.raft.is_leader() { usage.voters_pressure_bytes } else { 0 };
-        let store_bytes = self.machine.store().stored_bytes();
+        let store = self.machine.store();
+        let (store_bytes, reserved_bytes) = (store.stored_bytes(), store.reserved_bytes());
         let before = self.capacity.memory.as_ref();
-        let mut largest = before.map_or(0, |it| it.largest_store_bytes).min(resident_bytes);
+        let largest = before.map_or(0, |it| it.largest_store_bytes);
+        let mut largest = largest.min(resident_bytes + reserved_bytes);
         if before.is_none_or(|it| it.store_bytes_max.is_none()) {
-            largest = largest.max(store_bytes);
+            largest = largest.max(store_bytes + reserved_bytes);
         }
         let busy = before.filter(|_| self.is_reclaiming_memory());
         let of_voters = Some(voters_pressure_bytes).filter(|bytes| *bytes > 0);
         let passing = before.filter(|_| !usage.sends_removed && self.has_passing_memory());
         let settled_bytes =
             passing.map_or(resident_bytes, |it| it.settled_bytes.min(resident_bytes));
-        let beyond = settled_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
+        let beyond =
+            (settled_bytes + reserved_bytes).checked_sub(growth_mark(limit_bytes)).max(of_voters);
         self.capacity.memory = Some(Memory {
             limit_bytes,
             lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
@@ -319,12 +323,13 @@ impl Node {
         memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
     }
 
-    /// The log may hold more data than this node has memory for, if its limit was lowered.
+    /// The log may hold more data than this node has memory for, if its limit was lowered. Indexes do
+    /// not count, because they give way.
     pub(crate) fn check_data_fit(&self) -> Result<(), String> {
         let Some(memory) = self.capacity.memory.as_ref().filter(|it| it.free_bytes() == 0) else {
             return Ok(());
         };
-        let bytes = self.machine.store().stored_bytes();
+        let bytes = self.machine.store().stored_bytes() - self.machine.store().index_bytes();
         check_data_fit(bytes, bytes, memory.limit_bytes)
     }
 
@@ -348,15 +353,6 @@ impl Node {
     #[inline]
     pub(crate) fn free_memory_bytes(&self) -> usize {
         self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
-    }
-
-    /// A build stops between the two marks. So the indexes of a full store are built again after a
-    /// restart.
-    pub(super) fn index_room_bytes(&self) -> usize {
-        self.capacity.memory.as_ref().map_or(usize::MAX, |memory| {
-            let unmeasured = self.machine.store().stored_bytes().saturating_sub(memory.store_bytes);
-            (memory.limit_bytes / 32 * 29).saturating_sub(memory.resident_bytes.get() + unmeasured)
-        })
     }
 
     /// The last entry whose effect on the memory is known.

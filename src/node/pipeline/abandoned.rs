@@ -1,14 +1,32 @@
 //! Writes whose clients have left. Each stays in the queue in which it waits, and fails as not done when
 //! it would go to a leader. So it still gets exactly one answer, in its place.
+//!
+//! A search that has gone to the leader is withdrawn there.
 
 use crate::kv::{Answer, FailureCode};
 use crate::node::answers::failure;
+use crate::node::reads::CLIENT_HAS_LEFT;
 use crate::node::{Node, Origin, Ticket};
 
 impl Node {
     pub(in crate::node) fn fail_abandoned(&mut self, origin: Origin) {
         let what = "the client has left while its request waited; nothing was done";
         self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
+    }
+
+    pub(in crate::node) fn withdraw_abandoned_searches(
+        &mut self,
+        has_left: &dyn Fn(Ticket) -> bool,
+    ) {
+        for id in std::mem::take(&mut self.reads.indexes.forwarded) {
+            match self.pipelines.in_flight(id).map(|(slot, _)| slot.origin) {
+                Some(Origin::Client { ticket, .. }) if has_left(ticket) => {
+                    self.fail_forward(id, CLIENT_HAS_LEFT);
+                }
+                Some(_) => self.reads.indexes.forwarded.push(id),
+                None => {}
+            }
+        }
     }
 
     /// Nobody waits for the answer with this ticket. The caller calls [`Node::release_ticket`] when that

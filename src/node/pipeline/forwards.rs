@@ -40,6 +40,10 @@ fn is_left_out(answer: &Answer) -> bool {
     matches!(answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT)
 }
 
+fn is_search(submission: &Submission) -> bool {
+    matches!(submission.request(), Some(Request::Read(op)) if op.is_index_search())
+}
+
 /// A client hears of a change of users, leases or settings once its node has applied that too. So what
 /// it does next sees the change, and so does the revision in the header of an answer of etcd's. An
 /// outcome that the leader has left out is made by apply.
@@ -64,6 +68,9 @@ impl Node {
         let trace = if is_traced { Trace::Envelope } else { Trace::None };
         let slot = self.slot_for(request, State::Sent(Attempt { to, trace, logged: None }));
         let (id, term) = (slot.id, is_traced.then(|| TermTag::of(to.term)));
+        if is_search(&slot.submission) {
+            self.reads.indexes.forwarded.push(id);
+        }
         self.pipelines.put(client, slot);
         self.tally.forwards += 1;
         let forward = Forward { id, client, users: origin.users(), term, body };
@@ -204,7 +211,12 @@ impl Node {
     }
 
     pub(super) fn fail_forward(&mut self, id: u64, cause: &str) {
-        let Some((slot, _)) = self.pipelines.in_flight(id) else { return };
+        let withdrawal_id = self.next_id();
+        let Some((slot, &Attempt { to, .. })) = self.pipelines.in_flight(id) else { return };
+        if is_search(&slot.submission) {
+            let body = ForwardBody::WithdrawPop { registration: id };
+            self.messages.push((to.node, NodeMessage::in_term(to.term, withdrawal_id, 0, body)));
+        }
         let failure = if slot.submission.is_write() {
             failure(FailureCode::OutcomeUnknown, format!("{cause}; {OUTCOME_UNKNOWN_ADVICE}"))
         } else {

@@ -4,6 +4,7 @@ mod commands;
 mod conflicts;
 mod floors;
 mod indexes;
+mod search_queue;
 mod stale;
 
 use super::answers::{failure, incomplete, no_memory_for_reply, overloaded};
@@ -19,6 +20,7 @@ use crate::raft::{self, Index, ReadId, number};
 use commands::{LongCommands, Unfinished};
 pub(crate) use floors::BINARY_CLIENT;
 pub(in crate::node) use floors::ReadFloors;
+pub(in crate::node) use indexes::CLIENT_HAS_LEFT;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -44,7 +46,7 @@ pub(in crate::node) struct Reads {
     pub floors: ReadFloors,
     pub conflicts: conflicts::Conflicts,
     pub commands: LongCommands,
-    indexes: indexes::IndexReads,
+    pub indexes: indexes::IndexReads,
     /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.
     pub starved: LongCommands,
     /// Replies that the caller has yet to take, together with their failures.
@@ -448,7 +450,7 @@ impl Node {
                 return self.answer_about_leases(origin, &request);
             }
             Wanted::Request(Request::Read(op)) if op.index_read().is_some() => {
-                return self.reads.indexes.add(origin, op);
+                return self.reads.indexes.add(id, origin, op);
             }
             Wanted::Request(request) => return self.reads.add_search(id, origin, request),
         };

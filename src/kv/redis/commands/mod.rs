@@ -36,6 +36,7 @@ mod swap;
 
 #[cfg(feature = "server")]
 pub(in crate::kv) use dump::file as rdb;
+pub(in crate::kv) use dump::restored_text_bytes;
 pub(in crate::kv) use geo::Position;
 pub(crate) use hash_expiry::TimeForm;
 pub(in crate::kv) use score_ranges::count_by_score;

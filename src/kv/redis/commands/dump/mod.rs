@@ -107,6 +107,20 @@ pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {
     expanded.saturating_mul(times).min(2 * RESTORED_BYTES_MAX as u64) as usize
 }
 
+/// The type of a restored hash or document, and an estimate of the bytes of its values.
+pub(in crate::kv) fn restored_text_bytes(payload: &[u8]) -> Option<(Type, usize)> {
+    match *payload.first()? {
+        documents::MODULE_VALUE => Some((Type::Json, restored_bytes(payload))),
+        HASH
+        | HASH_ZIPLIST
+        | HASH_LISTPACK
+        | VALKEY_HASH
+        | EXPIRING_HASH
+        | EXPIRING_HASH_LISTPACK => Some((Type::Hash, input::expanded_bytes(payload) as usize)),
+        _ => None,
+    }
+}
+
 pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let Some(Stored { data, .. }) = cx.look(key).await else { return Ok(cx.null()) };

@@ -19,7 +19,7 @@ fn with_passages(size: usize, flags: &[&str]) -> (Cluster, [usize; 3]) {
         client.send(&["HSET", &format!("p:{key}"), "text", &words.join(" ")]);
         assert_eq!(client.hear(), ":1");
     }
-    (0..size).for_each(|node| cluster.machine(node).cpu_step.set(1000));
+    (0..size).for_each(|node| cluster.machine(node).cpu_step.set(100));
     client.expect(&[(CREATE, "+OK")]);
     (cluster, [0, 1, 2].map(|it| (leader + it) % size))
 }
