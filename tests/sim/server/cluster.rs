@@ -51,6 +51,8 @@ pub struct Cluster {
     pub initial_members: usize,
     /// The chance that a process has a queue for its disk.
     pub queues: Cell<f64>,
+    /// Checks a node after each turn, and returns its resident memory. Otherwise that is constant.
+    pub memory_model: Option<fn(usize, &raftkv::node::Node) -> usize>,
     pub excuses: RefCell<Excuses>,
     pub tcp: Rc<RefCell<Tcp>>,
     pub journal: RefCell<Journal>,
@@ -83,6 +85,7 @@ impl Cluster {
             nodes,
             initial_members: size,
             queues,
+            memory_model: None,
             excuses,
             tcp,
             journal,
@@ -204,6 +207,9 @@ impl Cluster {
             self.now()..node.machine.now(),
         );
         self.journal.borrow().check_state(number, server.node().machine());
+        if let Some(model) = self.memory_model {
+            node.machine.resident_bytes.set(model(number, server.node()));
+        }
         let durable_index = server.node().raft().log().durable_index();
         node.has_unsynced.set(server.node().synced_index() < durable_index);
         node.has_forgotten.set(node.has_forgotten.get() && !server.node().raft().is_sure());

@@ -20,7 +20,7 @@
 //!   grows. `power_cuts.rs` and `everysec.rs` have random runs for these.
 //! - Damaged files, clocks that drift, and a cut between a client and its node.
 //! - Large collections, eviction by `maxmemory-policy`, and clients that read slowly. The resident
-//!   memory is a constant of each node.
+//!   memory is a constant of each node, except in `full_indexes.rs`.
 //! - The oracle is the same program, so it accepts a reply that a single node also gets wrong. No key
 //!   that it checks expires; `expiry.rs` checks strings only.
 //! - Flushes, swaps of databases and undos beside searches, and queries other than one tag.
@@ -42,6 +42,7 @@ mod etcd;
 mod everysec;
 mod excuses;
 mod expiry;
+mod full_indexes;
 mod grpc;
 mod journal;
 mod listeners;
@@ -106,6 +107,7 @@ const EXPECTED: &[&str] = &[
     "a watch has all changes",
     "an abandoned operation",
     "an answered operation",
+    "indexes fill the memory",
     "the level is raised",
     "workers have all jobs",
 ];
@@ -165,6 +167,9 @@ impl Run {
         }
         let plan = Plan::draw(&swarm, seed);
         cluster.tell(|| format!("{plan:?}, latency {:?}, {:?}", swarm.latency, swarm.strikes));
+        if plan.memory == plan::Memory::FullIndexes {
+            cluster.memory_model = Some(full_indexes::check_memory);
+        }
         let excuses = cluster.excuses.get_mut();
         excuses.request_timeout = plan.request_timeout;
         excuses.silence_max = 800 * MS + 20 * swarm.latency.1;
@@ -358,6 +363,9 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     run.cluster.run(join(tasks));
     run.cluster.run(pipelines::write_everywhere(run));
     run.cluster.run(store::check_setting(run));
+    if run.plan.memory == plan::Memory::FullIndexes {
+        run.cluster.run(full_indexes::check_contents(run));
+    }
     logging::print_lines(false);
     let mut history = run.history.borrow_mut();
     let writes = returns::add_to_history(&mut history, &run.cluster, run.plan.first_level);

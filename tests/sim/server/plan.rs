@@ -25,6 +25,8 @@ pub enum Memory {
     Unequal,
     FullStore,
     Eviction,
+    /// See `full_indexes.rs`.
+    FullIndexes,
 }
 
 #[derive(Debug)]
@@ -58,13 +60,18 @@ fn draw_everysec(swarm: &Swarm, seed: u64) -> u8 {
     if loses_disks && swarm.nodes > 1 { nodes & !1 } else { nodes }
 }
 
+/// Such a run is slow, so only every eighth seed may be one.
+fn with_full_indexes(memory: Memory, seed: u64) -> Memory {
+    if memory == Memory::Ample && seed % 8 == 5 { Memory::FullIndexes } else { memory }
+}
+
 impl Plan {
     pub fn draw(swarm: &Swarm, seed: u64) -> Plan {
         let password = any(&[Password::ByFlag, Password::ByCommand, Password::Midway]);
         let memory = any(&[Memory::Unequal, Memory::FullStore, Memory::Eviction]);
         Plan {
             password: any(&[Password::Never, password]),
-            memory: any(&[Memory::Ample, memory]),
+            memory: with_full_indexes(any(&[Memory::Ample, memory]), seed),
             first_level: NEWEST_LEVEL - any(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1]),
             changes_users: fastrand::u8(..3) == 0,
             changes_members: swarm.nodes > 1 && fastrand::u8(..4) == 0,
@@ -87,7 +94,7 @@ impl Plan {
     }
 
     pub fn is_small(&self, node: usize) -> bool {
-        self.memory == Memory::Unequal && node == 1
+        (self.memory == Memory::Unequal && node == 1) || self.memory == Memory::FullIndexes
     }
 
     pub fn flags(&self, swarm: &Swarm, node: usize) -> Vec<String> {

@@ -73,7 +73,7 @@ pub fn scan(search: &str, mut ask: impl FnMut(String) -> String) -> String {
 }
 
 /// Repeats a command until it has taken effect, perhaps by an earlier attempt.
-async fn change_index(run: &Run, line: &str, repeated: &str) {
+pub async fn change_index(run: &Run, line: &str, repeated: &str) {
     loop {
         let mut client = run.connect().await;
         client.timeout = 2 * SECOND;

@@ -3,6 +3,7 @@
 
 use super::Run;
 use super::excuses::Event;
+use super::full_indexes;
 use super::operator::{await_applied, insist};
 use super::plan::Memory;
 use crate::world::SECOND;
@@ -21,6 +22,7 @@ pub async fn reach_limit(run: &Run) {
                 run.count("a cache is evicted");
             }
         }
+        Memory::FullIndexes => full_indexes::fill_and_drop(run).await,
         Memory::Ample | Memory::Unequal => {}
     }
 }
