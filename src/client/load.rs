@@ -92,7 +92,7 @@ impl Client {
             return Err(self.nonsense(&answer, true));
         };
         let reply = reply.trim_ascii_end();
-        Ok(match reply.strip_prefix(b"-ERR ") {
+        Ok(match reply.strip_prefix(b"-ERR ").or_else(|| reply.strip_prefix(b"-")) {
             Some(error) => Err(error.escape_ascii().to_string()),
             None => Ok(reply.strip_prefix(b":").and_then(crate::kv::parse_integer).unwrap_or(0)),
         })

@@ -103,7 +103,7 @@ pub use history::{
 pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
 pub(crate) use indexes::{
-    Definitions, DropMark, IndexAnswer, IndexBudget, IndexChange, IndexQuestion, IndexRead,
+    Alias, Definitions, DropMark, IndexAnswer, IndexBudget, IndexChange, IndexQuestion, IndexRead,
     IndexSummary, ReadStep, RunningSearch, SavedIndex,
 };
 pub(crate) use lifetime::due::{NEVER_MS, RemoveDue, Times, UsedKey};
@@ -137,6 +137,7 @@ pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
 pub(crate) use redis::rdb::{
     DetachedStore, PRODUCERS, RdbFormat, RdbItem, RdbReader, RdbRole, RdbStream, RdbWriter,
+    SearchItem,
 };
 pub(crate) use request::cause::Cause;
 pub use request::read::{Budget, RANGE_WORK_MAX, versions_not_counted};

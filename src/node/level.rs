@@ -110,7 +110,10 @@ impl Node {
             _ if level < LEVEL_13 && self.machine.has_further_databases() => {
                 "databases above 15 need level 13: empty them first".to_owned()
             }
-            _ if level < LEVEL_13 && self.may_get_further_databases() => {
+            _ if level < LEVEL_13 && !self.machine.definitions().aliases().is_empty() => {
+                "aliases of search indexes need level 13: remove them with FT.ALIASDEL".to_owned()
+            }
+            _ if level < LEVEL_13 && self.may_come_to_need_level_13() => {
                 return Err(overloaded(
                     "writes that may need level 13 are not applied yet".to_owned(),
                 ));
@@ -120,13 +123,14 @@ impl Node {
         Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")))
     }
 
-    /// Whether the rest of the log may bring keys to a database above 15.
-    fn may_get_further_databases(&self) -> bool {
+    /// Whether the rest of the log may bring an alias, or keys to a database above 15.
+    fn may_come_to_need_level_13(&self) -> bool {
         let log = self.raft.log();
         (self.machine.applied() + 1..=log.last().index).any(|index| {
             let Some(entry) = log.get(index) else { return true };
             let command = Envelope::command_in(&entry.payload);
-            let mut names_one = EntryKind::of(command) == EntryKind::Load;
+            let mut names_one =
+                matches!(EntryKind::of(command), EntryKind::Load | EntryKind::Index);
             visit_intents(command, &mut |intent| names_one |= level_of_db(intent.db) > 0);
             names_one
         })

@@ -109,6 +109,11 @@ impl<W: Write> BackupWriter<W> {
         Ok(self.keys.feed(piece))
     }
 
+    /// Those of search indexes, once the head of the snapshot is added.
+    pub fn definitions(&self) -> crate::kv::Definitions {
+        self.keys.definitions().cloned().unwrap_or_default()
+    }
+
     pub fn end(mut self) -> io::Result<Result<SnapshotSummary, Malformed>> {
         let mut block = Vec::new();
         self.file.end(&mut block);

@@ -187,8 +187,17 @@ pub(super) fn take_from(
     client: &mut Client,
     source: &BackupSource,
     out: impl Write,
-    mut visit: impl FnMut(SavedKey),
+    visit: impl FnMut(SavedKey),
 ) -> Result<(BackupHeader, SnapshotSummary), CliError> {
+    take_with_indexes(client, source, out, visit).map(|(header, summary, _)| (header, summary))
+}
+
+pub(super) fn take_with_indexes(
+    client: &mut Client,
+    source: &BackupSource,
+    out: impl Write,
+    mut visit: impl FnMut(SavedKey),
+) -> Result<(BackupHeader, SnapshotSummary, crate::kv::Definitions), CliError> {
     let taken_at = unix_time().as_secs();
     let BackupSource { cluster_id, index, term, bytes, .. } = *source;
     let header = BackupHeader { cluster_id, index, term, taken_at, bytes };
@@ -198,6 +207,7 @@ pub(super) fn take_from(
         keys.into_iter().for_each(&mut visit);
         Ok(())
     })?;
+    let definitions = writer.definitions();
     let summary = writer.end()?.map_err(|malformed| nonsense(source, malformed.0))?;
     if summary.applied != index {
         return Err(nonsense(source, "it is of another index"));
@@ -207,7 +217,7 @@ pub(super) fn take_from(
             "a restore or an import has begun: no backup was made".to_owned(),
         ));
     }
-    Ok((header, summary))
+    Ok((header, summary, definitions))
 }
 
 /// The bytes of a file, and their number unless it is a pipe.

@@ -20,7 +20,7 @@ pub struct ImportPlan {
     pub source: Source,
     /// Remove the keys and leases that the cluster has.
     pub replaces: bool,
-    /// Leave out what the cluster cannot take, instead of refusing `--replace` or `--follow`.
+    /// Leave out what the cluster cannot take, instead of stopping.
     pub is_partial: bool,
     pub is_dry_run: bool,
     /// Cut over, or replace the copy of another Redis, although that may lose data.
@@ -146,7 +146,7 @@ struct ImportOptions {
     /// only say whether Redis's data fit, and what raftkv lacks
     #[arg(long, conflicts_with = "from_etcd")]
     dry_run: bool,
-    /// with --replace or --follow: leave out what cannot be copied
+    /// leave out what cannot be copied, instead of stopping
     #[arg(long, conflicts_with = "from_etcd")]
     partial: bool,
     /// add to the keys that the cluster has

@@ -301,7 +301,8 @@ pub const IMPORT: &str = "\
 From etcd, it copies one revision: all keys with their revisions and versions, and all leases
 with their ids and the time that they have left. The cluster's revisions go on above those of
 etcd. From Redis, it copies all databases with expiry times and consumer groups, and names
-the keys that it cannot take. Any node of a Redis Cluster stands for all its shards.
+the keys that it cannot take. It stops if a search index would be lost or changed, unless it has
+--partial. Any node of a Redis Cluster stands for all its shards.
 
 It only reads from the source. Stop the source's clients first, because later writes are not
 copied. Neither are users, roles and older revisions. It keeps the copy in a temporary file

@@ -1,14 +1,14 @@
-//! The search indexes that a mistake has dropped, flushed or replaced.
+//! The search indexes and aliases that a mistake has dropped, flushed or replaced.
 //!
 //! Libraries change a schema by dropping the index and creating it again. So the successor of a dropped
 //! index gives way to the old definition, as does one that the mistake has created. Any other is a
 //! conflict.
 
 use crate::client::Client;
-use crate::cltraft::backup::indexes::index_in_words;
+use crate::cltraft::backup::indexes::change_in_words;
 use crate::cltraft::command_line::backups::Selection;
 use crate::cltraft::complain;
-use crate::kv::{Definitions, IndexChange, SavedIndex};
+use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
 use crate::util::json::Object;
 use std::collections::BTreeMap;
 
@@ -20,8 +20,17 @@ struct LostIndex {
     awaits_successor: bool,
 }
 
+struct LostAlias {
+    old: Alias,
+    /// The index to which the mistake has moved it.
+    left: Option<Vec<u8>>,
+}
+
 #[derive(Default)]
-pub(super) struct LostIndexes(BTreeMap<Vec<u8>, LostIndex>);
+pub(super) struct LostIndexes {
+    indexes: BTreeMap<Vec<u8>, LostIndex>,
+    aliases: BTreeMap<Vec<u8>, LostAlias>,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IndexVerdict {
@@ -30,13 +39,13 @@ enum IndexVerdict {
     Conflict,
 }
 
-/// What an undo does with each lost index.
+/// What an undo does with each lost index, and then with each lost alias.
 #[derive(Default)]
-pub(super) struct IndexPlan(Vec<(SavedIndex, IndexVerdict)>);
+pub(super) struct IndexPlan(Vec<(IndexChange, IndexVerdict)>);
 
 impl LostIndexes {
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.indexes.is_empty() && self.aliases.is_empty()
     }
 
     /// An entry has turned `before` into `after`. If it is a mistake, it comes with the selection, which
@@ -55,11 +64,25 @@ impl LostIndexes {
         for index in before.iter().filter(is_gone).filter(is_selected) {
             let lost =
                 LostIndex { old: index.clone(), left: None, awaits_successor: is_named_drop };
-            self.0.entry(index.name().to_vec()).or_insert(lost);
+            self.indexes.entry(index.name().to_vec()).or_insert(lost);
+        }
+        for old in before.aliases().iter() {
+            if after.aliases().index_of(&old.name) != Some(&old.index[..])
+                && before.get(&old.index).filter(is_selected).is_some()
+            {
+                self.aliases.entry(old.name.clone()).or_insert(LostAlias { old, left: None });
+            }
         }
         // Once it is back, a later drop is its client's wish.
-        self.0.retain(|name, lost| after.get(name) != Some(&lost.old));
-        for (name, lost) in &mut self.0 {
+        self.indexes.retain(|name, lost| after.get(name) != Some(&lost.old));
+        self.aliases.retain(|name, it| after.aliases().index_of(name) != Some(&it.old.index[..]));
+        for (name, lost) in &mut self.aliases {
+            let index = after.aliases().index_of(name);
+            if index != before.aliases().index_of(name) {
+                lost.left = index.filter(|_| mistake.is_some()).map(<[u8]>::to_vec);
+            }
+        }
+        for (name, lost) in &mut self.indexes {
             let Some(new) = after.get(name).filter(|it| before.get(name) != Some(*it)) else {
                 continue;
             };
@@ -69,12 +92,20 @@ impl LostIndexes {
     }
 
     pub fn plan(&self, present: &Definitions, overwrites: bool) -> IndexPlan {
-        let judge = |lost: &LostIndex| match present.get(lost.old.name()) {
-            None => IndexVerdict::Missing,
-            now if overwrites || now == lost.left.as_ref() => IndexVerdict::Reverted,
-            Some(_) => IndexVerdict::Conflict,
+        let judge = |is_as_left| match overwrites || is_as_left {
+            true => IndexVerdict::Reverted,
+            false => IndexVerdict::Conflict,
         };
-        IndexPlan(self.0.values().map(|lost| (lost.old.clone(), judge(lost))).collect())
+        let indexes = self.indexes.values().map(|it| match present.get(it.old.name()) {
+            None => (IndexChange::Create(it.old.clone()), IndexVerdict::Missing),
+            now => (IndexChange::Replace(it.old.clone()), judge(now == it.left.as_ref())),
+        });
+        let aliases =
+            self.aliases.iter().map(|(name, it)| match present.aliases().index_of(name) {
+                None => (IndexChange::AddAlias(it.old.clone()), IndexVerdict::Missing),
+                now => (IndexChange::UpdateAlias(it.old.clone()), judge(now == it.left.as_deref())),
+            });
+        IndexPlan(indexes.chain(aliases).collect())
     }
 }
 
@@ -101,30 +132,31 @@ impl IndexPlan {
     }
 
     pub fn lines(&self) -> String {
-        let line = |(index, verdict): &(SavedIndex, IndexVerdict)| {
+        let line = |(change, verdict): &(IndexChange, IndexVerdict)| {
             let (label, what) = verdict.names();
-            format!("{label}: {} {what}\n", index_in_words(index))
+            format!("{label}: {} {what}\n", change_in_words(change))
         };
         self.0.iter().map(line).collect::<Vec<_>>().concat()
     }
 
     pub fn json(&self) -> impl Iterator<Item = Object> {
-        self.0.iter().map(|(index, verdict)| {
-            Object::default().bytes("name", index.name()).with("verdict", verdict.names().0)
+        self.0.iter().map(|(change, verdict)| {
+            let object = match change {
+                IndexChange::AddAlias(alias) | IndexChange::UpdateAlias(alias) => {
+                    Object::default().bytes("name", &alias.name).bytes("alias_of", &alias.index)
+                }
+                _ => Object::default().bytes("name", change.added().map_or(&[], SavedIndex::name)),
+            };
+            object.with("verdict", verdict.names().0)
         })
     }
 
     /// An index that the plan has shown as missing, and that a client has just created, stays.
     pub fn carry_out(&self, client: &mut Client) -> Result<(), String> {
-        for (index, verdict) in &self.0 {
-            let change = match verdict {
-                IndexVerdict::Missing => IndexChange::Create(index.clone()),
-                IndexVerdict::Reverted => IndexChange::Replace(index.clone()),
-                IndexVerdict::Conflict => continue,
-            };
+        for (change, _) in self.0.iter().filter(|it| it.1 != IndexVerdict::Conflict) {
             let refusal = client.change_state(change.to_bytes()).map_err(|it| it.to_string())?;
             if let Some(why) = refusal {
-                complain(&format!("{} is not brought back: {why}", index_in_words(index)));
+                complain(&format!("{} is not brought back: {why}", change_in_words(change)));
             }
         }
         Ok(())

@@ -482,6 +482,8 @@ impl<'a> Command<'a> {
         }
         if EntryKind::of(bytes) == EntryKind::Load {
             return Load::level(bytes);
+        } else if EntryKind::of(bytes) == EntryKind::Index {
+            return crate::kv::IndexChange::level(bytes);
         }
         let Some(Traits { level: of_opcode, family, .. }) = Traits::of(bytes) else {
             let least = if Envelope::is_dated(bytes) { crate::kv::LEVEL_9 } else { LEVEL_8 };

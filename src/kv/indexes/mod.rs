@@ -9,6 +9,7 @@
 //! sees the keys of that moment however long it takes. Like `KEYS`, it follows the removal of all due
 //! keys through the log, so no clock decides what it finds.
 
+mod aliases;
 mod content;
 mod definitions;
 mod derived;
@@ -18,6 +19,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use aliases::Alias;
 pub(crate) use definitions::{Definitions, IndexChange, SavedIndex};
 pub(crate) use drop_mark::DropMark;
 pub(crate) use read::{IndexAnswer, IndexQuestion, IndexRead, ReadStep, RunningSearch};

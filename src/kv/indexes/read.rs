@@ -14,7 +14,7 @@ use super::derived::{LiveIndex, end_of, records_under};
 use crate::kv::redis::Reading;
 use crate::kv::search::Search;
 use crate::kv::table::{Pin, PinKind, Table};
-use crate::kv::{Blobs, Machine, ReadOp};
+use crate::kv::{Blobs, FeatureLevel, LEVEL_12, LEVEL_13, Machine, ReadOp};
 use crate::util::codec::{Malformed, Reader, put_bool, put_u8, put_u32};
 use crate::util::resp::{Version, error_reply, put_set, put_simple};
 use std::ops::Bound;
@@ -31,11 +31,14 @@ pub(crate) enum IndexQuestion {
     List = 0,
     Info = 1,
     Search = 2,
-    /// Only whether the index exists, and its prefixes. The reply is empty.
+    /// Only whether the index exists, and its prefixes. The reply is empty. For an alias, the reply to
+    /// this and the next question is `+` and the name of the index, by which a drop goes on.
     Prefixes = 3,
     /// The indexed keys from the second word on. The reply is encoded like words: the key from which the
     /// next page goes on, which is empty after the last page, and then the keys.
     Keys = 4,
+    /// The words of its definition, or nothing if there is no such index. It needs level 13.
+    Definition = 5,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,6 +113,10 @@ impl IndexRead {
         }
     }
 
+    pub(in crate::kv) fn level(&self) -> FeatureLevel {
+        if self.question == IndexQuestion::Definition { LEVEL_13 } else { LEVEL_12 }
+    }
+
     pub fn into_op(self) -> ReadOp {
         ReadOp::in_database(0, Reading::Index(self))
     }
@@ -125,10 +132,11 @@ impl IndexRead {
     }
 
     pub(in crate::kv) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        use IndexQuestion::{Info, Keys, List, Prefixes, Search};
+        use IndexQuestion::{Definition, Info, Keys, List, Prefixes, Search};
         const WHAT: &str = "what to read of an index";
         let kind = usize::from(reader.u8(WHAT)?);
-        let question = *[List, Info, Search, Prefixes, Keys].get(kind).ok_or(Malformed(WHAT))?;
+        let question =
+            *[List, Info, Search, Prefixes, Keys, Definition].get(kind).ok_or(Malformed(WHAT))?;
         let version = if reader.bool("RESP3")? { Version::Resp3 } else { Version::Resp2 };
         Ok(IndexRead::new(question, &Blobs::read(reader)?.to_vec(), version))
     }
@@ -186,7 +194,8 @@ impl Machine {
             return ReadStep::AwaitsUpdate;
         }
         let words = Blobs::new(&read.words).expect("they were encoded here").to_vec();
-        let (name, args) = (words[0], &words[1..]);
+        let (saved, args) = (indexes.definitions.resolve(words[0]).cloned(), &words[1..]);
+        let name = saved.as_ref().map_or(words[0], |it| it.name());
         let live = indexes.derived.as_ref().and_then(|derived| derived.find(name));
         let Some(live) = live.filter(|_| read.question != IndexQuestion::List) else {
             *work = work.saturating_sub(ANSWER_WORK);
@@ -195,7 +204,11 @@ impl Machine {
         let prefixes = Blobs::to_bytes(live.prefixes.iter().map(Vec::as_slice));
         let table = &mut store.collections;
         let reply = match read.question {
+            IndexQuestion::Prefixes | IndexQuestion::Keys if name != words[0] => {
+                [b"+", name].concat()
+            }
             IndexQuestion::List | IndexQuestion::Prefixes => Vec::new(),
+            IndexQuestion::Definition => saved.as_ref().map_or_else(Vec::new, |it| it.to_bytes()),
             IndexQuestion::Info => live.index.info(read.version, live.built_share()),
             _ if !live.is_built() => return ReadStep::AwaitsBuild,
             IndexQuestion::Keys => page_of_keys(live, table, args.first().unwrap_or(&&[][..])),
@@ -236,7 +249,7 @@ impl Machine {
                 }
             }
             // A definition that this version cannot read can still be dropped.
-            (IndexQuestion::Prefixes, Some(_)) => {}
+            (IndexQuestion::Prefixes, Some(_)) | (IndexQuestion::Definition, None) => {}
             (_, Some(error)) => reply = error_reply(&error),
             (IndexQuestion::Search, None) => reply = no_index_for_search(name),
             (_, None) => reply = error_reply(&no_such_index(name)),

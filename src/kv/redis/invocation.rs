@@ -415,7 +415,7 @@ impl ReadOp {
             Reading::Typed(_, Sees::Keys(Some(Type::Json)) | Sees::Page(_, Some(Type::Json))) => {
                 LEVEL_12
             }
-            Reading::Index(_) => LEVEL_12,
+            Reading::Index(read) => read.level(),
             Reading::Typed(..) => COLLECTIONS_LEVEL,
         }
     }

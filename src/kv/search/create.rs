@@ -1,4 +1,5 @@
-//! Parses the arguments of `FT.CREATE`. An option that could change a result is obeyed or refused.
+//! Parses the arguments of `FT.CREATE`, and the fields of `FT.ALTER`. An option that could change a
+//! result is obeyed or refused.
 
 use super::arguments::{Arguments, bad_argument, past_limit, quoted, unsupported, uppercase};
 use super::definition::{Algorithm, Definition, Field, FieldKind, KeyType, VectorField};
@@ -36,6 +37,16 @@ fn short_list<'a>(args: &mut Arguments<'a>, option: &str) -> Result<&'a [&'a [u8
 impl Definition {
     /// From the words after `FT.CREATE`.
     pub fn parse(words: &[&[u8]]) -> Result<Definition, String> {
+        Definition::parse_passing(words, &[])
+    }
+
+    /// The same for a command that Redis has logged. Redis itself forgets `SKIPINITIALSCAN` when it
+    /// loads a snapshot, and the other two flags change no result.
+    pub fn parse_logged(words: &[&[u8]]) -> Result<Definition, String> {
+        Definition::parse_passing(words, &["SKIPINITIALSCAN", "ASYNC", "NOSCOREIDX"])
+    }
+
+    fn parse_passing(words: &[&[u8]], passed_flags: &[&str]) -> Result<Definition, String> {
         check_size(words)?;
         let mut args = Arguments(words);
         let mut definition = Definition {
@@ -53,7 +64,9 @@ impl Definition {
             fields: Vec::new(),
         };
         while !args.take("SCHEMA") {
-            definition.parse_option(&mut args)?;
+            if !passed_flags.iter().any(|flag| args.take(flag)) {
+                definition.parse_option(&mut args)?;
+            }
         }
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
@@ -61,22 +74,28 @@ impl Definition {
         if let Some(field) = &definition.score_field {
             Locator::new(definition.key_type, field)?;
         }
-        while let Some(identifier) = args.next() {
-            let field = Field::parse(identifier, definition.key_type, &mut args)?;
-            if definition.fields.iter().any(|other| other.name == field.name) {
-                return Err(format!("Duplicate field in schema - {}", quoted(&field.name)));
-            }
-            if definition.fields.len() == SCHEMA_ITEMS_MAX {
-                return Err(past_limit("an index", SCHEMA_ITEMS_MAX, "fields"));
-            }
-            definition.fields.push(field);
-        }
-        if definition.fields.is_empty() {
+        definition.add_fields(args.0).map(|()| definition)
+    }
+
+    /// From the words after `SCHEMA`, or after `SCHEMA ADD`. An error may leave some of the fields.
+    pub fn add_fields(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        check_size(words)?;
+        if words.is_empty() {
             return Err("Fields arguments are missing".to_owned());
         }
+        let mut args = Arguments(words);
+        while let Some(identifier) = args.next() {
+            let field = Field::parse(identifier, self.key_type, &mut args)?;
+            if self.fields.iter().any(|other| other.name == field.name) {
+                return Err(format!("Duplicate field in schema - {}", quoted(&field.name)));
+            }
+            if self.fields.len() == SCHEMA_ITEMS_MAX {
+                return Err(past_limit("an index", SCHEMA_ITEMS_MAX, "fields"));
+            }
+            self.fields.push(field);
+        }
         // The canonical words are longer, and every node must be able to parse them.
-        check_size(&definition.words())?;
-        Ok(definition)
+        check_size(&self.words())
     }
 
     fn parse_option(&mut self, args: &mut Arguments) -> Result<(), String> {

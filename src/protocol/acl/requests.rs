@@ -113,10 +113,12 @@ fn check_index_change(user: &User, command: &[u8]) -> Result<(), Denial> {
     if let Some(index) = change.as_ref().ok().and_then(IndexChange::added) {
         check_name(user, "ft.create").and(check_definition(user, &index.words()))?;
     }
-    if !matches!(change, Ok(IndexChange::Create(_))) {
-        check_name(user, "ft.dropindex").and(check_prefix(user, b""))?;
-    }
-    Ok(())
+    let name = match &change {
+        Ok(IndexChange::Create(_)) => return Ok(()),
+        Ok(IndexChange::Replace(_)) | Err(_) => "ft.dropindex",
+        Ok(change) => change.command(),
+    };
+    check_name(user, name).and(check_prefix(user, b""))
 }
 
 /// A user may index only what it may read. Words that define no index are refused later.
@@ -200,8 +202,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
             ("function", "restore", None)
         }
         Request::Write { command } if EntryKind::of(command) == EntryKind::Index => {
-            let adds = IndexChange::decode(command).ok()?.added().is_some();
-            (if adds { "ft.create" } else { "ft.dropindex" }, "", None)
+            (IndexChange::decode(command).ok()?.command(), "", None)
         }
         Request::Write { command } if EntryKind::of(command) == EntryKind::Queues => {
             match QueuesChange::decode(command) {

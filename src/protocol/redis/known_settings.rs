@@ -119,6 +119,12 @@ const TABLE: &[(&str, Meaning)] = &[
         openssl pkey" }),
     ("bind-source-addr", Refused { unless: "", why: "the routing table chooses the source address" }),
     ("socket-mark-id", Refused { unless: "0", why: "sockets have no marks for a firewall" }),
+    ("search-default-scorer", Refused { unless: "BM25STD", why: "the default scorer is fixed. Give each \
+        search its SCORER" }),
+    ("search-min-prefix", Refused { unless: "2", why: "a prefix always needs 2 bytes" }),
+    ("search-min-stem-len", Refused { unless: "4", why: "words always have a stem from 4 bytes on" }),
+    ("search-multi-text-slop", Refused { unless: "100", why: "the texts of an array are always 100 \
+        words apart" }),
     ("rdma-port", Refused { unless: "0", why: "there is no RDMA" }),
 
     ("hash-max-listpack-entries set-max-listpack-entries", Constant("128")),

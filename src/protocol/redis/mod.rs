@@ -54,7 +54,7 @@ pub use commands::pubsub::{
 };
 pub(crate) use commands::queues::put_queues;
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
-pub(crate) use commands::search::IndexCommand;
+pub(crate) use commands::search::{IndexCommand, IndexEdit};
 pub use commands::server::ConfigQuery;
 pub(crate) use commands::settings::{Setting, SlowLogQuery};
 pub(crate) use disabled::DisabledCommands;

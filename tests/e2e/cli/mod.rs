@@ -13,6 +13,7 @@ mod documents;
 mod examples;
 mod first_lines;
 mod first_minutes;
+mod indexes;
 mod locks;
 mod moving;
 mod no_persistence;

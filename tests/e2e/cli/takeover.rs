@@ -330,19 +330,13 @@ fn a_takeover_and_an_import_name_what_they_leave_out() {
     // A script, and the record of a module that holds the number 7.
     let records = b"\xfa\x03lua\x08return 1\xf7\x81\0\0\0\0\0\0\0\x01\x02\x01\x02\x07\0";
     let keys = rdb(&[("a", "1")]);
-    let commands = aof(&["FT._CREATEIFNX i LANGUAGE french SCHEMA t TEXT", "FT._ALIASADDIFNX j i"]);
-    let file = [&keys[..9], records, &keys[9..], commands.as_bytes()].concat();
+    let file = [&keys[..9], records, &keys[9..]].concat();
     let file = [&file[..9], b"\xfa\x0caof-preamble\x011", &file[9..]].concat();
     let mut dir = RedisDir::with("appendonly.aof", &file);
     dir.write("copy", file);
     dir.serve(&APPEND_ONLY).expect(&[("DBSIZE", ":1")]);
     let errors = import(&dir, "copy", "--replace");
-    for what in [
-        "the cache of scripts",
-        "what a module keeps besides keys",
-        "the search index \"i\": ",
-        "the effect of FT._ALIASADDIFNX j",
-    ] {
+    for what in ["the cache of scripts", "what a module keeps besides keys"] {
         let warning = format!("warning: not copied: {what}");
         assert!(dir.cluster.log(0).contains(&warning), "{}", dir.cluster.log(0));
         assert!(errors.contains(&warning), "{errors}");
@@ -368,7 +362,7 @@ fn indexes_are_taken_over_and_imported_and_return_from_a_save_and_an_export() {
         assert!(!dir.cluster.log(0).contains("not copied"), "{}", dir.cluster.log(0));
         client.expect(&[("FT.DROPINDEX books", "+OK")]);
         import(&dir, "copy", "--replace");
-        assert!(import(&dir, "copy", "--merge").contains("keeps its own search index \"books\""));
+        assert!(!import(&dir, "copy", "--merge").contains("conflict"));
         client.expect(&[("SET later 1", "+OK"), ("SAVE", "+OK")]);
         for exports in [true, false] {
             dir.remove_own_data();

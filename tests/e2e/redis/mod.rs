@@ -27,6 +27,7 @@ mod order;
 mod passwords;
 mod pipelines;
 mod ports;
+mod schemas;
 mod script_collections;
 mod script_forwarding;
 mod scripts;

@@ -36,6 +36,7 @@ mod folders;
 mod level_11;
 mod level_12;
 mod level_12_indexes;
+mod level_13_aliases;
 mod level_6;
 mod level_7;
 mod level_8;

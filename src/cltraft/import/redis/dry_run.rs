@@ -26,12 +26,15 @@ const OF_OPERATIONS: [&str; 10] = [
 ];
 
 /// The commands that Redis has counted and raftkv lacks, with their calls. Redis 6.2 does not count
-/// subcommands.
+/// subcommands. Its search module passes a client's command on to an inner one, which begins with `_`.
 fn missing_commands(info: &Info) -> Vec<(&str, u64)> {
-    let ours: BTreeSet<String> = ["fast", "slow"].into_iter().flat_map(names_in).collect();
+    let ours: BTreeSet<String> =
+        ["fast", "slow", "search"].into_iter().flat_map(names_in).collect();
     let is_missing = |name: &str| {
         let command = name.split_once('|').map_or(name, |(command, _)| command);
-        !ours.contains(&name.to_ascii_lowercase()) && !OF_OPERATIONS.contains(&command)
+        let name = name.to_ascii_lowercase();
+        let is_inner = name.starts_with("_ft.") || name.starts_with("ft._");
+        !ours.contains(&name) && !is_inner && !OF_OPERATIONS.contains(&command)
     };
     info.calls().filter(|(name, calls)| *calls > 0 && is_missing(name)).collect()
 }
@@ -39,7 +42,7 @@ fn missing_commands(info: &Info) -> Vec<(&str, u64)> {
 /// `info` is that of the source, unless it is a file.
 pub(super) fn report(
     target: &Target,
-    Counts { footprint, copied, refused, gaps, merge, .. }: &Counts,
+    Counts { footprint, copied, refused, gaps, merge, indexes, .. }: &Counts,
     info: Option<&Info>,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
@@ -60,6 +63,7 @@ pub(super) fn report(
                 target.keys
             ));
         }
+        lines.extend(indexes.losses().map(|what| format!("cannot copy {what}")));
         match missing.as_deref() {
             None => {}
             Some([]) => lines.push("raftkv has all commands that Redis has counted".to_owned()),
@@ -80,10 +84,24 @@ pub(super) fn report(
         object
             .with("fits", fit.is_ok())
             .with_all("missing", missing.iter().flatten().map(command))
+            .with_all("search", indexes.losses().map(|it| Object::default().with("lost", it)))
             .with("conflicts", merge.conflicts)
             .with_all("settings", target.uncopied_settings.iter().map(|it| it.to_json()))
     })?;
-    let lacks_nothing =
-        refused + gaps == 0 && merge.takes_all(target) && missing.is_none_or(|it| it.is_empty());
+    let lacks_nothing = refused + gaps + indexes.loss_count() == 0
+        && merge.takes_all(target)
+        && missing.is_none_or(|it| it.is_empty());
     Ok(if fit.is_ok() && lacks_nothing { Exit::Done } else { Exit::No })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_inner_commands_of_search_are_not_missed() {
+        let names = ["FT.INFO", "_FT.CREATE", "FT._CREATEIFNX", "FT.ALTER", "FT.SYNUPDATE"];
+        let info = Info::parse(&names.map(|it| format!("cmdstat_{it}:calls=2\r\n")).concat());
+        assert_eq!(missing_commands(&info), [("FT.SYNUPDATE", 2)]);
+    }
 }

@@ -69,6 +69,10 @@ impl Info {
         Info::of_section(redis, b"replication")
     }
 
+    pub fn of_search(redis: &mut RedisConnection) -> Result<Self, String> {
+        Info::of_section(redis, b"search")
+    }
+
     fn of_section(redis: &mut RedisConnection, section: &[u8]) -> Result<Self, String> {
         let reply = redis.ask(&[b"INFO", section])?;
         if matches!(&reply, Reply::Error(error) if error.starts_with("NOAUTH")) {
@@ -77,7 +81,7 @@ impl Info {
         Ok(Info::parse(&String::from_utf8_lossy(reply.bytes()?)))
     }
 
-    fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Info(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }

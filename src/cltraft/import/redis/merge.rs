@@ -7,19 +7,19 @@
 
 use super::super::Target;
 use super::super::spool::Spool;
-use super::connection::Reply;
 use super::libraries::{LIST_LIBRARIES, has_namesake, library_name, listed_libraries};
 use super::session::Session;
 use super::snapshot::Counts;
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::backup::capacity::{Capacity, Footprint, KeyFootprint, key_in_words};
+use crate::cltraft::backup::indexes::change_in_words;
 use crate::cltraft::backup::merge_writer::MergeWriter;
-use crate::cltraft::backup::take;
+use crate::cltraft::backup::take_with_indexes;
 use crate::cltraft::command_line::import::OnConflict;
 use crate::cltraft::commands::{CliError, nothing_done};
 use crate::cltraft::complain;
 use crate::kv::collections::{Pair, Type};
-use crate::kv::{Data, IndexChange, Load, LoadStep, Record, SavedKey};
+use crate::kv::{Data, Definitions, IndexChange, Load, LoadStep, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -41,7 +41,7 @@ pub(super) struct MergePlan {
     keys: Vec<SourceKey>,
     /// The position in `keys`, by a hash of the database and the name.
     positions: HashMap<u128, usize>,
-    /// Keys and libraries that the cluster has with other contents.
+    /// Keys, libraries, indexes and aliases that the cluster has with other contents.
     pub conflicts: u64,
 }
 
@@ -78,17 +78,17 @@ impl Counts {
         target: &Target,
     ) -> Result<(), CliError> {
         let Some(policy) = target.merge else { return Ok(()) };
-        self.footprint = self.merge.compare(client, &target.capacity, policy).inspect_err(|_| {
+        let compared = self.merge.compare(client, &target.capacity, policy).inspect_err(|_| {
             complain(
                 "--merge needs a backup of the cluster to find conflicts: the import is not done",
             );
         })?;
+        let (footprint, indexes) = compared;
+        self.footprint = footprint;
         if policy == OnConflict::Keep {
             self.copied -= self.merge.conflicts;
         }
-        if policy != OnConflict::Overwrite && !self.indexes.is_empty() {
-            self.spare_indexes(client, config).map_err(nothing_done)?;
-        }
+        self.compare_indexes(&indexes, policy);
         if self.libraries.is_empty() {
             return Ok(());
         }
@@ -103,21 +103,26 @@ impl Counts {
         Ok(())
     }
 
-    /// Leaves out the search indexes whose names the cluster has.
-    fn spare_indexes(&mut self, client: &mut Client, config: &ClientConfig) -> Result<(), String> {
-        let names =
-            Session::new(config).read(client, |leader| match leader.ask(&[b"FT._LIST"])? {
-                Reply::Error(error) if error.starts_with("NOPERM") => Err(error),
-                names => Ok(names),
-            })?;
-        for name in names.items().unwrap_or_default() {
-            let name = name.bytes()?;
-            if self.indexes.apply(IndexChange::Drop(name.to_vec())).is_ok() {
-                let name = name.escape_ascii();
-                complain(&format!("warning: the cluster keeps its own search index \"{name}\""));
+    /// A name conflicts if the cluster searches something else under it.
+    fn compare_indexes(&mut self, present: &Definitions, policy: OnConflict) {
+        for change in self.indexes.definitions().changes() {
+            let removal = match &change {
+                IndexChange::Replace(index) => {
+                    let own = present.resolve(index.name()).filter(|it| *it != index);
+                    own.map(|_| IndexChange::Drop(index.name().to_vec()))
+                }
+                IndexChange::UpdateAlias(alias) => {
+                    let own = present.resolve(&alias.name).filter(|it| it.name() != alias.index);
+                    own.map(|_| IndexChange::DropAlias(alias.name.clone()))
+                }
+                _ => None,
+            };
+            let Some(removal) = removal else { continue };
+            self.merge.note_conflict(&change_in_words(&change));
+            if policy != OnConflict::Overwrite {
+                self.indexes.take(crate::kv::SearchItem::Change(removal));
             }
         }
-        Ok(())
     }
 }
 
@@ -138,11 +143,12 @@ impl MergePlan {
         client: &mut Client,
         capacity: &Capacity,
         policy: OnConflict,
-    ) -> Result<Footprint, CliError> {
+    ) -> Result<(Footprint, Definitions), CliError> {
         let mut peak = Footprint::default();
         // The cluster holds a key until its replacement is whole, but only one such key at a time.
         let mut overlap: Option<KeyFootprint> = None;
-        take(client, io::sink(), |present| {
+        let source = client.begin_backup()?;
+        let (.., indexes) = take_with_indexes(client, &source, io::sink(), |present| {
             let old = capacity.lasting_footprint(&present);
             let Some(at) = self.positions.get(&name_hash(&present)) else { return peak.add(old) };
             let key = &mut self.keys[*at];
@@ -167,7 +173,7 @@ impl MergePlan {
         for footprint in new.chain(overlap) {
             peak.add(footprint);
         }
-        Ok(peak)
+        Ok((peak, indexes))
     }
 
     fn note_conflict(&mut self, what: &str) {
@@ -184,7 +190,7 @@ impl MergePlan {
             OnConflict::Overwrite => "those of the source replace the cluster's",
         };
         format!(
-            "{} keys or libraries differ between the source and the cluster: {outcome}",
+            "{} keys, libraries or indexes differ between the source and the cluster: {outcome}",
             self.conflicts
         )
     }

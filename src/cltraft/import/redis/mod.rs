@@ -39,7 +39,8 @@ fn deliver(
     spool: Spool,
     counts: &mut Counts,
 ) -> Result<bool, CliError> {
-    let (refused, gaps) = (counts.refused, counts.gaps);
+    counts.indexes.check(plan.is_partial).map_err(nothing_done)?;
+    let (refused, gaps) = (counts.refused, counts.gaps + counts.indexes.loss_count());
     let Counts { footprint, copied, merge, libraries, indexes, .. } = counts;
     if plan.replaces || plan.merge == Some(OnConflict::Overwrite) {
         check_complete(refused, plan)?;

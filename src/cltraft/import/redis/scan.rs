@@ -4,6 +4,7 @@
 use super::super::Target;
 use super::budget::{Budget, STOP_EVICTION};
 use super::connection::{RedisConnection, Reply, UNEXPECTED};
+use super::indexes::names_in_cluster;
 use super::info::{Changes, Info};
 use super::key::{Contents, KeyReader, Round};
 use super::libraries::{LIST_LIBRARIES, has_namesake, library_name, listed_libraries};
@@ -16,7 +17,7 @@ use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
 use crate::kv::redis::DATABASES;
-use crate::kv::{Data, Limits, SavedKey};
+use crate::kv::{Data, Limits, SavedKey, SearchItem};
 use crate::util::json::Object;
 use crate::util::stamp::unix_ms;
 use std::collections::{HashSet, VecDeque};
@@ -32,6 +33,10 @@ const EVICTION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const BE_IDLE: &str =
     "Redis should be idle during the copy: what its clients write now may be lost";
 const IMPORT_AGAIN: &str = "Stop its clients, and import again with";
+const NO_DEFINITION: &str = "no command of Redis returns a whole definition. Import with --follow or \
+    --from-rdb, or first create the index and its aliases in the cluster";
+const UNLISTED_INDEXES: &str =
+    "the search indexes, which this user of Redis may not list: allow FT._LIST";
 const LOST_MASTER: &str = "this replica has lost its master, so the copy may lack the master's later \
     writes. If the master runs, import from it with";
 
@@ -49,6 +54,10 @@ pub(in crate::cltraft::import) fn import(
         complain(&[BE_IDLE, if can_follow { ", unless you add --follow" } else { "" }].concat());
     }
     let (spool, mut counts) = read_all(source, &mut shards, &rounds, &target)?;
+    if counts.indexes.loss_count() > 0 {
+        let present = names_in_cluster(client, config).map_err(nothing_done)?;
+        present.iter().for_each(|name| counts.indexes.forget(name));
+    }
     counts.plan_merge(client, config, &target)?;
     if plan.is_dry_run {
         let calls = Info::total_calls(shards.iter().map(|shard| &shard.info));
@@ -170,17 +179,17 @@ impl Copying<'_, '_> {
         self.check_evictions()
     }
 
-    /// No command of Redis returns a whole definition. A server without the module answers an error.
+    /// A server without the module answers an error.
     fn name_indexes(&mut self) -> Result<(), String> {
         let names = self.shard.redis.ask(&[b"FT._LIST"])?;
-        if matches!(&names, Reply::Error(error) if error.starts_with("NOPERM")) {
-            self.reading.leave_out("search indexes, if Redis has any".to_owned());
+        let indexes = &mut self.reading.counts.indexes;
+        if matches!(&names, Reply::Error(error) if error.starts_with("NOPERM"))
+            && Info::of_search(&mut self.shard.redis)?.get("search_number_of_indexes") != "0"
+        {
+            indexes.take(SearchItem::Lack { index: None, what: UNLISTED_INDEXES.to_owned() });
         }
         for name in names.items().unwrap_or_default() {
-            self.reading.leave_out(format!(
-                "the search index \"{}\". Create it again, or import with --follow or --from-rdb",
-                name.bytes()?.escape_ascii()
-            ));
+            indexes.take(SearchItem::lack(name.bytes()?, "", NO_DEFINITION));
         }
         Ok(())
     }

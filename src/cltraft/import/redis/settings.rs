@@ -16,7 +16,7 @@ const NOTIFICATIONS: &str = "set --notify-keyspace-events";
 const USERS: &str = "create them with ACL SETUSER";
 
 /// The name, Redis's default, and what to do in raftkv.
-const SETTINGS: [(&str, &str, &str); 12] = [
+const SETTINGS: [(&str, &str, &str); 17] = [
     ("maxmemory-policy", "noeviction", EVICTION),
     ("maxmemory", "0", "set --maxmemory or --memory-limit"),
     ("notify-keyspace-events", "", NOTIFICATIONS),
@@ -29,6 +29,11 @@ const SETTINGS: [(&str, &str, &str); 12] = [
     ("tls-port", "0", "set --tls-cert, --tls-key and --tls-ca"),
     ("unixsocket", "", "raftkv listens only on TCP"),
     ("cluster-enabled", "no", "cluster clients need --cluster-enabled"),
+    ("search-default-dialect", "1", "set --search-default-dialect at each node"),
+    ("search-default-scorer", "BM25STD", "give each search its SCORER"),
+    ("search-min-prefix", "2", "a prefix needs 2 bytes"),
+    ("search-min-stem-len", "4", "words have a stem from 4 bytes on"),
+    ("search-multi-text-slop", "100", "the texts of an array are 100 words apart"),
 ];
 /// These settings are named even if the source does not tell them.
 const VITAL: [(&str, &str); 3] =

@@ -3,15 +3,15 @@
 
 use super::super::Target;
 use super::super::spool::Spool;
+use super::indexes::SourceIndexes;
 use super::merge::MergePlan;
 use crate::cltraft::backup::capacity::{Footprint, KeyFootprint, key_in_words};
-use crate::cltraft::backup::indexes::index_in_words;
 use crate::cltraft::backup::records::RecordSink;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::complain;
 use crate::cltraft::progress::ProgressLine;
 use crate::kv::redis::DATABASES;
-use crate::kv::{Data, Definitions, RdbItem, RdbReader, SavedKey};
+use crate::kv::{Data, RdbItem, RdbReader, SavedKey};
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read};
 
@@ -42,7 +42,7 @@ pub(super) struct Counts {
     pub merge: MergePlan,
     /// The code of each library of functions.
     pub libraries: Vec<Vec<u8>>,
-    pub indexes: Definitions,
+    pub indexes: SourceIndexes,
 }
 
 pub(super) struct Reading<'a> {
@@ -138,12 +138,7 @@ impl Reading<'_> {
                 self.refuse(&format!("cannot copy {key}: {why}"), 1);
             }
             RdbItem::Library(code) => self.counts.libraries.push(code),
-            RdbItem::Index(index) => {
-                let shown = index_in_words(&index);
-                if let Err(why) = self.counts.indexes.create(index) {
-                    self.leave_out(format!("{shown}: {why}"));
-                }
-            }
+            RdbItem::Search(item) => _ = self.counts.indexes.take(item),
             RdbItem::LeftOut(what) => self.leave_out(what),
         }
         Ok(())

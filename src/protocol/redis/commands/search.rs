@@ -2,7 +2,9 @@
 
 use super::prelude::*;
 use crate::kv::search::Definition;
-use crate::kv::{IndexChange, IndexQuestion, IndexRead, LEVEL_12, Request, SavedIndex};
+use crate::kv::{
+    Alias, Blobs, IndexChange, IndexQuestion, IndexRead, LEVEL_12, LEVEL_13, Request, SavedIndex,
+};
 
 pub(super) const FAMILY: Family =
     Family { group: "search", reported_flags: &["module"], rows: ROWS };
@@ -36,6 +38,21 @@ const ROWS: &[Row] = &[
         drop_with_keys)
         .doc("FT.DROP index [KEEPDOCS]", "the older form, which deletes the keys by default")
         .needs_level(LEVEL_12),
+    command("ft.alter", at_least(4), TopLevel, "write denyoom @write @slow @search", &[], alter)
+        .doc("FT.ALTER index SCHEMA ADD field ...", "add fields to an index")
+        .differs("Searches wait until the index is built anew. Refused in `MULTI` and scripts.")
+        .needs_level(LEVEL_13),
+    command("ft.aliasadd", exactly(2), TopLevel, "write @write @slow @search", &[],
+        |args| put_alias(args, IndexChange::AddAlias))
+        .doc("FT.ALIASADD alias index", "give an index another name")
+        .needs_level(LEVEL_13),
+    command("ft.aliasupdate", exactly(2), TopLevel, "write @write @slow @search", &[],
+        |args| put_alias(args, IndexChange::UpdateAlias))
+        .doc("FT.ALIASUPDATE alias index", "the same, also if another index has that alias")
+        .needs_level(LEVEL_13),
+    command("ft.aliasdel", exactly(1), TopLevel, "write @write @slow @search", &[], drop_alias)
+        .doc("FT.ALIASDEL alias", "remove an alias")
+        .needs_level(LEVEL_13),
 ];
 
 /// A command whose first answer names the prefixes of its index, so that its user can be checked.
@@ -43,6 +60,61 @@ const ROWS: &[Row] = &[
 pub enum IndexCommand {
     Read(IndexRead),
     Drop { name: Vec<u8>, deletes_keys: bool },
+    Edit(Box<IndexEdit>),
+}
+
+#[derive(Debug, PartialEq)]
+pub enum IndexEdit {
+    /// The fields are encoded words.
+    Alter { name: Vec<u8>, fields: Vec<u8> },
+    /// The change is an entry. Its user must be allowed to read what these names stand for.
+    Alias { unchecked: Vec<Vec<u8>>, change: Vec<u8> },
+}
+
+impl IndexEdit {
+    pub fn bytes(&self) -> usize {
+        match self {
+            IndexEdit::Alter { name, fields } => name.len() + fields.len(),
+            IndexEdit::Alias { unchecked, change } => {
+                unchecked.iter().map(Vec::len).sum::<usize>() + change.len()
+            }
+        }
+    }
+}
+
+fn edit(args: &Args<'_>, edit: IndexEdit) -> Parsed {
+    let bytes_max = args.limits.command_bytes_max();
+    if edit.bytes() > bytes_max {
+        return Err(format!(
+            "ERR a change of an index may have {bytes_max} bytes; nothing was done"
+        ));
+    }
+    Ok(Action::Index(IndexCommand::Edit(Box::new(edit))))
+}
+
+fn alter(args: &mut Args<'_>) -> Parsed {
+    let [name, schema, action] = args.take()?;
+    if schema.eq_ignore_ascii_case(b"skipinitialscan") {
+        return Err("ERR SKIPINITIALSCAN in FT.ALTER is not supported; not done".to_owned());
+    } else if !schema.eq_ignore_ascii_case(b"schema") {
+        return Err("ALTER must be followed by SCHEMA".to_owned());
+    } else if !action.eq_ignore_ascii_case(b"add") {
+        return Err("Unknown action passed to ALTER SCHEMA".to_owned());
+    }
+    let fields = Blobs::to_bytes(args.rest().iter().copied());
+    edit(args, IndexEdit::Alter { name: name.to_vec(), fields })
+}
+
+fn put_alias(args: &mut Args<'_>, change: fn(Alias) -> IndexChange) -> Parsed {
+    let [name, index] = args.take()?;
+    let change = change(Alias::new(name, index)).to_bytes();
+    edit(args, IndexEdit::Alias { unchecked: vec![name.to_vec(), index.to_vec()], change })
+}
+
+fn drop_alias(args: &mut Args<'_>) -> Parsed {
+    let [name] = args.take()?;
+    let change = IndexChange::DropAlias(name.to_vec()).to_bytes();
+    edit(args, IndexEdit::Alias { unchecked: vec![name.to_vec()], change })
 }
 
 fn create(args: &mut Args<'_>) -> Parsed {

@@ -34,7 +34,7 @@ pub struct Dropping {
     first_deletion: Option<Index>,
 }
 
-fn reply_of(answer: &Answer, form: Reply) -> Vec<u8> {
+pub(super) fn reply_of(answer: &Answer, form: Reply) -> Vec<u8> {
     let mut reply = Vec::new();
     answer_to_resp(answer, form, &mut reply);
     reply
@@ -82,6 +82,10 @@ impl RedisHandler {
                 let request = dropping.next_request();
                 self.submit(context, Pending::DropIndex(Box::new(dropping)), kind, request);
             }
+            IndexCommand::Edit(edit) => {
+                let request = super::index_edits::next_read(&edit).expect("it names an index");
+                self.submit(context, Pending::EditIndex(edit), kind, request);
+            }
         }
         Ok(())
     }
@@ -97,7 +101,7 @@ impl RedisHandler {
     }
 
     /// The reply in the answer to a read of an index, if the user may see it. Otherwise an error.
-    fn index_reply(
+    pub(super) fn index_reply(
         &mut self,
         context: &mut AnswerContext<'_>,
         mut answer: Answer,
@@ -164,6 +168,11 @@ impl RedisHandler {
         let reply = self.index_reply(context, answer, form);
         if is_error(&reply) {
             return dropping.end_with(reply);
+        }
+        // The drop goes on by the name of the index, because its alias may move meanwhile.
+        if let Some(name) = reply.strip_prefix(b"+") {
+            dropping.name = name.to_vec();
+            return Progress::Ask(dropping.next_request().into());
         }
         let page = Blobs::new(&reply).map_or_else(|_| Vec::new(), Blobs::to_vec);
         dropping.next = page.first().filter(|next| !next.is_empty()).map(|next| next.to_vec());

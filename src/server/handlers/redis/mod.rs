@@ -13,6 +13,7 @@ pub(crate) mod frequencies;
 mod gate;
 mod get_runs;
 pub mod held_pops;
+mod index_edits;
 mod indexes;
 mod key_events;
 mod order;

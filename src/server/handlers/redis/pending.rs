@@ -59,6 +59,7 @@ pub enum Pending {
     /// The answer has the reply, and the prefixes that its user must be allowed to read.
     IndexRead,
     DropIndex(Box<Dropping>),
+    EditIndex(Box<crate::protocol::redis::IndexEdit>),
     /// A blocking command, which keeps so many bytes. Its state is with the waiters of all connections
     /// ([`super::blocking`]), and its answers go there.
     Blocked {
@@ -103,6 +104,7 @@ impl Pending {
             | Pending::Watch(_)
             | Pending::IndexRead
             | Pending::DropIndex(_)
+            | Pending::EditIndex(_)
             | Pending::Blocked { .. } => 0,
         }
     }
@@ -121,6 +123,7 @@ impl Pending {
             | Pending::IndexRead
             | Pending::Shared(_) => 0,
             Pending::DropIndex(dropping) => dropping.bytes(),
+            Pending::EditIndex(edit) => edit.bytes(),
             Pending::Watch(watch) => watch.bytes(),
             Pending::Exec(exec) => exec.kept_bytes(),
             Pending::Script(script) => script.exec().map_or(0, PendingExec::kept_bytes),
@@ -200,6 +203,7 @@ impl RedisHandler {
             }
             Pending::IndexRead => self.finish_index_read(context, answer, form),
             Pending::DropIndex(dropping) => self.continue_dropping(context, dropping, answer, form),
+            Pending::EditIndex(edit) => self.continue_index_edit(context, edit, answer, form),
             Pending::Rdb => match self.begin_rdb(context, &answer, form) {
                 Ok(()) => self.slots.put_back(context.slot, Pending::Rdb),
                 Err(reply) => self.send_reply(context, reply),

@@ -8,6 +8,7 @@ mod commands;
 mod input;
 mod manifest;
 mod replay;
+mod scripts;
 mod state;
 
 pub(in crate::cltraft::import) use state::read_state;
@@ -24,7 +25,7 @@ use crate::cltraft::command_line::import::ImportPlan;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
 use crate::kv::redis::DATABASES;
-use crate::kv::{IndexChange, RdbItem, RdbReader, RdbRole};
+use crate::kv::{RdbItem, RdbReader, RdbRole};
 use crate::logging::clean;
 use crate::node::check_data_fit;
 use crate::util::json::Object;
@@ -206,11 +207,8 @@ impl<'a, 'b> Replaying<'a, 'b> {
                 match item {
                     RdbItem::Key(key) if key.db < DATABASES => self.replay.store.insert(key),
                     RdbItem::Library(code) => self.replay.add_library(code),
-                    RdbItem::Index(index) => self.replay.change_index(IndexChange::Create(index)),
+                    RdbItem::Search(item) => _ = self.replay.indexes.take(item),
                     refused => reading.take(refused)?,
-                }
-                for what in self.replay.left_out.drain(..) {
-                    reading.leave_out(what);
                 }
                 check_memory(self.replay, self.memory_limit_bytes)
             })?;

@@ -4,22 +4,23 @@
 //! A key whose time has passed may get a later time further on, and the file has a `DEL` for each key
 //! that did expire. So nothing expires during the replay, as in Redis.
 
-use super::super::indexes::{IndexWrite, index_write};
+use super::super::indexes::SourceIndexes;
 use super::super::libraries::library_name;
 use super::super::words::{
     depends_on_filter_rules, filtered_paths, is, keeping_empty_roots, number,
     without_decided_options,
 };
-use crate::cltraft::backup::indexes::index_in_words;
+use super::scripts::LoggedScripts;
 use crate::kv::redis::{DATABASES, Db, dumped_libraries};
-use crate::kv::{Command, Definitions, DetachedStore, IndexChange, Limits, PRODUCERS, Request};
+use crate::kv::{Command, DetachedStore, Limits, PRODUCERS, Request};
 use crate::protocol::redis::resp::Version;
 use crate::protocol::redis::{Action, Call, Local, Scope, find};
 
 /// Only the final keys have to be within the limits of the cluster.
-const REDIS_LIMITS: Limits = Limits { key_bytes_max: 512 << 20, value_bytes_max: 512 << 20 };
+pub(super) const REDIS_LIMITS: Limits =
+    Limits { key_bytes_max: 512 << 20, value_bytes_max: 512 << 20 };
 /// A time before every expiry time, in milliseconds of Unix time.
-const EARLIEST_MS: u64 = 1;
+pub(super) const EARLIEST_MS: u64 = 1;
 
 const NO_WRITE: &str = "it is no write that the import can replay";
 const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch level of Redis's JSON \
@@ -28,7 +29,8 @@ const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch lev
 pub(super) struct Replay {
     pub store: DetachedStore,
     pub libraries: Vec<Vec<u8>>,
-    pub indexes: Definitions,
+    pub indexes: SourceIndexes,
+    scripts: LoggedScripts,
     /// What the last command has had besides keys, and raftkv lacks.
     pub left_out: Vec<String>,
     /// The database of the next command.
@@ -66,7 +68,8 @@ impl Replay {
         Replay {
             store: DetachedStore::new(),
             libraries: Vec::new(),
-            indexes: Definitions::default(),
+            indexes: SourceIndexes::default(),
+            scripts: LoggedScripts::default(),
             left_out: Vec::new(),
             db: 0,
             deletes_empty_roots: false,
@@ -78,11 +81,7 @@ impl Replay {
     /// The error says why the command is left out.
     pub fn execute(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let (name, args) = (words[0].to_ascii_lowercase(), &words[1..]);
-        if let Some(write) = index_write(words) {
-            match write {
-                IndexWrite::Change(change) => self.change_index(change),
-                IndexWrite::LeftOut(what) => self.left_out.push(what),
-            }
+        if self.indexes.execute(words).is_some() {
             return Ok(());
         }
         let now_ms = if needs_present_time(&name, args) { self.now_ms } else { EARLIEST_MS };
@@ -91,6 +90,11 @@ impl Replay {
                 self.db = number(db).ok_or(NO_WRITE)?;
                 Ok(())
             }
+            (b"script", [action, text]) if is(action, &["load"]) => {
+                self.scripts.add(text);
+                Ok(())
+            }
+            (b"eval" | b"evalsha", _) => self.run_script(words),
             (b"ping" | b"publish" | b"spublish" | b"script", _) => Ok(()),
             // A rewrite of Redis 6.2 may begin within a transaction, and leave only its end.
             (b"exec", []) => Ok(()),
@@ -115,6 +119,20 @@ impl Replay {
             }
             _ => self.write(self.db as Db, words, now_ms),
         }
+    }
+
+    fn run_script(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let selected = self.db;
+        if selected >= DATABASES {
+            return Err(format!("the last database is {}", DATABASES - 1));
+        }
+        let writes = self.scripts.writes_of(words, self.store.store(), selected as Db)?;
+        let done = writes.iter().try_for_each(|(db, words)| {
+            self.db = usize::from(*db);
+            self.execute(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        });
+        self.db = selected;
+        done.map_err(|why| format!("{why}, in a script. {}", super::scripts::REWRITE))
     }
 
     fn has_uncertain_filter(&self, words: &[&[u8]]) -> bool {
@@ -142,8 +160,8 @@ impl Replay {
         };
         let mut reply = Vec::new();
         format.put_step(&self.store.execute(&op, now_ms), Version::Resp2, &mut reply);
-        if self.store.take_is_flushed() {
-            self.indexes = Definitions::default();
+        if self.store.take_is_flushed() || is(words[0], &["flushdb"]) {
+            self.indexes.flush();
         }
         match reply.strip_prefix(b"-") {
             Some(error) => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
@@ -168,15 +186,6 @@ impl Replay {
             _ => return Err(NO_WRITE.to_owned()),
         }
         Ok(())
-    }
-
-    /// As in Redis's files, creating an index that exists and dropping one that does not do nothing.
-    pub fn change_index(&mut self, change: IndexChange) {
-        let added = change.added().filter(|index| self.indexes.get(index.name()).is_none());
-        let shown = added.map(index_in_words);
-        if let (Some(shown), Err(why)) = (shown, self.indexes.apply(change)) {
-            self.left_out.push(format!("{shown}: {why}"));
-        }
     }
 
     pub fn add_library(&mut self, code: Vec<u8>) {
@@ -233,11 +242,50 @@ mod tests {
     }
 
     #[test]
+    fn a_logged_script_sees_keys_whose_time_has_passed_and_its_durations_count_from_now() {
+        let text =
+            "redis.call('select',2)redis.call('setex',KEYS[1],ARGV[1],redis.call('get','a'))";
+        let hash = crate::script::Script::new(text.into()).hash;
+        let mut replay = Replay::new(1000);
+        for line in [
+            "SELECT 2",
+            "SET a 1 PXAT 5",
+            "SELECT 0",
+            &format!("EVAL {text} 1 b 2"),
+            &format!("EVALSHA {hash} 1 c 3"),
+            // Redis has begun each script with the same seed.
+            "EVAL redis.call('set',math.random(1000),1) 0",
+        ] {
+            assert_eq!(execute(&mut replay, line), Ok(()), "{line}");
+        }
+        let shown = |it: crate::kv::SavedKey| (it.db, it.key.to_vec(), it.expires_at);
+        let expected = [(0, "171", 0), (2, "a", 5), (2, "b", 3000), (2, "c", 4000)];
+        let found: Vec<_> = replay.store.keys().map(shown).collect();
+        assert_eq!(found, expected.map(|(db, key, at)| (db, key.as_bytes().to_vec(), at)));
+    }
+
+    #[test]
+    fn a_script_whose_writes_are_uncertain_stops_the_replay() {
+        for line in [
+            "EVALSHA 0123 0",
+            "EVAL redis.call('set','a',1)error('late') 0",
+            "EVAL redis.call('rpush','l',unpack(redis.call('smembers','s'))) 0",
+            "EVAL redis.call('set','a',redis.call('pttl','t')) 0",
+        ] {
+            let mut replay = Replay::new(1000);
+            execute(&mut replay, "SADD s b a").unwrap();
+            assert!(
+                execute(&mut replay, line).is_err_and(|it| it.contains("BGREWRITEAOF")),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
     fn a_command_that_fails_or_is_no_write_is_reported() {
         let mut replay = Replay::new(1000);
         assert_eq!(execute(&mut replay, "SET a x"), Ok(()));
-        for line in ["INCR a", "LPUSH a 1", "SET a", "BF.ADD b 1", "EVAL return 0", "ACL DELUSER a"]
-        {
+        for line in ["INCR a", "LPUSH a 1", "SET a", "BF.ADD b 1", "FCALL f 0", "ACL DELUSER a"] {
             assert!(execute(&mut replay, line).is_err(), "{line}");
         }
     }

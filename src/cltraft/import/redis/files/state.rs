@@ -36,14 +36,14 @@ pub(in crate::cltraft::import) fn read_state(
         replaying.read_parts(parts)?;
         replay.store.keys().try_for_each(|key| reading.keep(key))
     })?;
-    if counts.refused + counts.gaps > 0 {
+    if replay.indexes.name_losses() + counts.refused + counts.gaps > 0 {
         return Err(format!(
             "the node cannot take all of {name}. To do without what is named above, move Redis's \
              files away, start the node, and copy the rest with cltraft import --partial --from-rdb"
         ));
     }
     let libraries = Scripts::default().examine_libraries(replay.libraries);
-    let machine = libraries
-        .and_then(|libraries| replay.store.into_machine(libraries, replay.indexes, now_ms));
+    let indexes = replay.indexes.definitions();
+    let machine = libraries.and_then(|it| replay.store.into_machine(it, indexes, now_ms));
     machine.map_err(|why| format!("cannot load the functions of {name}: {why}"))
 }

@@ -152,6 +152,7 @@ pub(in crate::cltraft::import) fn follow(
     if plan.is_dry_run {
         return dry_run::report(&following.target, &copy.counts, Some(&info), to);
     }
+    copy.counts.indexes.check(plan.is_partial).map_err(nothing_done)?;
     check_complete(copy.counts.refused, plan)?;
     let session = following.begin(client, &copy)?;
     let keys = match following.run(copy, session) {
@@ -302,6 +303,7 @@ impl<'a> Following<'a> {
         if copy.counts.refused > 0 && !self.plan.is_partial {
             return Err("the cluster cannot take the keys that are named above".to_owned());
         }
+        copy.counts.indexes.check(self.plan.is_partial)?;
         self.target.capacity.check(&copy.counts.footprint)?;
         let mut writer = Session::of_import(&self.config, self.target.loading.id);
         let (session, redis) = (writer.open(&mut self.client)?, identify(self.source, history));
@@ -322,7 +324,7 @@ impl<'a> Following<'a> {
     ) -> Result<StreamOutcome, String> {
         let SnapshotCopy { link, spool, counts } = copy;
         let (offset, backlog) = (link.offset(), &Backlog::new(link.offset()));
-        self.left_out = counts.refused;
+        self.left_out = counts.refused + counts.indexes.loss_count();
         thread::scope(|scope| {
             // Redis drops a replica that leaves too much unread, so this begins before the load.
             scope.spawn(move || link.receive(backlog));
@@ -348,6 +350,7 @@ impl<'a> Following<'a> {
         let version = self.first_info.get("redis_version");
         writes.deletes_empty_roots = deletes_empty_roots(version);
         writes.may_have_older_filters = may_have_older_filters(version);
+        writes.indexes = counts.indexes.clone();
         for _ in
             0..session.load_libraries(&mut self.client, &counts.libraries, self.plan.replaces)?
         {

@@ -7,15 +7,14 @@
 //! key first gets one millisecond, and then its time if that is later. It stays either way, because
 //! nothing expires before the cut-over.
 
-use super::super::indexes::{IndexWrite, index_write};
+use super::super::indexes::SourceIndexes;
 use super::super::words::{
     filtered_paths, is, keeping_empty_roots, number, without_decided_options,
 };
 use super::cut_over::CHANNEL;
 use crate::cltraft::complain;
-use crate::kv::IndexChange;
 use crate::kv::redis::DATABASES;
-use crate::kv::{Limits, STEP_ANSWER_BYTES, parse_integer};
+use crate::kv::{IndexChange, Limits, STEP_ANSWER_BYTES, SearchItem, parse_integer};
 use crate::protocol::redis::find;
 use crate::util::resp::{put_array, put_bulk};
 
@@ -310,6 +309,7 @@ pub(super) struct Writes {
     /// What `JSON.DEL` does in the source.
     pub deletes_empty_roots: bool,
     pub may_have_older_filters: bool,
+    pub indexes: SourceIndexes,
     left_out: u64,
     bytes_max: usize,
     commands_max: usize,
@@ -333,6 +333,7 @@ impl Writes {
             is_partial,
             deletes_empty_roots: false,
             may_have_older_filters: false,
+            indexes: SourceIndexes::default(),
             left_out: 0,
             // The rest is for the last transaction, and for what a node adds to each command.
             bytes_max: FOLLOWED_BYTES_MAX.min(limits.command_bytes_max() / 8),
@@ -423,15 +424,10 @@ impl Writes {
             }
             _ => {
                 self.forget_cut_over();
-                match index_write(words) {
-                    Some(IndexWrite::Change(change)) => {
-                        self.unfinished.index_changes.push(change);
-                        return Ok(());
-                    }
-                    Some(IndexWrite::LeftOut(what)) => {
-                        return self.leave_out(format!("the cluster cannot take {what}"));
-                    }
-                    None => {}
+                if let Some(items) = self.indexes.execute(words) {
+                    return items.into_iter().try_for_each(|item| self.take_search_item(item));
+                } else if matches!(&name[..], b"flushall" | b"flushdb") {
+                    self.unfinished.index_changes.extend(self.indexes.flush());
                 }
                 if find(&name).is_none() {
                     return self.leave_out(format!(
@@ -462,6 +458,14 @@ impl Writes {
                     self.unfinished.push_write(&name, words);
                 }
             }
+        }
+        Ok(())
+    }
+
+    fn take_search_item(&mut self, item: SearchItem) -> Result<(), String> {
+        match item {
+            SearchItem::Change(change) => self.unfinished.index_changes.push(change),
+            SearchItem::Lack { what, .. } => self.leave_out(format!("cannot copy {what}"))?,
         }
         Ok(())
     }
@@ -547,14 +551,16 @@ mod tests {
 
     #[test]
     fn a_change_of_an_index_ends_its_batch_and_other_commands_of_search_are_named() {
-        let lines = "INCR a, FT.CREATE i SCHEMA t TAG, FLUSHALL, FT.DROPINDEX i, FT.ALIASADD j i";
+        let lines = "INCR a, FT.CREATE i SCHEMA t TAG, SELECT 1, FLUSHDB, FT.SUGADD s word 1";
         let mut writes = writes_of(lines);
-        for (expected, adds) in [("SELECT 0, INCR a", true), ("FLUSHALL", false)] {
+        for (expected, adds) in [("SELECT 0, INCR a", true), ("SELECT 1, FLUSHDB", false)] {
             let batch = writes.take_batch().unwrap();
             assert_eq!(batch.encoded, stream(expected));
             assert!(matches!(&batch.index_changes[..], [it] if it.added().is_some() == adds));
         }
-        assert!(writes.take_batch().is_err_and(|why| why.contains("the effect of FT.ALIASADD j")));
+        assert!(
+            writes.take_batch().is_err_and(|why| why.contains("FT.SUGADD s, which raftkv lacks"))
+        );
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub async fn read(
             text
         }
         (..VERSIONS, _) => {
-            return Ok(Err(format!("its JSON has the format {version}, which raftkv cannot read")));
+            return Ok(Err(format!("its JSON has the unknown version {version} of the format")));
         }
         _ => return Ok(Err("its type belongs to a module".to_owned())),
     };

@@ -10,20 +10,19 @@
 //! ```
 //!
 //! An optional string follows a 1, and is otherwise a 0. All strings but stop words and separators end
-//! with a zero byte. The version is 23 in Redis Stack 7.2 and 7.4, 24 in Redis 8.0, 25 in 8.2 and 8.4,
-//! 26 in 8.8, and 27 in 8.10.
+//! with a zero byte. The version is 21 in Redis Stack 6.2, 23 in 7.2 and 7.4, 24 in Redis 8.0, 25 in
+//! 8.2 and 8.4, 26 in 8.8, and 27 in 8.10.
 
-use super::RdbItem;
 use super::module_state::{ModuleState, ModuleValue, SEARCH_TYPE};
 use crate::kv::json::Path;
 use crate::kv::search::{
     Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Metric, VectorField,
 };
-use crate::kv::{Definitions, SavedIndex};
+use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
 use ModuleValue::{Double, Number, Text};
 use std::ops::RangeInclusive;
 
-const READ_VERSIONS: RangeInclusive<u64> = 23..=27;
+const READ_VERSIONS: RangeInclusive<u64> = 21..=27;
 const WRITTEN_VERSION: u64 = 25;
 /// The last version with the capacities of vector fields, and without their epsilon.
 const VERSION_OF_CAPACITIES: u64 = 24;
@@ -90,19 +89,62 @@ const ELEMENT_TYPES: [(ElementType, u64); 6] = {
 };
 const METRICS: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
 
+/// What a file or a command of Redis says about search.
+#[derive(Debug, PartialEq)]
+pub(crate) enum SearchItem {
+    Change(IndexChange),
+    /// Something that raftkv lacks, in words for its user, and the index with which it would end.
+    Lack {
+        index: Option<Vec<u8>>,
+        what: String,
+    },
+}
+
+impl SearchItem {
+    /// `part` is empty, or ends with "of".
+    pub fn lack(index: &[u8], part: &str, why: &str) -> Self {
+        let name = index.escape_ascii().to_string();
+        let why = why.trim_start_matches("ERR ").trim_end_matches("; not done");
+        let what = format!("{part} the search index \"{name:.200}\": {why}");
+        SearchItem::Lack { index: Some(index.to_vec()), what: what.trim_start().to_owned() }
+    }
+
+    pub fn synonyms(index: &[u8]) -> Self {
+        SearchItem::lack(index, "the synonyms of", "raftkv has no synonyms")
+    }
+
+    pub fn dictionaries() -> Self {
+        let what = "the dictionaries of FT.DICTADD: raftkv does not check spelling".to_owned();
+        SearchItem::Lack { index: None, what }
+    }
+
+    /// An index that raftkv cannot have gets a definition of only its name. So later commands can drop
+    /// it, also by an alias.
+    pub fn of_index(name: &[u8], definition: Result<Definition, String>) -> Vec<Self> {
+        let created = |index| SearchItem::Change(IndexChange::Create(index));
+        match definition {
+            Ok(definition) => vec![created(SavedIndex::of(&definition))],
+            Err(why) => {
+                vec![created(SavedIndex::of_words(&[name])), SearchItem::lack(name, "", &why)]
+            }
+        }
+    }
+}
+
 /// The indexes of a record, and what is lost of them.
-pub(super) fn read(state: &ModuleState) -> Vec<RdbItem> {
+pub(super) fn read(state: &ModuleState) -> Vec<SearchItem> {
     let version = state.version;
     let mut reader = RecordReader { values: state.values.iter(), version, lacks: None };
     let mut items = Vec::new();
-    let is_whole = READ_VERSIONS.contains(&version) && reader.indexes(&mut items).is_some();
-    if is_whole && reader.values.len() == 0 {
+    let why = if !READ_VERSIONS.contains(&version) {
+        let (first, last) = READ_VERSIONS.into_inner();
+        format!("has the unknown version {version}, and raftkv reads {first} to {last}")
+    } else if reader.indexes(&mut items).is_some() && reader.values.len() == 0 {
         return items;
-    }
-    vec![RdbItem::LeftOut(format!(
-        "the definitions of search indexes, whose format {version} this version cannot read. Create \
-         the indexes again"
-    ))]
+    } else {
+        format!("of version {version} makes no sense")
+    };
+    vec![SearchItem::Lack { index: None, what: format!("the search indexes: their record {why}") }]
 }
 
 /// Its functions return `None` if the record has other values than they expect.
@@ -146,32 +188,27 @@ impl<'a> RecordReader<'a> {
         self.lacks = self.lacks.or(is_used.then_some(option));
     }
 
-    fn indexes(&mut self, items: &mut Vec<RdbItem>) -> Option<()> {
+    fn indexes(&mut self, items: &mut Vec<SearchItem>) -> Option<()> {
         self.number()?;
         (0..self.number()?).try_for_each(|_| self.index(items))
     }
 
-    fn index(&mut self, items: &mut Vec<RdbItem>) -> Option<()> {
+    fn index(&mut self, items: &mut Vec<SearchItem>) -> Option<()> {
         let (name, flags) = (self.name()?, self.number()?);
-        let shown = format!("the search index \"{}\"", name.escape_ascii());
-        let definition = self.definition(name, flags)?;
-        if flags & SYNONYMS != 0 {
-            self.list(|reader| reader.skip(1).and_then(|()| reader.list(Self::bytes)))?;
-            items.push(RdbItem::LeftOut(format!("the synonyms of {shown}")));
-        }
-        self.number()?;
-        for alias in self.list(Self::name)? {
-            let alias = alias.escape_ascii();
-            items.push(RdbItem::LeftOut(format!("the alias \"{alias}\" of {shown}")));
-        }
+        let definition = self.definition(name.clone(), flags)?;
         let checked = match self.lacks.take() {
             Some(option) => Err(format!("raftkv does not support {option}")),
             None => SavedIndex::of(&definition).parse(),
         };
-        items.push(match checked {
-            Ok(definition) => RdbItem::Index(SavedIndex::of(&definition)),
-            Err(why) => RdbItem::LeftOut(format!("{shown}: {why}")),
-        });
+        items.extend(SearchItem::of_index(&name, checked));
+        if flags & SYNONYMS != 0 {
+            self.list(|reader| reader.skip(1).and_then(|()| reader.list(Self::bytes)))?;
+            items.push(SearchItem::synonyms(&name));
+        }
+        self.number()?;
+        for alias in self.list(Self::name)? {
+            items.push(SearchItem::Change(IndexChange::UpdateAlias(Alias::new(&alias, &name))));
+        }
         Some(())
     }
 
@@ -255,6 +292,7 @@ impl<'a> RecordReader<'a> {
         self.number()?;
         let is_flat = match self.number()? {
             FLAT => true,
+            HNSW => false,
             TIERED if self.number()? == HNSW => self.skip(1).map(|()| false)?,
             TIERED => return self.unsupported_field("SVS-VAMANA", SVS_VALUES),
             _ => return None,
@@ -283,8 +321,16 @@ impl<'a> RecordReader<'a> {
 pub(super) fn record_of(definitions: &Definitions) -> Option<ModuleState> {
     let all: Vec<_> = definitions.iter().filter_map(|saved| saved.parse().ok()).collect();
     let mut values = vec![Number(BEFORE_KEYS), Number(all.len() as u64)];
-    for definition in &all {
+    let mut aliases = vec![Vec::new(); all.len()];
+    for alias in definitions.aliases().iter() {
+        if let Ok(place) = all.binary_search_by(|it| it.name.cmp(&alias.index)) {
+            aliases[place].push(name_of(&alias.name));
+        }
+    }
+    for (definition, aliases) in all.iter().zip(aliases) {
         put_index(&mut values, definition);
+        values.push(Number(aliases.len() as u64));
+        values.extend(aliases);
     }
     let name = SEARCH_TYPE.to_owned();
     (!all.is_empty()).then_some(ModuleState { name, version: WRITTEN_VERSION, values })
@@ -327,6 +373,7 @@ fn flags_of(definition: &Definition) -> u64 {
     ])
 }
 
+/// Without its aliases.
 fn put_index(out: &mut Vec<ModuleValue>, definition: &Definition) {
     let Definition { name, key_type, prefixes, fields, .. } = definition;
     out.extend([name_of(name), Number(flags_of(definition)), Number(fields.len() as u64)]);
@@ -362,7 +409,7 @@ fn put_index(out: &mut Vec<ModuleValue>, definition: &Definition) {
         out.push(Number(words.len() as u64));
         out.extend(words.iter().cloned().map(Text));
     }
-    out.extend([Number(NO_TIME_TO_LIVE), Number(0)]);
+    out.push(Number(NO_TIME_TO_LIVE));
 }
 
 fn put_field_head(out: &mut Vec<ModuleValue>, field: &Field, sortable_place: u64) {
@@ -407,7 +454,7 @@ fn put_vector(out: &mut Vec<ModuleValue>, vector: &VectorField, has_many: bool) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{RdbFormat, RdbReader, RdbWriter};
+    use crate::kv::{RdbFormat, RdbItem, RdbReader, RdbWriter};
 
     /// Redis 8.8 with its search module of 8.4 has written it.
     const DOCUMENTS: &[u8] =
@@ -419,8 +466,8 @@ mod tests {
             reader.feed(piece);
             while let Some(item) = reader.next_item().unwrap() {
                 match item {
-                    RdbItem::Index(index) => all.create(index).unwrap(),
-                    RdbItem::LeftOut(what) => panic!("{what}"),
+                    RdbItem::Search(SearchItem::Change(change)) => all.apply(change).unwrap(),
+                    RdbItem::Search(lack) => panic!("{lack:?}"),
                     _ => {}
                 }
             }
@@ -465,7 +512,9 @@ mod tests {
             "b MAXTEXTFIELDS NOHL STOPWORDS 0 SCHEMA t TEXT SORTABLE NOINDEX v VECTOR HNSW 10 TYPE \
              INT8 DIM 9 DISTANCE_METRIC L2 M 5 EPSILON 0.5",
         ] {
-            assert_eq!(definitions_in(&file_of(&defined(line))), defined(line), "{line}");
+            let mut all = defined(line);
+            all.apply(IndexChange::AddAlias(Alias::new(b"other", &line.as_bytes()[..1]))).unwrap();
+            assert_eq!(definitions_in(&file_of(&all)), all, "{line}");
         }
         assert!(record_of(&Definitions::default()).is_none());
     }
@@ -474,7 +523,8 @@ mod tests {
     fn the_records_of_redis_8_0_and_redis_stack_are_read() {
         let definitions = defined("i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
         let mut state = record_of(&definitions).unwrap();
-        let is_read = |state: &ModuleState| matches!(&read(state)[..], [RdbItem::Index(it)] if Some(it) == definitions.get(b"i"));
+        let created = IndexChange::Create(definitions.get(b"i").unwrap().clone());
+        let is_read = |state: &ModuleState| read(state) == [SearchItem::Change(created.clone())];
         // Version 24 has a capacity before `M`, and no epsilon.
         let epsilon = state.values.iter().position(|it| matches!(it, Double(_))).unwrap();
         state.values.remove(epsilon);
@@ -485,29 +535,30 @@ mod tests {
         state.values.remove(state.values.len() - 3);
         state.version = 23;
         assert!(is_read(&state));
+        // Version 21 has only the algorithm, without the two values of a tier around it.
+        state.values.splice(epsilon - 10..epsilon - 7, [Number(HNSW)]);
+        state.version = 21;
+        assert!(is_read(&state));
     }
 
     #[test]
     fn what_cannot_be_taken_is_named() {
         let named = |state: &ModuleState| -> Vec<_> {
-            let words =
-                |item| if let RdbItem::LeftOut(what) = item { what } else { "index".into() };
-            read(state).into_iter().map(words).collect()
+            let words = |it| if let SearchItem::Lack { what, .. } = it { Some(what) } else { None };
+            read(state).into_iter().filter_map(words).collect()
         };
         let mut state = record_of(&defined("i SCHEMA t TEXT")).unwrap();
         let end = state.values.len() - 1;
-        state.values.splice(end.., [Number(1), name_of(b"other")]);
-        assert_eq!(named(&state), ["the alias \"other\" of the search index \"i\"", "index"]);
         state.values[end - 3] = Number(8);
         assert!(
-            named(&state)[1]
+            named(&state)[0]
                 .ends_with("\"i\": raftkv does not support languages other than English")
         );
         state.version = 28;
-        assert!(named(&state)[0].contains("whose format 28 this version cannot read"));
+        assert!(named(&state)[0].contains("has the unknown version 28, and raftkv reads 21 to 27"));
         state.version = WRITTEN_VERSION;
         while state.values.pop().is_some() {
-            assert!(named(&state)[0].contains("cannot read"));
+            assert!(named(&state)[0].contains("of version 25 makes no sense"));
         }
     }
 }

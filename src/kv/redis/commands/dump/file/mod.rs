@@ -14,6 +14,7 @@ mod store;
 mod stream;
 mod writer;
 
+pub(crate) use indexes::SearchItem;
 pub(crate) use reader::{PRODUCERS, RdbItem, RdbReader, RdbRole};
 pub(crate) use store::DetachedStore;
 pub(crate) use stream::RdbStream;
@@ -94,12 +95,12 @@ pub fn rewrite_rdb(file: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
                     writer.add(key, &mut out).expect("this format holds every key")
                 }
                 RdbItem::Library(code) => writer.add_library(&code, &mut out),
-                RdbItem::Index(index) => {
+                RdbItem::Search(SearchItem::Change(crate::kv::IndexChange::Create(index))) => {
                     let mut one = crate::kv::Definitions::default();
                     one.create(index)?;
                     writer.add_indexes(&one, &mut out);
                 }
-                RdbItem::ModuleKey { .. } | RdbItem::LeftOut(_) => {}
+                RdbItem::ModuleKey { .. } | RdbItem::Search(_) | RdbItem::LeftOut(_) => {}
             }
         }
     }

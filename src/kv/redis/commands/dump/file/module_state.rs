@@ -5,13 +5,14 @@
 
 use super::super::input::{BAD_FORMAT, Input, Parsed};
 use super::super::output::Output;
-use super::{RdbItem, indexes};
+use super::{RdbItem, SearchItem, indexes};
 
 /// An id has nine letters of this alphabet, and then ten bits for a version.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 const VERSION_BITS: u32 = 10;
 
 pub(super) const SEARCH_TYPE: &str = "ft_index0";
+const DICTIONARIES_TYPE: &str = "scdtype00";
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum ModuleValue {
@@ -67,7 +68,8 @@ impl ModuleState {
             return Vec::new();
         }
         match &self.name[..] {
-            SEARCH_TYPE => indexes::read(self),
+            SEARCH_TYPE => indexes::read(self).into_iter().map(RdbItem::Search).collect(),
+            DICTIONARIES_TYPE => vec![RdbItem::Search(SearchItem::dictionaries())],
             name => {
                 let what = format!("what a module keeps besides keys, in the record {name}");
                 vec![RdbItem::LeftOut(what)]

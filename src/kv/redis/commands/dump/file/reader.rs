@@ -15,6 +15,8 @@ use crate::kv::{Data, Key, SavedKey};
 const NAME_BYTES: usize = 9;
 /// The oldest version with a checksum, which Redis 2.6 wrote.
 const CHECKSUM_VERSION_MIN: u16 = 5;
+/// That of Redis 8.8. A later file is read as far as its records are known.
+const NEWEST_VERSION: u16 = 14;
 /// A master that streams a file marks its end with so many hexadecimal digits. `redis-cli --rdb -`
 /// cannot remove them.
 const MARK_BYTES: usize = 40;
@@ -34,7 +36,7 @@ pub(crate) enum RdbItem {
     },
     /// The code of a library of functions.
     Library(Vec<u8>),
-    Index(crate::kv::SavedIndex),
+    Search(SearchItem),
     /// Something other than a key that Redis would load, and raftkv does not, in words for its user.
     LeftOut(String),
 }
@@ -158,6 +160,13 @@ impl RdbReader {
     /// `None`: it needs the next piece, or the file has ended and is sound. An error completes a
     /// sentence that begins with the name of the file.
     pub fn next_item(&mut self) -> Result<Option<RdbItem>, String> {
+        self.read_item().map_err(|why| match self.version {
+            ..=NEWEST_VERSION | VALKEY_VERSION => why,
+            version => format!("has the unknown version {version} of the RDB format, and {why}"),
+        })
+    }
+
+    fn read_item(&mut self) -> Result<Option<RdbItem>, String> {
         loop {
             let unread = &self.bytes[self.read..];
             if let Some(item) = self.waiting.pop() {

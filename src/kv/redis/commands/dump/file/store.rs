@@ -61,6 +61,10 @@ impl DetachedStore {
         std::mem::take(&mut self.store.is_flushed)
     }
 
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
     pub fn bytes(&self) -> usize {
         self.store.stored_bytes()
     }
