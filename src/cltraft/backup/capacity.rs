@@ -10,8 +10,8 @@ use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::Collection;
 use crate::kv::{
-    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, ITEM_BYTES, LEASES_MAX, LeaseId,
-    Limits, SavedKey,
+    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, FeatureLevel, ITEM_BYTES,
+    LEASES_MAX, LeaseId, Limits, SavedKey,
 };
 use std::collections::BTreeSet;
 
@@ -225,6 +225,11 @@ impl Capacity {
     /// The lowest limit of a member's store, if one is known.
     pub fn store_bytes_max(&self) -> Option<u64> {
         self.store.as_ref().map(|limit| limit.bytes)
+    }
+
+    /// False if the user may not run `INFO`.
+    pub fn is_below_level(&self, level: FeatureLevel) -> bool {
+        self.leader.number::<FeatureLevel>("feature_level_agreed").is_some_and(|it| it < level)
     }
 
     /// Whether the user may run `INFO`.

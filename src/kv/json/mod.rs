@@ -15,6 +15,7 @@ mod compact;
 mod edit;
 mod names;
 mod number;
+mod overlap;
 mod pace;
 mod path;
 mod pick;

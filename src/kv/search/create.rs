@@ -40,8 +40,8 @@ impl Definition {
         Definition::parse_passing(words, &[])
     }
 
-    /// The same for a command that Redis has logged. Redis itself forgets `SKIPINITIALSCAN` when it
-    /// loads a snapshot, and the other two flags change no result.
+    /// The same for a command that Redis has logged. The caller checks whether `SKIPINITIALSCAN` has
+    /// left out keys, and the other two flags change no result.
     pub fn parse_logged(words: &[&[u8]]) -> Result<Definition, String> {
         Definition::parse_passing(words, &["SKIPINITIALSCAN", "ASYNC", "NOSCOREIDX"])
     }

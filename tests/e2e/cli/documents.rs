@@ -22,9 +22,40 @@ fn the_documents_of_redis_are_taken_over_and_saved_as_it_has_written_them() {
 
 #[test]
 fn the_json_commands_of_an_append_only_file_are_replayed() {
-    let commands = aof(&["JSON.SET d $ [1]", "JSON.ARRAPPEND d $ 2", "JSON.MSET e $ {} e $.a 1"]);
+    let commands = aof(&["JSON.MSET d $ [1] e $ {}", "JSON.ARRAPPEND d $ 2", "JSON.MSET e $.a 1"]);
     let mut dir = RedisDir::with("appendonly.aof", commands);
     dir.serve(&APPEND_ONLY).expect(&[("JSON.MGET d e .", r#"[[1,2] {"a":1}]"#)]);
+}
+
+/// Promise: a takeover that would change a result stops and says why.
+#[test]
+fn a_logged_write_with_another_effect_in_redis_stops_a_takeover() {
+    let first = r#"JSON.SET d $ {"l":[1,2],"o":[{"id":1,"q":0},{"id":2,"q":0}]}"#;
+    let mut dir = RedisDir::with("appendonly.aof", "");
+    for line in [
+        "JSON.MSET d $.l[0] 2 d $.l[?(@==2)] 9",
+        "JSON.MSET d $.o[0].id 2 d $.o[?(@.id==2)].q 9",
+        "JSON.MSET d $.l[0] 2 d $.o[?(@.id==$.l[0])].q 9",
+        "JSON.MSET d $.b 1 d $.b 2",
+        "JSON.MSET d $.b {} d $.b.c 2",
+        "JSON.MSET d $ {} d $.l 2",
+        "JSON.NUMINCRBY d $.l[0,-2] 1",
+        "JSON.ARRAPPEND d $['l','l'] 1",
+        "JSON.DEL d $.l[0,-2]",
+    ] {
+        dir.write("appendonly.aof", aof(&[first, line]));
+        dir.refuses(&APPEND_ONLY, "Run BGREWRITEAOF");
+    }
+    let independent = [
+        first,
+        "JSON.MSET d $.l[0] 3 d $.l[1] 4 d $.b 1 e $ 1 e $ 2",
+        "JSON.MSET d $.o[?(@.id==1)].q 5 d $.o[?(@.id==2)].q 6",
+        "JSON.NUMINCRBY d $.l[0,-1] 1",
+        "JSON.SET d $['b','b'] 2",
+    ];
+    dir.write("appendonly.aof", aof(&independent));
+    let left = r#"{"l":[4,5],"o":[{"id":1,"q":5},{"id":2,"q":6}],"b":2}"#;
+    dir.serve(&APPEND_ONLY).expect(&[("JSON.GET d", left), ("JSON.GET e", "2")]);
 }
 
 #[test]

@@ -3,6 +3,9 @@
 use super::archive::single_node;
 use super::takeover::{APPEND_ONLY, RedisDir, aof};
 use crate::support::processes::cltraft_exits;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
 
 /// The index `shop` has the alias `current`, an added field, and a document with packed numbers.
 const ALTERED: &[u8] = include_bytes!("../../core/corpus/altered-index.rdb");
@@ -58,6 +61,86 @@ fn what_searches_would_lack_stops_a_takeover_and_an_import() {
     client.expect(&[("DBSIZE", ":1"), ("FT._LIST", "[+plain +synonyms]")]);
     let log = aof(&["FT._CREATEIFNX i SCHEMA t TEXT", "FT.SYNUPDATE i 1 car auto"]);
     RedisDir::with("appendonly.aof", log).refuses(&APPEND_ONLY, "cannot copy the synonyms");
+}
+
+#[test]
+fn a_log_stops_at_skipped_keys_and_advises_a_rewrite_for_removed_data() {
+    let skipping = "FT._CREATEIFNX i PREFIX 1 h: SKIPINITIALSCAN SCHEMA t TAG";
+    let adding = "FT._ALTERIFNX i SKIPINITIALSCAN SCHEMA ADD u TAG";
+    let mut dir = RedisDir::with("appendonly.aof", "");
+    for (lines, cause) in [
+        (&["HSET h:0 t x", skipping][..], "SKIPINITIALSCAN leaves out"),
+        (&[skipping, "HSET h:0 t x", adding], "SKIPINITIALSCAN leaves out"),
+        (&["FT.DICTADD d x", "FT.DICTDEL d x"], "BGREWRITEAOF"),
+        (&["FT.SUGADD s x 1", "DEL s"], "BGREWRITEAOF"),
+    ] {
+        dir.write("appendonly.aof", aof(lines));
+        dir.refuses(&APPEND_ONLY, cause);
+    }
+    dir.write("appendonly.aof", aof(&["HSET i:0 t x", "SET h:0 x", skipping, "HSET h:1 t x"]));
+    dir.serve(&APPEND_ONLY).expect(&[("FT.SEARCH i * NOCONTENT", "[:1 h:1]")]);
+}
+
+#[test]
+fn an_alias_that_the_cluster_would_refuse_stops_an_import_and_its_dry_run() {
+    let (dir, (cluster, mut client)) = (RedisDir::with("dump.rdb", ALTERED), single_node(&[]));
+    let path = dir.path.join("dump.rdb").display().to_string();
+    let stops = |cause: &str| {
+        for (more, status) in [(&["--dry-run"][..], 1), (&[], 3)] {
+            let words = [&["import", "--from-rdb", &path], more].concat();
+            let said = cltraft_exits(&cluster, &words, status);
+            assert!(said.contains(&format!("alias \"current\": {cause}")), "{said}");
+        }
+    };
+    client.expect(&[("FT.CREATE current SCHEMA t TAG", "+OK")]);
+    stops("the cluster has an index of that name");
+    client.expect(&[("FT.DROPINDEX current", "+OK")]);
+    cltraft_exits(&cluster, &["member", "level", "12"], 0);
+    stops("it needs feature level 13");
+    client.expect(&[("DBSIZE", ":0")]);
+}
+
+/// Answers like a Redis without keys, whose index `i` has the prefixes `a:` and `b:` and the tag `t`.
+fn answer_as_redis(mut stream: &TcpStream) {
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    while let Some(head) = lines.next() {
+        let count: usize = head[1..].parse().unwrap();
+        let command: Vec<_> = lines.by_ref().take(2 * count).collect();
+        let reply = match &command[1][..] {
+            "INFO" => "$19 redis_version:8.8.0",
+            "SCAN" => "*2 +0 *0",
+            "FT._LIST" => "*1 +i",
+            "FT.INFO" => {
+                "*4 +index_definition *4 +key_type +HASH +prefixes *2 +a: +b: \
+                 +attributes *1 *7 +identifier +t +attribute +t +type +TAG +SORTABLE"
+            }
+            _ => "-ERR",
+        };
+        stream.write_all(format!("{}\r\n", reply.replace(' ', "\r\n")).as_bytes()).unwrap();
+    }
+}
+
+#[test]
+fn a_plain_import_needs_an_index_with_the_same_keys_and_fields() {
+    let (cluster, mut client) = single_node(&[]);
+    let redis = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = redis.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for stream in redis.incoming().map_while(Result::ok) {
+            thread::spawn(move || answer_as_redis(&stream));
+        }
+    });
+    for (definition, status, what) in [
+        ("PREFIX 1 a: SCHEMA t TAG", 1, "other prefixes or other fields"),
+        ("PREFIX 2 a: b: SCHEMA t TEXT", 1, "other prefixes or other fields"),
+        ("PREFIX 2 b: a: SCHEMA t TAG", 0, "aliases are not checked"),
+    ] {
+        client.expect(&[(&format!("FT.CREATE i {definition}"), "+OK")]);
+        let said =
+            cltraft_exits(&cluster, &["import", "--from-redis", &address, "--dry-run"], status);
+        assert!(said.contains(what), "{said}");
+        client.expect(&[("FT.DROPINDEX i", "+OK")]);
+    }
 }
 
 #[test]

@@ -4,14 +4,21 @@
 //! An index that is lost or altered gives wrong results long after the move. So whatever raftkv lacks
 //! stops an import, unless Redis has dropped it again by the end of its files.
 
-use super::connection::Reply;
+use super::super::Target;
+use super::connection::{RedisConnection, Reply};
 use super::session::Session;
 use super::words::is;
 use crate::client::{Client, ClientConfig, ClientError};
 use crate::cltraft::backup::indexes::change_in_words;
 use crate::cltraft::complain;
 use crate::kv::search::Definition;
-use crate::kv::{Alias, Definitions, IndexChange, SavedIndex, SearchItem};
+use crate::kv::{Alias, Definitions, IndexChange, LEVEL_13, SavedIndex, SearchItem};
+use std::collections::BTreeSet;
+
+const SKIPPED_KEYS: &str = "SKIPINITIALSCAN leaves out the keys that are older than it, and raftkv \
+    indexes all keys";
+const UNCOMPARED: &str = "warning: only the key types, the prefixes, and the names and types of the \
+    fields of the indexes are compared. Other options and aliases are not checked";
 
 /// What Redis has of search, as far as its files or its stream are read.
 #[derive(Clone, Default)]
@@ -52,13 +59,26 @@ impl SourceIndexes {
     }
 
     /// What is lost of this index no longer counts.
-    pub fn forget(&mut self, name: &[u8]) {
+    fn forget(&mut self, name: &[u8]) {
         self.losses.retain(|(index, _)| index.as_deref() != Some(name));
     }
 
     /// Takes a logged command, and returns what it means for the cluster. `None`: it changes no index.
-    pub fn execute(&mut self, words: &[&[u8]]) -> Option<Vec<SearchItem>> {
-        let items = self.items_of(words)?;
+    /// `has_keys` says whether Redis may have keys of an index by now.
+    pub fn execute(
+        &mut self,
+        words: &[&[u8]],
+        has_keys: &dyn Fn(&Definition) -> bool,
+    ) -> Option<Vec<SearchItem>> {
+        let mut items = self.items_of(words)?;
+        let mut options = words.iter().skip(2).take_while(|word| !is(word, &["schema"]));
+        if options.any(|word| is(word, &["skipinitialscan"]))
+            && let [SearchItem::Change(change)] = &items[..]
+            && let Some(Ok(index)) = change.added().map(SavedIndex::parse)
+            && has_keys(&index)
+        {
+            items.push(SearchItem::lack(&index.name, "", SKIPPED_KEYS));
+        }
         Some(items.into_iter().filter_map(|item| self.take(item)).collect())
     }
 
@@ -104,6 +124,63 @@ impl SourceIndexes {
             usable.apply(IndexChange::Drop(index.name().to_vec())).expect("it was just listed");
         }
         usable
+    }
+
+    /// Counts the aliases that the cluster would refuse as losses, before anything is changed.
+    pub fn note_refused_aliases(
+        &mut self,
+        client: &mut Client,
+        config: &ClientConfig,
+        target: &Target,
+    ) -> Result<(), String> {
+        let definitions = self.definitions();
+        if definitions.aliases().is_empty() {
+            return Ok(());
+        }
+        let present = Session::new(config).read(client, index_names)?;
+        for alias in definitions.aliases().iter() {
+            let why = if target.capacity.is_below_level(LEVEL_13) {
+                "it needs feature level 13: upgrade all members, and run `cltraft member level 13`"
+            } else if present.contains(&alias.name) {
+                "the cluster has an index of that name"
+            } else {
+                continue;
+            };
+            let what = format!("{}: {why}", change_in_words(&IndexChange::UpdateAlias(alias)));
+            self.take(SearchItem::Lack { index: None, what });
+        }
+        Ok(())
+    }
+
+    /// For a Redis whose definitions cannot be read: an index is no loss if the cluster has its like.
+    pub fn compare_with_cluster(
+        &mut self,
+        redis: &mut RedisConnection,
+        cluster: &mut RedisConnection,
+    ) -> Result<(), String> {
+        let mut has_accepted = false;
+        for name in index_names(cluster)? {
+            if !self.losses.iter().any(|(index, _)| index.as_ref() == Some(&name)) {
+                continue;
+            }
+            self.forget(&name);
+            let own = outline(cluster, &name)?;
+            let why = match outline(redis, &name) {
+                Ok(source) if source == own => {
+                    has_accepted = true;
+                    continue;
+                }
+                Ok(_) => {
+                    "the cluster's has another key type, other prefixes or other fields".into()
+                }
+                Err(why) => format!("FT.INFO is needed to compare it with the cluster's: {why}"),
+            };
+            self.take(SearchItem::lack(&name, "", &why));
+        }
+        if has_accepted {
+            complain(UNCOMPARED);
+        }
+        Ok(())
     }
 
     pub fn losses(&self) -> impl Iterator<Item = &str> {
@@ -174,11 +251,26 @@ pub(super) fn copy_indexes(client: &mut Client, source: &SourceIndexes) -> Resul
     Ok(refused)
 }
 
-pub(super) fn names_in_cluster(
-    client: &mut Client,
-    config: &ClientConfig,
-) -> Result<Vec<Vec<u8>>, String> {
-    let names = Session::new(config).read(client, |leader| leader.ask(&[b"FT._LIST"]))?;
+/// The key type, the prefixes and the fields of an index, in a form that ignores their order.
+fn outline(server: &mut RedisConnection, name: &[u8]) -> Result<BTreeSet<String>, String> {
+    let text = |reply: &Reply| reply.bytes().map(|it| it.escape_ascii().to_string());
+    let info = server.ask(&[b"FT.INFO", name])?;
+    let keys = info.field("index_definition")?;
+    let mut lines = BTreeSet::new();
+    lines.insert(format!("on {}", text(keys.field("key_type")?)?));
+    for prefix in keys.field("prefixes")?.items()? {
+        lines.insert(format!("prefix {}", text(prefix)?));
+    }
+    for field in info.field("attributes")?.items()? {
+        // The identifier, the name and the type come first, each after its label.
+        let words: Result<Vec<_>, _> = field.items()?.iter().take(6).map(text).collect();
+        lines.insert(words?.join("\n"));
+    }
+    Ok(lines)
+}
+
+fn index_names(server: &mut RedisConnection) -> Result<Vec<Vec<u8>>, String> {
+    let names = server.ask(&[b"FT._LIST"])?;
     let bytes = |name: &Reply| name.bytes().map(<[u8]>::to_vec);
     names.items().unwrap_or_default().iter().map(bytes).collect()
 }
@@ -191,7 +283,7 @@ mod tests {
         let mut indexes = SourceIndexes::default();
         for line in lines.split(", ") {
             let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
-            assert!(indexes.execute(&words).is_some(), "{line}");
+            assert!(indexes.execute(&words, &|_| false).is_some(), "{line}");
         }
         indexes
     }

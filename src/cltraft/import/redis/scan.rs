@@ -4,10 +4,10 @@
 use super::super::Target;
 use super::budget::{Budget, STOP_EVICTION};
 use super::connection::{RedisConnection, Reply, UNEXPECTED};
-use super::indexes::names_in_cluster;
 use super::info::{Changes, Info};
 use super::key::{Contents, KeyReader, Round};
 use super::libraries::{LIST_LIBRARIES, has_namesake, library_name, listed_libraries};
+use super::session::Session;
 use super::shards::Shard;
 use super::snapshot::{self, Counts, Reading};
 use super::{NOT_COPIED, Spool, deliver, dry_run};
@@ -55,8 +55,9 @@ pub(in crate::cltraft::import) fn import(
     }
     let (spool, mut counts) = read_all(source, &mut shards, &rounds, &target)?;
     if counts.indexes.loss_count() > 0 {
-        let present = names_in_cluster(client, config).map_err(nothing_done)?;
-        present.iter().for_each(|name| counts.indexes.forget(name));
+        let (indexes, redis) = (&mut counts.indexes, &mut shards[0].redis);
+        let compare = |leader: &mut RedisConnection| indexes.compare_with_cluster(redis, leader);
+        Session::new(config).read(client, compare).map_err(nothing_done)?;
     }
     counts.plan_merge(client, config, &target)?;
     if plan.is_dry_run {

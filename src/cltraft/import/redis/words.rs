@@ -1,6 +1,7 @@
 //! The words of a command as Redis logs it, for its replicas and in its append-only file.
 
 use crate::kv::json::{Path, PathRules, Unpaced, finish};
+use std::collections::{HashMap, HashSet};
 
 pub(super) fn is(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
@@ -73,4 +74,43 @@ pub(super) fn depends_on_filter_rules(path: &Path, document: &[u8]) -> bool {
         Some(values.into_iter().map(|value| value.span()).collect::<Vec<_>>())
     };
     spans(PathRules::Level12) != spans(PathRules::Current)
+}
+
+/// Why a write to documents may have had another effect in Redis, which follows all paths of `JSON.MSET`
+/// before it writes, and changes a value once for each match. `is_repeated` is asked whether a path
+/// that may match a value of a key twice does so.
+pub(super) fn differing_effect(
+    words: &[&[u8]],
+    is_repeated: &dyn Fn(&[u8], &Path) -> bool,
+) -> Option<&'static str> {
+    match *words {
+        [name, ref triples @ ..] if is(name, &["json.mset"]) => has_dependent_triples(triples)
+            .then_some("one of its paths may depend on the value that it sets at another"),
+        // A repetition of these changes nothing.
+        [name, ..] if is(name, &["json.set", "json.merge", "json.clear"]) => None,
+        [_, key, path, ..] => Path::parse(path)
+            .is_ok_and(|path| path.may_match_twice() && is_repeated(key, &path))
+            .then_some("its path may match a value twice, which only Redis then changes twice"),
+        _ => None,
+    }
+}
+
+fn has_dependent_triples(triples: &[&[u8]]) -> bool {
+    /// Each path is compared with all earlier ones of its key. More of them count as dependent.
+    const COMPARED_PATHS_MAX: usize = 10_000;
+    let mut paths: HashMap<&[u8], Vec<Path>> = HashMap::new();
+    triples.as_chunks().0.iter().any(|&[key, path, _]| {
+        let Ok(path) = Path::parse(path) else { return false };
+        let earlier = paths.entry(key).or_default();
+        let depends =
+            earlier.len() == COMPARED_PATHS_MAX || earlier.iter().any(|it| path.may_depend_on(it));
+        earlier.push(path);
+        depends
+    })
+}
+
+pub(super) fn matches_twice(path: &Path, document: &[u8]) -> bool {
+    let values = finish(path.select(document, PathRules::Current, &Unpaced)).unwrap_or_default();
+    let mut starts = HashSet::new();
+    !values.iter().all(|value| starts.insert(value.span().start))
 }

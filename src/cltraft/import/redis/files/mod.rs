@@ -33,7 +33,7 @@ use crate::util::stamp::unix_ms;
 use commands::{AofCommands, AofError, OwnedWords};
 use input::{FileFormat, InputFile};
 use manifest::{Located, has_ending, is_named_as_part, locate};
-use replay::Replay;
+use replay::{REWRITE_IF_REMOVED, Replay};
 use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -52,6 +52,7 @@ pub(in crate::cltraft::import) fn import(
     let (name, target) = (files.name.clone(), Target::for_redis(client, plan)?);
     let (spool, mut counts) = files.read(&target, plan.is_partial).map_err(nothing_done)?;
     counts.plan_merge(client, config, &target)?;
+    counts.indexes.note_refused_aliases(client, config, &target).map_err(nothing_done)?;
     if plan.is_dry_run {
         return dry_run::report(&target, &counts, None, to);
     }
@@ -194,6 +195,12 @@ impl<'a, 'b> Replaying<'a, 'b> {
         let count = parts.len();
         for (number, part) in (1..).zip(parts) {
             self.read_part(part, number == count)?;
+        }
+        if self.commands > 0 && self.replay.indexes.loss_count() > 0 {
+            self.reading.progress.end();
+            complain(&format!(
+                "the files have data of search that raftkv lacks. {REWRITE_IF_REMOVED}"
+            ));
         }
         Ok(self.commands)
     }

@@ -7,8 +7,8 @@
 use super::super::indexes::SourceIndexes;
 use super::super::libraries::library_name;
 use super::super::words::{
-    depends_on_filter_rules, filtered_paths, is, keeping_empty_roots, number,
-    without_decided_options,
+    depends_on_filter_rules, differing_effect, filtered_paths, is, keeping_empty_roots,
+    matches_twice, number, without_decided_options,
 };
 use super::scripts::LoggedScripts;
 use crate::kv::redis::{DATABASES, Db, dumped_libraries};
@@ -25,6 +25,8 @@ pub(super) const EARLIEST_MS: u64 = 1;
 const NO_WRITE: &str = "it is no write that the import can replay";
 const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch level of Redis's JSON \
     module. Run BGREWRITEAOF in Redis, and take the new files";
+pub(super) const REWRITE_IF_REMOVED: &str =
+    "If Redis no longer has such data, run BGREWRITEAOF there, and take the new files";
 
 pub(super) struct Replay {
     pub store: DetachedStore,
@@ -81,7 +83,7 @@ impl Replay {
     /// The error says why the command is left out.
     pub fn execute(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let (name, args) = (words[0].to_ascii_lowercase(), &words[1..]);
-        if self.indexes.execute(words).is_some() {
+        if self.indexes.execute(words, &|index| self.store.has_keys_of(index)).is_some() {
             return Ok(());
         }
         let now_ms = if needs_present_time(&name, args) { self.now_ms } else { EARLIEST_MS };
@@ -107,17 +109,40 @@ impl Replay {
             (b"function", [action, rest @ ..]) => self.change_libraries(action, rest),
             (b"flushall" | b"swapdb", _) => self.write(0, words, now_ms),
             _ if self.db >= DATABASES => Err(format!("the last database is {}", DATABASES - 1)),
-            _ if find(&name).is_none() => Err("raftkv lacks that command".to_owned()),
+            _ if find(&name).is_none() => {
+                Err(format!("raftkv lacks that command. {REWRITE_IF_REMOVED}"))
+            }
             (b"xadd" | b"xtrim", _) => {
                 self.write(self.db as Db, &without_decided_options(words), now_ms)
             }
-            _ if name.starts_with(b"json.") && self.has_uncertain_filter(words) => {
-                Err(UNCERTAIN_FILTER.to_owned())
-            }
-            _ if name.starts_with(b"json.") && !self.deletes_empty_roots => {
-                self.write(self.db as Db, &keeping_empty_roots(words), now_ms)
-            }
+            _ if name.starts_with(b"json.") => self.write_documents(words, now_ms),
             _ => self.write(self.db as Db, words, now_ms),
+        }
+    }
+
+    fn write_documents(&mut self, words: &[&[u8]], now_ms: u64) -> Result<(), String> {
+        let db = self.db as Db;
+        if self.has_uncertain_filter(words) {
+            return Err(UNCERTAIN_FILTER.to_owned());
+        }
+        let effect = differing_effect(words, &|key, path| {
+            let value = self.store.collection(db, key);
+            value.as_ref().and_then(|it| it.document()).is_some_and(|it| matches_twice(path, it))
+        });
+        if let Some(why) = effect {
+            return Err(format!("{why}. Run BGREWRITEAOF in Redis, and take the new files"));
+        }
+        let is_filtered_mset =
+            is(words[0], &["json.mset"]) && filtered_paths(words).next().is_some();
+        match words[1..].as_chunks() {
+            // The work of a command is limited, and each filter passes the document anew.
+            (triples, []) if is_filtered_mset => {
+                triples.iter().try_for_each(|&[key, path, text]| {
+                    self.write(db, &[words[0], key, path, text], now_ms)
+                })
+            }
+            _ if self.deletes_empty_roots => self.write(db, words, now_ms),
+            _ => self.write(db, &keeping_empty_roots(words), now_ms),
         }
     }
 

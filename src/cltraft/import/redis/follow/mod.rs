@@ -148,7 +148,9 @@ pub(in crate::cltraft::import) fn follow(
         applied_writes: 0,
         open_attempt: None,
     };
-    let copy = following.copy().map_err(nothing_done)?;
+    let mut copy = following.copy().map_err(nothing_done)?;
+    let Following { config, target, .. } = &following;
+    copy.counts.indexes.note_refused_aliases(client, config, target).map_err(nothing_done)?;
     if plan.is_dry_run {
         return dry_run::report(&following.target, &copy.counts, Some(&info), to);
     }

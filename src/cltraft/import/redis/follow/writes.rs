@@ -9,7 +9,7 @@
 
 use super::super::indexes::SourceIndexes;
 use super::super::words::{
-    filtered_paths, is, keeping_empty_roots, number, without_decided_options,
+    differing_effect, filtered_paths, is, keeping_empty_roots, number, without_decided_options,
 };
 use super::cut_over::CHANNEL;
 use crate::cltraft::complain;
@@ -424,7 +424,8 @@ impl Writes {
             }
             _ => {
                 self.forget_cut_over();
-                if let Some(items) = self.indexes.execute(words) {
+                // The keys are in the cluster, so any index may have some.
+                if let Some(items) = self.indexes.execute(words, &|_| true) {
                     return items.into_iter().try_for_each(|item| self.take_search_item(item));
                 } else if matches!(&name[..], b"flushall" | b"flushdb") {
                     self.unfinished.index_changes.extend(self.indexes.flush());
@@ -443,6 +444,14 @@ impl Writes {
                         "Redis has run {} with a filter, whose meaning depends on the patch level of \
                          its JSON module",
                         in_words(words)
+                    ));
+                }
+                if name.starts_with(b"json.")
+                    && let Some(why) = differing_effect(words, &|_, _| true)
+                {
+                    let command = in_words(words);
+                    return self.leave_out(format!(
+                        "Redis has run {command}, and {why}. A new copy has Redis's result"
                     ));
                 }
                 let has_database = !matches!(&name[..], b"flushall" | b"swapdb");
@@ -523,6 +532,18 @@ mod tests {
             let mut writes = writes_of(&format!("JSON.DEL a $[?({test})]"));
             writes.may_have_older_filters = super::super::may_have_older_filters(version);
             assert_eq!(writes.take_batch().is_ok(), is_followed, "{version} {test}");
+        }
+    }
+
+    #[test]
+    fn a_write_with_another_effect_in_redis_is_not_followed() {
+        for (line, is_followed) in [
+            ("JSON.MSET a $.b 1 a $.c 2 b $.b 3", true),
+            ("JSON.MSET a $.b 1 a $.b 2", false),
+            ("JSON.DEL a $[0,1]", true),
+            ("JSON.DEL a $[0,-3]", false),
+        ] {
+            assert_eq!(writes_of(line).take_batch().is_ok(), is_followed, "{line}");
         }
     }
 

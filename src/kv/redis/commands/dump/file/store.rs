@@ -2,11 +2,12 @@
 //! machine's own code, without bounds. No key expires in it.
 
 use crate::kv::bulk_load::Loads;
-use crate::kv::collections::Collection;
+use crate::kv::collections::{Collection, Type};
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::indexes::Indexes;
 use crate::kv::machine::functions::{Functions, Library};
 use crate::kv::redis::{Bounds, Db, Run, Writable};
+use crate::kv::search::{Definition, KeyType};
 use crate::kv::{
     Data, Definitions, EntryMoment, Found, FreeBudget, Machine, NEWEST_LEVEL, SavedKey, Sessions,
     Stay, StepOutcome, Store, Stored, Users, WriteOp,
@@ -54,6 +55,16 @@ impl DetachedStore {
     /// The key's value, if it is a collection or a document.
     pub fn collection(&self, db: Db, key: &[u8]) -> Option<Collection> {
         Some(self.store.database(db)?.collection(key)?.collection)
+    }
+
+    /// Whether database 0 has a key of the type and with a prefix of this index.
+    pub fn has_keys_of(&self, index: &Definition) -> bool {
+        let wanted = if index.key_type == KeyType::Json { Type::Json } else { Type::Hash };
+        let Some(store) = self.store.database(0) else { return false };
+        index.prefixes.iter().any(|prefix| {
+            let mut keys = store.keys_of_all_types(prefix, None);
+            keys.any(|(key, key_type)| key_type == wanted && key.starts_with(prefix))
+        })
     }
 
     /// Whether a command has flushed database 0 since the last call, which ends its indexes.
