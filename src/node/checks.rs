@@ -6,7 +6,6 @@ use crate::kv::{
     NEVER_MS, Needs, NeedsSum, Request, RequestId, STORE_IS_FULL, SettingChange,
 };
 use crate::node::answers::{failure, incomplete};
-use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, Submission, Submitted};
 
 /// The copies of a shorter request fit into what is left beside its allowance.
@@ -199,11 +198,17 @@ impl Node {
         Ok(Checked { heavy_work, ..checked })
     }
 
+    #[inline]
+    fn is_at_maxmemory(&self) -> bool {
+        let store = self.machine.store();
+        let bytes = || store.stored_bytes() + self.capacity.known_reserved_bytes(store);
+        self.maxmemory().is_some_and(|max| bytes().max(1) >= max)
+    }
+
     /// Refuses a write that needs space if this node's store is beyond its configured limit.
     #[inline]
     pub(crate) fn check_maxmemory(&self, request: &Request) -> Result<(), Failure> {
-        let is_full =
-            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        let is_full = self.is_at_maxmemory();
         match request {
             Request::Write { command } if is_full && !self.is_eviction_on() => {
                 Command::decode(command)
@@ -237,8 +242,7 @@ impl Node {
 
     /// Libraries are small, so only the configured limit counts, which a follower can check too.
     pub(crate) fn check_space_for_library(&self) -> Result<(), Failure> {
-        let is_full =
-            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        let is_full = self.is_at_maxmemory();
         if is_full && !self.is_eviction_on() {
             let what = format!("{STORE_IS_FULL}; nothing was done, delete keys");
             return Err(failure(FailureCode::Overloaded, what));

@@ -143,6 +143,13 @@ impl Path {
         self.steps.is_empty()
     }
 
+    /// The compact name of the top-level member that has all its matches, if there is such a member.
+    pub fn first_name(&self) -> Option<&[u8]> {
+        let step = self.steps.first().filter(|step| !step.descends)?;
+        let [Selector::Name(name)] = &step.selectors[..] else { return None };
+        Some(name)
+    }
+
     /// For a path that ends with one name: the path without it, and that name as compact text.
     pub fn into_parent(mut self) -> Option<(Path, Vec<u8>)> {
         let Step { descends: false, mut selectors } = self.steps.pop()? else { return None };

@@ -9,6 +9,7 @@ use super::extraction::{INDEXED_BYTES_MAX, INDEXED_TERMS_MAX};
 use super::postings::POSTED_BYTES_MAX;
 use super::source::Content;
 use super::text::is_word_byte;
+use crate::kv::json::{Kind, Unpaced, Value, finish};
 
 /// A key's slot, the head of its record, and the posting of its name.
 const KEY_BYTES: usize = 128;
@@ -159,6 +160,23 @@ impl Rates {
         })
     }
 
+    /// The cost of a whole JSON text, which may have spaces or be invalid. `of_member` gives the rates
+    /// of a top-level member by its quoted name.
+    pub fn cost_of_document(self, text: &[u8], of_member: &dyn Fn(&[u8]) -> Rates) -> Cost {
+        let root = Value::root(text.trim_ascii());
+        if root.kind() != Kind::Object || text.len() > INDEXED_BYTES_MAX {
+            return self.cost_of_value(text, KeyType::Json);
+        }
+        let (mut cost, mut members) = (Cost::default(), root.children());
+        while let Some(member) = finish(members.next(&Unpaced)) {
+            let rates = of_member(member.name().text().trim_ascii());
+            if rates != Rates::default() {
+                cost.add_value(rates.cost_of_value(member.text(), KeyType::Json));
+            }
+        }
+        cost
+    }
+
     /// For values that cannot be read yet. Hardly any text has more different terms than this assumes.
     pub fn cost_of_unread(self, bytes: usize, key_type: KeyType) -> Cost {
         let bytes = bytes.min(INDEXED_BYTES_MAX);
@@ -190,22 +208,33 @@ impl Rates {
 }
 
 impl Definition {
-    /// The cost of a key in this index, whose `rates` are those of [`Rates::of_index`]. Lowers `work`
-    /// by what that took.
-    pub fn cost_of(&self, rates: Rates, key: &[u8], content: &dyn Content, work: &mut u64) -> Cost {
+    /// The cost of a key in this index, whose `rates` are those of [`Rates::of_index`]. `of_member` is
+    /// for [`Rates::cost_of_document`]. Lowers `work` by what that took.
+    pub fn cost_of(
+        &self,
+        rates: Rates,
+        of_member: &dyn Fn(&[u8]) -> Rates,
+        key: &[u8],
+        content: &dyn Content,
+        work: &mut u64,
+    ) -> Cost {
         const VALUE_WORK: u64 = 50;
         let mut cost = rates.cost_of_key(key);
-        let mut add = |rates: Rates, value: &[u8]| {
-            cost.add_value(rates.cost_of_value(value, self.key_type));
-            let is_read = self.key_type == KeyType::Json || rates.words + rates.tags > 0;
-            *work = work.saturating_sub(VALUE_WORK + if is_read { value.len() as u64 } else { 0 });
+        let mut add = |of_value: Cost, read_bytes: usize| {
+            cost.add_value(of_value);
+            *work = work.saturating_sub(VALUE_WORK + read_bytes as u64);
         };
         match self.key_type {
-            KeyType::Json => add(rates, content.document()),
+            KeyType::Json => {
+                let text = content.document();
+                add(rates.cost_of_document(text, of_member), text.len());
+            }
             KeyType::Hash => {
                 for field in &self.fields {
                     let value = content.field(&field.identifier).unwrap_or_default();
-                    add(Rates::of_field(field, KeyType::Hash), value);
+                    let rates = Rates::of_field(field, KeyType::Hash);
+                    let read_bytes = if rates.words + rates.tags > 0 { value.len() } else { 0 };
+                    add(rates.cost_of_value(value, KeyType::Hash), read_bytes);
                 }
             }
         }

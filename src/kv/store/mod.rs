@@ -12,6 +12,7 @@ mod events;
 mod exchange;
 mod memory;
 pub(super) mod ordered;
+mod reserve;
 mod rewrites;
 mod saving;
 mod scan;
@@ -26,6 +27,7 @@ pub(crate) use creations::CreationWatch;
 #[cfg(feature = "server")]
 pub(crate) use events::Flush;
 pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
+pub(in crate::kv) use reserve::{Certainty, Reserve};
 pub(crate) use scan::Scanned;
 pub(crate) use scratch::Held;
 pub(in crate::kv) use typed::ShortEdit;
@@ -64,6 +66,7 @@ pub struct Store {
     views: ViewLimits,
     garbage: Garbage,
     reclaimed: Reclaimed,
+    reserve_certainty: Certainty,
     undo: Option<Undo>,
     /// Of etcd's clients. They are kept while the versions of keys are counted.
     revisions: Revisions,

@@ -12,7 +12,6 @@ use crate::kv::redis::Recording;
 use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
 use crate::node::checks::Writer;
 use crate::node::leader::proposals::Caller;
-use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, Routing, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Position, Term};
 
@@ -126,7 +125,8 @@ impl Node {
 
     /// Whether the store has reached its limit, with the writes that are proposed.
     pub(crate) fn is_store_full(&self) -> bool {
-        let bytes = || counted_bytes(self.machine.store()) + self.writes.growth_bytes();
+        let bytes =
+            || self.capacity.counted_bytes(self.machine.store()) + self.writes.growth_bytes();
         self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= limit)
     }
 

@@ -9,7 +9,6 @@ use super::proposals::Caller;
 use crate::kv::entry::op::{Op, Ops};
 use crate::kv::{Command, Expiry, FLOOR_LEVEL, FeatureLevel, Grant, NeedsSum, Stamp};
 use crate::node::checks::Checked;
-use crate::node::memory::growth::counted_bytes;
 use crate::node::{Node, Origin, Ticket};
 use crate::raft::{Bytes, Index, Term};
 
@@ -68,7 +67,8 @@ impl Node {
             write_bytes_max: RUN_WRITE_BYTES_MAX
                 .min(limits.key_bytes_max.min(limits.value_bytes_max) as usize),
             level: self.raft.membership().level.max(FLOOR_LEVEL),
-            pending_bytes_max: store_bytes_max.saturating_sub(counted_bytes(self.machine.store())),
+            pending_bytes_max: store_bytes_max
+                .saturating_sub(self.capacity.counted_bytes(self.machine.store())),
             stamp: Stamp { now_ms: self.now_ms(), allowance_bytes },
             order_token: self.raft.term(),
         })

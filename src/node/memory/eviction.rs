@@ -7,7 +7,7 @@
 //! An eviction takes effect only when it is committed, so it begins below the limit. Writes that reach
 //! the limit meanwhile wait (`leader/gate.rs`). Their estimates never evict a key.
 
-use super::growth::{counted_bytes, lower};
+use super::growth::lower;
 use super::recency::{Recency, key_hash};
 use crate::kv::redis::Db;
 use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key};
@@ -124,6 +124,9 @@ impl Node {
     /// Call this before the turn is written, and not while an entry is partly applied.
     #[inline]
     pub(in crate::node) fn evict_cache(&mut self) {
+        self.capacity.evicts_for_indexes = self.machine.uses_indexes()
+            && self.is_eviction_on()
+            && self.cache.rules.candidates(self.machine.store(), self.eviction_policy()).count > 0;
         // A node that replays its log passes through settings that were replaced since.
         if self.is_eviction_on() && self.has_caught_up_once() {
             self.capacity.has_cache = self.try_to_evict();
@@ -162,7 +165,8 @@ impl Node {
         let (policy, now) = (self.eviction_policy(), self.recency_time());
         let (store, evictions) = (self.machine.store(), &mut self.evictions);
         // A store that has reached its limit is full, and the mark may be that limit.
-        let excess_bytes = (counted_bytes(store) + 1).saturating_sub(mark + evictions.chosen_bytes);
+        let excess_bytes =
+            (self.capacity.counted_bytes(store) + 1).saturating_sub(mark + evictions.chosen_bytes);
         if excess_bytes == 0 {
             return true;
         }

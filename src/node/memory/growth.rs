@@ -75,6 +75,8 @@ pub(in crate::node) struct Capacity {
     pub disk_cache_bytes: Option<usize>,
     /// Eviction can make space now.
     pub has_cache: bool,
+    /// There are search indexes, and keys that eviction may give up for them.
+    pub evicts_for_indexes: bool,
     /// A lower limit than the usual one, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     /// `None`: nobody measures it, as in a simulation.
@@ -145,11 +147,34 @@ impl Capacity {
         Capacity { is_disk_low: false, memory: self.memory.clone(), ..*self }
     }
 
+    /// The room that is kept for search indexes. A cache keeps none for a forecast: it loses keys only
+    /// as the index really grows, or once the build has run out of memory.
+    #[inline]
+    pub fn reserved_bytes(&self, store: &Store) -> usize {
+        if self.evicts_for_indexes && store.is_reserve_forecast() {
+            0
+        } else {
+            store.reserved_bytes()
+        }
+    }
+
+    /// The same, if it is known well enough to refuse a write (`indexes.rs`).
+    pub fn known_reserved_bytes(&self, store: &Store) -> usize {
+        if store.is_reserve_extrapolated() { 0 } else { self.reserved_bytes(store) }
+    }
+
+    /// The size that counts towards the store's limit. Tests of applications set `maxmemory` to 1 to get
+    /// a full store, even if it has no keys.
+    #[inline]
+    pub fn counted_bytes(&self, store: &Store) -> usize {
+        (store.stored_bytes() + self.reserved_bytes(store)).max(1)
+    }
+
     pub fn no_growth(&self, store: &Store) -> Option<NoGrowth> {
         if self.is_disk_low {
             return Some(NoGrowth::Disk);
         }
-        let is_full = |max: usize| counted_bytes(store) >= max;
+        let is_full = |max: usize| self.counted_bytes(store) >= max;
         self.store_bytes_max().is_some_and(is_full).then_some(NoGrowth::Store)
     }
 
@@ -173,7 +198,7 @@ impl Capacity {
         pending_bytes: usize,
     ) -> Result<(), Failure> {
         let store = machine.store();
-        let bytes = counted_bytes(store) + pending_bytes;
+        let bytes = self.counted_bytes(store) + pending_bytes;
         // A limit that admits no key at all also refuses to replace a value.
         let needs_space = |max| command.growth_bytes(store) > 0 || (max == 1 && grows(command));
         let what = match self.store_bytes_max() {
@@ -182,12 +207,16 @@ impl Capacity {
             }
             Some(max) if bytes >= max.saturating_add(beyond_bytes) && needs_space(max) => {
                 let flag = self.flag_of(max);
-                let reserved = match store.reserved_bytes() {
+                let reserved = match self.reserved_bytes(store) {
                     0 => String::new(),
                     bytes => format!(" with {bytes} that search indexes will need"),
                 };
+                let limit = match max {
+                    0 => "and no memory is left for more".to_string(),
+                    _ => format!("the limit is {max}"),
+                };
                 format!(
-                    "{STORE_IS_FULL}: it has {bytes} bytes{reserved}, the limit is {max} ({flag}); \
+                    "{STORE_IS_FULL}: it has {bytes} bytes{reserved}, {limit} ({flag}); \
                      nothing was done, delete keys"
                 )
             }
@@ -203,13 +232,6 @@ impl Capacity {
             _ => Err(failure(FailureCode::Overloaded, what)),
         }
     }
-}
-
-/// The size that counts towards the store's limit. Tests of applications set `maxmemory` to 1 to get a
-/// full store, even if it has no keys.
-#[inline]
-pub(in crate::node) fn counted_bytes(store: &Store) -> usize {
-    (store.stored_bytes() + store.reserved_bytes()).max(1)
 }
 
 #[inline]

@@ -7,6 +7,9 @@
 //!   indexed. Like every estimate of pending writes, it only delays others (`leader/gate.rs`).
 //!
 //! While the leader cannot tell these sizes, all writes wait. That takes a commit and some milliseconds.
+//! If the first keys of a build suggest that the store is full, they wait until its survey has ended.
+//!
+//! A cache counts no forecast, because an evicted key cannot come back if the forecast was too high.
 //!
 //! | resident memory | what happens |
 //! |---|---|
@@ -14,7 +17,7 @@
 //! | 29/32 | a build is suspended |
 //! | 31/32 | an index that grows gives way |
 
-use super::{ALLOWANCE_BYTES_MIN, Memory, PROGRAM_BYTES};
+use super::{ALLOWANCE_BYTES_MIN, Memory, PROGRAM_BYTES, growth_mark};
 use crate::kv::{Command, Failure, FailureCode, Load, STORE_IS_FULL, Seen};
 use crate::node::answers::failure;
 use crate::node::checks::Checked;
@@ -99,7 +102,7 @@ impl Node {
         let Some(memory) = &self.capacity.memory else { return usize::MAX };
         let store = self.machine.store();
         let used_bytes = self.present_bytes(memory).max(store.stored_bytes() + PROGRAM_BYTES);
-        let promised_bytes = store.reserved_bytes() + self.writes.data_growth_bytes();
+        let promised_bytes = self.capacity.reserved_bytes(store) + self.writes.data_growth_bytes();
         let bytes =
             (memory.lowest_limit_bytes / 32 * 28).saturating_sub(used_bytes + promised_bytes);
         // A move into a prefix adds no data, so nothing else refuses it in a full store.
@@ -113,7 +116,20 @@ impl Node {
         self.writes.index_debt.unknown_upto.is_some()
             || (self.machine.uses_indexes()
                 && self.raft.is_leader()
-                && !self.machine.knows_index_sizes())
+                && (!self.machine.knows_index_sizes() || self.awaits_survey()))
+    }
+
+    /// Whether only an extrapolated forecast leaves this leader no room. That must refuse no write.
+    pub(in crate::node) fn awaits_survey(&self) -> bool {
+        let (store, capacity) = (self.machine.store(), &self.capacity);
+        let reserved_bytes = capacity.reserved_bytes(store);
+        let lacks_memory =
+            |it: &Memory| it.settled_bytes + reserved_bytes >= growth_mark(it.limit_bytes);
+        store.is_reserve_extrapolated()
+            && reserved_bytes > 0
+            && self.raft.is_leader()
+            && capacity.store_bytes_max().is_none_or(|max| store.stored_bytes() < max)
+            && (self.is_store_full() || capacity.memory.as_ref().is_some_and(lacks_memory))
     }
 
     /// A script that has run cannot wait any more. So it waits before, unless much room is left.

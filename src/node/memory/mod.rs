@@ -232,7 +232,8 @@ impl Node {
         let voters_pressure_bytes =
             if self.raft.is_leader() { usage.voters_pressure_bytes } else { 0 };
         let store = self.machine.store();
-        let (store_bytes, reserved_bytes) = (store.stored_bytes(), store.reserved_bytes());
+        let (store_bytes, reserved_bytes) =
+            (store.stored_bytes(), self.capacity.known_reserved_bytes(store));
         let before = self.capacity.memory.as_ref();
         let largest = before.map_or(0, |it| it.largest_store_bytes);
         let mut largest = largest.min(resident_bytes + reserved_bytes);

@@ -97,7 +97,7 @@ impl Node {
 
     /// Writes wait for it.
     fn has_forecast_work(&self) -> bool {
-        !self.machine.knows_index_sizes() && self.may_build()
+        (!self.machine.knows_index_sizes() || self.awaits_survey()) && self.may_build()
     }
 
     /// A build without room waits for the memory that is about to become free.

@@ -283,3 +283,59 @@ fn a_search_without_a_dialect_has_that_of_the_setting() {
     ]);
     assert_begins(&client.pipeline(&[&format!("{comparison} DIALECT 1")])[0], "-Syntax error");
 }
+
+fn long_text(words: usize) -> String {
+    Vec::from_iter((0..words).map(|word| format!("w{}", word % 50))).join(",")
+}
+
+/// The first keys of the index are far larger than the others. The store is less than half full.
+fn restarted_with_long_first_texts(flags: &[&str]) -> (Cluster, Resp) {
+    let (mut cluster, mut client) =
+        with_books(1, &[&["--store-bytes-max", "64MiB"], flags].concat());
+    client.expect(&[("FT.ALTER books SCHEMA ADD text TEXT", "+OK")]);
+    for number in 0..12 {
+        client.expect(&[(&format!("HSET book:0{number} text {}", long_text(60_000)), ":1")]);
+    }
+    add_books(&mut client, 3000..6000);
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    let client = Resp::connect(&cluster, 0);
+    (cluster, client)
+}
+
+fn expect_writes_and_all_keys_during_the_build(client: &mut Resp) {
+    for _ in 0..50 {
+        assert_eq!(client.pipeline(&["SET plain 1", "DEL plain"]), ["+OK", ":1"]);
+    }
+    client.expect(&[(COUNT_BOOKS, "[:3014]"), ("DBSIZE", ":3014")]);
+}
+
+#[test]
+fn long_first_texts_refuse_no_write_after_a_restart() {
+    let (_cluster, mut client) = restarted_with_long_first_texts(&[]);
+    expect_writes_and_all_keys_during_the_build(&mut client);
+}
+
+#[test]
+fn a_cache_that_fits_loses_no_key_to_a_restart_or_a_new_field() {
+    let (_cluster, mut client) = restarted_with_long_first_texts(&["--evictable", "*"]);
+    expect_writes_and_all_keys_during_the_build(&mut client);
+    client.expect(&[("FT.ALTER books SCHEMA ADD pages NUMERIC", "+OK")]);
+    expect_writes_and_all_keys_during_the_build(&mut client);
+}
+
+#[test]
+fn the_members_of_a_document_that_no_index_reads_need_no_room_in_it() {
+    let (_cluster, mut client) = with_books(1, &["--memory-limit", "256MiB"]);
+    let series = format!("[{}1]", "1,".repeat(900_000));
+    client.expect(&[
+        ("FT.CREATE prices ON JSON SCHEMA $.price AS price NUMERIC", "+OK"),
+        (&format!(r#"JSON.SET a $ {{"series":{series},"price":1}}"#), "+OK"),
+        (&format!("JSON.SET a $.series {series}"), "+OK"),
+        ("FT.SEARCH prices * NOCONTENT", "[:1 a]"),
+    ]);
+    for member in ["price", r"pr\u0069ce"] {
+        assert_begins(&client.ask(&format!(r#"JSON.SET b $ {{"{member}":{series}}}"#)), "-OOM");
+    }
+}

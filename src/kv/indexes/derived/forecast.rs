@@ -21,6 +21,8 @@ pub(super) struct Survey {
     all_keys: usize,
     keys: usize,
     cost: Cost,
+    /// What the most costly key keeps.
+    highest_bytes: usize,
 }
 
 impl Survey {
@@ -31,12 +33,16 @@ impl Survey {
     pub fn pass(&mut self, cost: Cost) {
         self.keys += 1;
         self.cost.add_key(cost);
+        self.highest_bytes = self.highest_bytes.max(cost.kept_bytes);
     }
 
-    /// The cost of all keys, to judge by those that it has passed.
+    /// The cost of all keys, to judge by those that it has passed. The most costly one says nothing
+    /// about the others.
     fn total(&self) -> Cost {
-        let all_keys = if self.next.is_some() { self.all_keys.max(self.keys) } else { self.keys };
-        Cost { kept_bytes: scaled(self.cost.kept_bytes, all_keys, self.keys), ..self.cost }
+        let keys_left = self.next.as_ref().map_or(0, |_| self.all_keys.saturating_sub(self.keys));
+        let usual_bytes = self.cost.kept_bytes - self.highest_bytes;
+        let further_bytes = scaled(usual_bytes, keys_left, self.keys.saturating_sub(1));
+        Cost { kept_bytes: self.cost.kept_bytes + further_bytes, ..self.cost }
     }
 }
 
@@ -63,6 +69,8 @@ pub(super) struct Forecast {
     /// The share of the keys before the build that were deleted since the survey began.
     deleted_share: f64,
     shortfall: Option<Shortfall>,
+    /// This attempt or an earlier one has run out of memory.
+    pub has_failed: bool,
 }
 
 impl Forecast {
@@ -117,6 +125,7 @@ impl Forecast {
 
     /// The build has run out of memory after it took so much, and is freed.
     pub fn suspend(&mut self, taken_bytes: usize) {
+        self.has_failed = true;
         self.shortfall = Some(Shortfall { taken_bytes, cost_bytes: self.survey.total().bytes() });
         (self.passed_keys, self.passed_cost_bytes, self.deleted_share) = (0, 0, 0.0);
     }

@@ -6,11 +6,12 @@
 use super::forecast::{Forecast, Survey};
 use super::large_keys::LargeKeys;
 use super::ranges::{count_under, records_under, successor_of};
+use super::rate_table::RateTable;
 use crate::kv::KeyRecord;
 use crate::kv::collections::Collection;
 use crate::kv::indexes::content::state_of;
 use crate::kv::indexes::definitions::SavedIndex;
-use crate::kv::search::{Cost, FIRST_PAGE_BYTES, Rates, Remains, SearchIndex};
+use crate::kv::search::{Cost, FIRST_PAGE_BYTES, KeyType, Rates, Remains, SearchIndex};
 use crate::kv::table::Table;
 use crate::raft::Index;
 use std::mem::{replace, take};
@@ -30,6 +31,8 @@ pub(in crate::kv::indexes) struct LiveIndex {
     /// In order, and none begins with another.
     pub prefixes: Vec<Vec<u8>>,
     pub rates: Rates,
+    /// The rates of the top-level members of documents.
+    members: RateTable,
     build: Option<Box<Build>>,
     /// While the index is within a key.
     present: Option<PresentKey>,
@@ -73,9 +76,22 @@ impl LiveIndex {
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         let rates = Rates::of_index(&definition);
+        let mut members = RateTable::default();
+        if definition.key_type == KeyType::Json {
+            members.count_fields(&definition, usize::saturating_add);
+        }
         let index = SearchIndex::new(Rc::new(definition));
         let (saved, large_keys) = (saved.clone(), LargeKeys::default());
-        Some(LiveIndex { saved, index, prefixes, rates, build: None, present: None, large_keys })
+        Some(LiveIndex {
+            saved,
+            index,
+            prefixes,
+            rates,
+            members,
+            build: None,
+            present: None,
+            large_keys,
+        })
     }
 
     /// The index must be empty.
@@ -95,6 +111,17 @@ impl LiveIndex {
     /// Whether it is too early to say how large the index will be.
     pub fn lacks_forecast(&self) -> bool {
         self.build.as_ref().is_some_and(|build| build.sample_work > 0)
+    }
+
+    /// Whether it has a build that has never run out of memory.
+    pub fn is_in_first_attempt(&self) -> bool {
+        self.build.as_ref().is_some_and(|build| !build.forecast.has_failed)
+    }
+
+    /// Whether the forecast of such a build has yet to see some keys.
+    pub fn is_extrapolated(&self) -> bool {
+        self.is_in_first_attempt()
+            && self.build.as_ref().is_some_and(|build| build.forecast.survey.next.is_some())
     }
 
     /// From 0 to 1, which only a whole index reaches.
@@ -169,7 +196,8 @@ impl LiveIndex {
         let definition = self.index.definition();
         *work = work.saturating_sub(KEY_WORK);
         state_of(record, definition.key_type).map_or_else(Cost::default, |state| {
-            definition.cost_of(self.rates, record.key, &*state.content, work)
+            let of_member = |name: &[u8]| self.members.of_member(name, self.rates);
+            definition.cost_of(self.rates, &of_member, record.key, &*state.content, work)
         })
     }
 

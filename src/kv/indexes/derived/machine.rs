@@ -47,7 +47,7 @@ impl Machine {
         let Some(derived) = &mut indexes.derived else { return };
         change(derived, store);
         store.set_index_bytes(derived.memory_bytes());
-        store.set_reserved_bytes(derived.reserved_bytes());
+        store.set_reserve(derived.reserve());
         indexes.derived.take_if(|derived| derived.is_unused());
     }
 }

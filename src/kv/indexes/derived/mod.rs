@@ -15,6 +15,7 @@ mod large_keys;
 mod live;
 mod machine;
 mod ranges;
+mod rate_table;
 mod write_cost;
 
 pub(super) use live::LiveIndex;
@@ -25,6 +26,7 @@ use super::definitions::Definitions;
 use crate::kv::Store;
 use crate::kv::collections::Collection;
 use crate::kv::search::Remains;
+use crate::kv::store::{Certainty, Reserve};
 use crate::kv::table::{Table, Watch};
 use crate::raft::Index;
 use large_keys::LARGE_SCRATCH_BYTES;
@@ -79,6 +81,8 @@ struct Sums {
     /// The highest, and not the sum.
     scratch_bytes: usize,
     without_forecast: usize,
+    first_attempts: usize,
+    extrapolated: usize,
 }
 
 impl Sums {
@@ -87,12 +91,16 @@ impl Sums {
         self.owed_bytes += live.needs().kept_bytes;
         self.scratch_bytes = self.scratch_bytes.max(live.needs().scratch_bytes);
         self.without_forecast += usize::from(live.lacks_forecast());
+        self.first_attempts += usize::from(live.is_in_first_attempt());
+        self.extrapolated += usize::from(live.is_extrapolated());
     }
 
     fn subtract(&mut self, live: &LiveIndex) {
         self.bytes -= live.memory_bytes();
         self.owed_bytes -= live.needs().kept_bytes;
         self.without_forecast -= usize::from(live.lacks_forecast());
+        self.first_attempts -= usize::from(live.is_in_first_attempt());
+        self.extrapolated -= usize::from(live.is_extrapolated());
     }
 }
 
@@ -115,8 +123,14 @@ impl Derived {
     }
 
     /// What the builds have yet to take, and what the largest key needs whenever it is read.
-    pub fn reserved_bytes(&self) -> usize {
-        self.sums.owed_bytes + self.sums.scratch_bytes.saturating_sub(self.used_scratch_bytes())
+    fn reserve(&self) -> Reserve {
+        let scratch_bytes = self.sums.scratch_bytes.saturating_sub(self.used_scratch_bytes());
+        let certainty = match (self.sums.first_attempts, self.sums.extrapolated) {
+            (0, _) => Certainty::Proven,
+            (_, 0) => Certainty::Forecast,
+            _ => Certainty::Extrapolated,
+        };
+        Reserve { bytes: self.sums.owed_bytes + scratch_bytes, certainty }
     }
 
     fn used_scratch_bytes(&self) -> usize {
@@ -198,7 +212,7 @@ impl Derived {
             self.begin_stale_key(&store.collections);
             work = work.saturating_sub(KEY_WORK);
         }
-        store.set_reserved_bytes(self.reserved_bytes());
+        store.set_reserve(self.reserve());
     }
 
     /// The names whose definitions are not those in `live`.

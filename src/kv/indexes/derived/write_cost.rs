@@ -5,45 +5,24 @@
 
 use super::Derived;
 use super::live::LiveIndex;
+use super::rate_table::RateTable;
 use crate::kv::collections::Collection;
 use crate::kv::entry::op::{Op, Ops};
 use crate::kv::indexes::content::key_type_of;
+use crate::kv::json::Path;
 use crate::kv::redis::{Db, Invocation, restored_text_bytes};
 use crate::kv::search::{Content, Cost, INDEXED_BYTES_MAX, KeyType, Rates};
 use crate::kv::{Load, LoadStep, Machine, Record, Store, parse_integer};
-use slab::Slab;
-use std::collections::BTreeMap;
 
 const KEY_TYPES: [KeyType; 2] = [KeyType::Hash, KeyType::Json];
 
-/// Sums of rates by name.
-#[derive(Default)]
-struct RateTable {
-    places: BTreeMap<Vec<u8>, usize>,
-    rates: Slab<Rates>,
-}
-
-impl RateTable {
-    fn get(&self, name: &[u8]) -> Rates {
-        self.places.get(name).map_or_else(Rates::default, |place| self.rates[*place])
-    }
-
-    fn count(&mut self, name: &[u8], rates: Rates, change: fn(usize, usize) -> usize) {
-        let old = self.places.remove(name).map(|place| self.rates.remove(place));
-        let new = old.unwrap_or_default().with(rates, change);
-        if new != Rates::default() {
-            self.places.insert(name.to_vec(), self.rates.insert(new));
-        }
-    }
-}
-
-/// A value of a hash costs at most what its prefixes say, and at most what its field says. One table for
-/// both would have a row for each pair.
+/// A value costs at most what its prefixes say, and at most what its field or its member says. One table
+/// for both would have a row for each pair.
 #[derive(Default)]
 pub(super) struct RateTables {
     /// For each type of key.
     prefixes: [RateTable; 2],
-    hash_fields: RateTable,
+    fields: [RateTable; 2],
 }
 
 impl RateTables {
@@ -53,13 +32,7 @@ impl RateTables {
         for prefix in &live.prefixes {
             self.prefixes[definition.key_type as usize].count(prefix, live.rates, change);
         }
-        for field in definition.fields.iter().filter(|_| definition.key_type == KeyType::Hash) {
-            self.hash_fields.count(
-                &field.identifier,
-                Rates::of_field(field, KeyType::Hash),
-                change,
-            );
-        }
+        self.fields[definition.key_type as usize].count_fields(definition, change);
     }
 }
 
@@ -69,23 +42,38 @@ struct Target<'a> {
     key: &'a [u8],
     key_type: KeyType,
     rates: Rates,
-    hash_fields: &'a RateTable,
+    fields: &'a RateTable,
 }
 
 impl Target<'_> {
     /// Without a name, the value may belong to any field.
     fn cost_of_value(&self, name: Option<&[u8]>, value: &[u8]) -> Cost {
         let rates = match name.filter(|_| self.key_type == KeyType::Hash) {
-            Some(name) => self.rates.with(self.hash_fields.get(name), usize::min),
+            Some(name) => self.rates.with(self.fields.get(name), usize::min),
             None => self.rates,
         };
         rates.cost_of_value(value, self.key_type)
     }
 
+    fn cost_of_document(&self, text: &[u8]) -> Cost {
+        self.rates.cost_of_document(text, &|name| self.fields.of_member(name, self.rates))
+    }
+
+    /// The cost of a JSON text that is put at this path.
+    fn cost_at(&self, path: &[u8], text: &[u8]) -> Cost {
+        let path = Path::parse(path).ok();
+        if path.as_ref().is_some_and(Path::is_root) {
+            return self.cost_of_document(text);
+        }
+        let name = path.as_ref().and_then(Path::first_name);
+        let rates = name.map_or(self.rates, |name| self.fields.of_member(name, self.rates));
+        rates.cost_of_value(text, KeyType::Json)
+    }
+
     fn cost_of_collection(&self, content: &dyn Content) -> Cost {
-        let (mut cost, names) = (self.rates.cost_of_key(self.key), &self.hash_fields.places);
+        let (mut cost, names) = (self.rates.cost_of_key(self.key), &self.fields.places);
         if self.key_type == KeyType::Json {
-            cost.add_value(self.cost_of_value(None, content.document()));
+            cost.add_value(self.cost_of_document(content.document()));
         } else if content.field_count() < names.len() {
             for (name, value) in (0..content.field_count()).map(|rank| content.field_at(rank)) {
                 cost.add_value(self.cost_of_value(Some(&name), value));
@@ -116,7 +104,7 @@ impl<'a> Bill<'a> {
     where
         'a: 'k,
     {
-        let RateTables { prefixes, hash_fields } = &self.derived.rates;
+        let RateTables { prefixes, fields } = &self.derived.rates;
         let watch = self.derived.watch.borrow();
         let rates = watch.prefixes_of(key).map(|it| prefixes[key_type as usize].get(it));
         let rates = rates.fold(Rates::default(), Rates::plus);
@@ -124,7 +112,7 @@ impl<'a> Bill<'a> {
             key,
             key_type,
             rates,
-            hash_fields,
+            fields: &fields[key_type as usize],
         })
     }
 
@@ -194,11 +182,15 @@ impl<'a> Bill<'a> {
                 }
             }
             _ if !command.grows => {}
-            "json.mset" => {
+            "json.set" | "json.merge" | "json.mset" => {
                 let mut args = command.arguments();
-                while let (Some(key), Some(value)) = (args.next(), args.nth(1)) {
-                    let target = self.target(db, key, KeyType::Json);
-                    self.add_values(target, &mut [(None, value)].into_iter());
+                while let (Some(key), Some(path), Some(text)) =
+                    (args.next(), args.next(), args.next())
+                {
+                    if let Some(target) = self.target(db, key, KeyType::Json) {
+                        self.add(key, target.rates.cost_of_key(key));
+                        self.add(key, target.cost_at(path, text));
+                    }
                 }
             }
             _ if name.starts_with("json.") => {
