@@ -42,6 +42,9 @@ impl KeysOfMoment {
         let mut keys = KeysOfMoment { returned: returns.finish(), replaced, ..Self::default() };
         for db in 0..store.saved_databases().count() as Db {
             let store = store.database_mut(db);
+            if db > 0 && store.key_count() == 0 {
+                continue;
+            }
             keys.surveyed.push(store.collections.pin(ALL_KEYS, PinKind::Firm(at.index)));
             keys.tables.push_back((db, store.collections.pin(ALL_KEYS, PinKind::Firm(at.index))));
             keys.tables.push_back((db, store.strings.pin(ALL_KEYS, PinKind::Firm(at.index))));
@@ -78,7 +81,8 @@ impl KeysOfMoment {
     /// Takes one short step. `None`: that step has found no key of the moment.
     pub fn next(&mut self, store: &Store) -> Option<SavedKey> {
         let Some(&(db, ref pin)) = self.tables.front() else { return self.returned.pop() };
-        let Some((key, record)) = store.table_of(pin).expect(PIN_IS_FIRM).pinned(pin).next() else {
+        let table = store.table_from(db, pin).expect(PIN_IS_FIRM);
+        let Some((key, record)) = table.pinned(pin).next() else {
             self.tables.pop_front();
             return None;
         };

@@ -1,6 +1,7 @@
 //! Gives memory back, a bounded amount in each turn.
 
 use super::{Store, TableKind};
+use crate::kv::redis::Db;
 use crate::kv::store::evacuation::Evacuation;
 use crate::kv::table::{Pin, Table, TablePart};
 use crate::kv::{Data, FreeBudget};
@@ -51,6 +52,13 @@ impl Store {
     /// The table of a pin in any database. `None`: the pin is lost.
     pub(in crate::kv) fn table_of(&self, pin: &Pin) -> Option<&Table> {
         self.all_tables().find(|table| table.has_pin(pin))
+    }
+
+    /// The same without a search of all databases, unless the table has left `db` since it was pinned.
+    pub(in crate::kv) fn table_from(&self, db: Db, pin: &Pin) -> Option<&Table> {
+        let mut present =
+            self.database(db).into_iter().flat_map(|it| [&it.strings, &it.collections]);
+        present.find(|table| table.has_pin(pin)).or_else(|| self.table_of(pin))
     }
 
     /// Frees another store little by little, like flushed items.

@@ -61,7 +61,7 @@ impl Store {
         let [first, last] = pin_both(self);
         let tables = [first]
             .into_iter()
-            .chain(self.others.0.iter_mut().flat_map(pin_both))
+            .chain(self.others.0.iter_mut().filter(|it| it.key_count() > 0).flat_map(pin_both))
             .chain([last])
             .collect();
         let collection = self.intake.unfinished.clone().map(CollectionSaver::new);
