@@ -89,7 +89,7 @@ impl View<'_> {
                 let of_flag = self.handlers.script_runner.time_max(node).as_millis() as u64;
                 node.configured(ClusterSetting::ScriptTime).unwrap_or(of_flag) as i64
             }
-            "databases" => redis.node_settings.databases.0 as i64,
+            "databases" => redis.node_settings.databases.setting as i64,
             "latency-monitor-threshold" => redis.latency.threshold_ms as i64,
             "lfu-decay-time" => redis.node_settings.lfu.decay_minutes as i64,
             "lfu-log-factor" => redis.node_settings.lfu.log_factor as i64,

@@ -59,7 +59,9 @@ fn a_lowered_setting_hides_no_keys() {
     let mut client = dir.serve(&["--databases 2"]);
     client.expect(&[("SELECT 21", OUT_OF_RANGE), ("SELECT 20", "+OK"), ("GET a", "20")]);
     client.expect(&[("EVAL return(redis.pcall('select',20)) 0", "+OK"), ("MOVE a 1", ":1")]);
-    client.expect(&[("DBSIZE", ":0"), ("SELECT 2", OUT_OF_RANGE)]);
+    client.expect(&[("DBSIZE", ":0"), ("SELECT 20", "+OK")]);
+    dir.cluster.await_log(0, "set databases 21");
+    dir.serve(&["--databases 2"]).expect(&[("SELECT 2", OUT_OF_RANGE)]);
 }
 
 #[test]

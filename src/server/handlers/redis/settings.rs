@@ -21,6 +21,7 @@ use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::users::Access;
 use crate::server::handlers::{Handler, Handlers};
 use log::warn;
+use std::cell::Cell;
 use std::time::Duration;
 
 const NO_LOG_TO_APPEND: &str = "ERR CONFIG SET failed (possibly related to argument 'appendonly') - \
@@ -53,18 +54,35 @@ pub(crate) struct NodeSettings {
 }
 
 /// The setting `databases`.
-pub(crate) struct DatabaseCount(pub usize);
+pub(crate) struct DatabaseCount {
+    pub setting: usize,
+    /// It never falls, or a queue would lose its database whenever it is empty.
+    reachable: Cell<usize>,
+}
 
 impl DatabaseCount {
+    fn new(setting: usize) -> Self {
+        DatabaseCount { setting, reachable: Cell::new(setting) }
+    }
+
     /// How many databases clients may name. A lowered setting or a restore must hide no keys.
     pub fn reachable(&self, node: &Node) -> usize {
-        self.0.max(node.machine().store().saved_databases().count())
+        let filled = node.machine().store().saved_databases().count();
+        // A start passes through earlier states.
+        if filled > self.reachable.get() && node.has_caught_up_once() {
+            warn!(
+                "database {} has keys, so it stays reachable for now: set databases {filled}",
+                filled - 1
+            );
+            self.reachable.set(filled);
+        }
+        self.reachable.get()
     }
 }
 
 impl Default for DatabaseCount {
     fn default() -> Self {
-        DatabaseCount(USUAL_DATABASES)
+        DatabaseCount::new(USUAL_DATABASES)
     }
 }
 
@@ -115,7 +133,7 @@ impl Handlers {
             warn!("{warning}");
         }
         self.redis.node_settings.disabled_commands = config.redis.disabled_commands.clone();
-        self.redis.node_settings.databases = DatabaseCount(config.redis.databases());
+        self.redis.node_settings.databases = DatabaseCount::new(config.redis.databases());
         let given = &config.redis.settings;
         for (name, value) in REDIS_DEFAULTS {
             if config.redis.has_its_defaults && given.iter().all(|it| it.0 != name) {
