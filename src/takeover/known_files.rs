@@ -139,6 +139,10 @@ impl KnownFiles {
         if hash == xxh3_64(MARK) && self.is_replaced(path) {
             return true;
         }
+        // See `saving::retire_originals`.
+        if hash == xxh3_64(b"") && path.extension().is_some_and(|it| it == "manifest") {
+            return true;
+        }
         let stamp = stamp_at(path);
         self.named(path).any(|it| it.hash == hash && (it.stamp.is_none() || it.stamp == stamp))
     }

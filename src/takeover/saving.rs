@@ -239,9 +239,10 @@ pub(super) fn retire_originals(files: &RedisFiles, data_dir: &Path) -> io::Resul
     if found.is_empty() || !found.iter().all(|path| known.is_original(path)) {
         return Ok(());
     }
-    // After a kill, this directory tells the node that it has files to save.
     fs::create_dir_all(files.append_only_dir())?;
     clear_parts(files, &known, &|part| part == files.manifest())?;
+    // The single file has no manifest. Without one a server starts empty, but it refuses an empty one.
+    File::options().append(true).create(true).open(files.manifest())?;
     clear_single_file(files)
 }
 
@@ -315,7 +316,8 @@ fn clear_parts(
     let manifest = files.part("manifest");
     let originals = files.append_only_dir().with_added_extension(ORIGINAL_EXTENSION);
     let kept_as = |part: &Path| originals.join(part.file_name().unwrap_or_default());
-    let keeps = !kept_as(&manifest).exists();
+    let is_placeholder = manifest.metadata().is_ok_and(|it| it.len() == 0);
+    let keeps = !is_placeholder && !kept_as(&manifest).exists();
     let mut parts = parts(files)?;
     // The journal of a node that was taken over belongs to its files.
     if !known.is_replaced(&manifest) && manifest.exists() && files.journal().exists() {

@@ -2,8 +2,8 @@
 //! them all. Otherwise it has one command that no Redis knows, so that none loads the base alone, and
 //! the data are in the journal.
 //!
-//! Only a save that somebody has asked for empties it. A job that copies the directory meanwhile could
-//! get the old base and the empty increment, and it cannot know when the node saves by itself.
+//! Save points and `BGSAVE` do not empty it. A job that copies the directory meanwhile could get the old
+//! base and the empty increment, and in Redis those saves leave the directory alone.
 
 use crate::takeover::{KnownFiles, RedisFiles};
 use std::fs::{self, File};

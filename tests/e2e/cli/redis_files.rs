@@ -481,18 +481,32 @@ fn a_copy_from_before_the_first_save_is_refused_once_it_lacks_a_write() {
 }
 
 #[test]
+fn a_copy_is_refused_until_the_single_file_has_become_a_directory() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a old"]));
+    let obstacle = dir.path.join("temp-raftkv-appendonly.aof.1.base.rdb.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    dir.serve(&APPEND_ONLY).expect(&[("SET a new", "+OK")]);
+    dir.cluster.await_log(0, "is not done");
+    copy_of_append_only_files(&dir).refuses(&APPEND_ONLY, "it lists no file");
+    dir.cluster.kill(0);
+    fs::remove_dir(obstacle).unwrap();
+    dir.serve(&APPEND_ONLY).expect(&[("SAVE", "+OK")]);
+    assert!(has(&dir, BASE, "new") && !dir.path.join("appendonlydir.before-raftkv").exists());
+}
+
+#[test]
 fn a_copy_that_straddles_a_save_loads_the_journal_or_nothing() {
-    for is_requested in [false, true] {
+    for save in ["SAVE", "BGSAVE", "CONFIG SET save \"1 1\""] {
         let mut dir = RedisDir::with("unrelated", "");
         let mut client = dir.serve(&["--appendonly", "yes", "--save", ""]);
         client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
         append(&dir, &mut client, "appended");
         let old_base = fs::read(dir.path.join(BASE)).unwrap();
-        client.send_line(if is_requested { "SAVE" } else { "CONFIG SET save \"1 1\"" });
-        assert_eq!(client.hear(), "+OK");
+        client.send_line(save);
+        assert!(client.hear().starts_with('+'));
         await_condition("the save", || persistence(&mut client, "rdb_saves") == "2");
         // Redis refuses a copy with the mark.
-        assert_eq!(has(&dir, INCREMENT, "only-raftkv"), !is_requested);
+        assert_eq!(has(&dir, INCREMENT, "only-raftkv"), save != "SAVE");
         let mut copy = copy_of_append_only_files(&dir);
         copy.write(BASE, old_base);
         copy.refuses(&APPEND_ONLY, "does not belong to the files beside it");

@@ -36,8 +36,8 @@ pub struct FileSaves {
     wanted: FileKinds,
     /// The entry that the next save has to include.
     wanted_index: Index,
-    /// The number of the last save that only a save point has wanted.
-    unrequested: u64,
+    /// See [`RunningSave::lifts_mark`].
+    pub(super) next_lifts_mark: bool,
     running: Option<RunningSave>,
     journal: Journal,
     unlisted: UnlistedFiles,
@@ -148,7 +148,7 @@ impl FileSaves {
             awaiting_stop: Vec::new(),
             wanted: FileKinds::default(),
             wanted_index: 0,
-            unrequested: 0,
+            next_lifts_mark: false,
             running: None,
             journal: Journal::new(now),
             unlisted: UnlistedFiles::default(),
@@ -185,6 +185,7 @@ impl FileSaves {
             self.aof.error = None;
             self.journal.close(&self.target.place_of_journal());
         } else if !was_on {
+            self.next_lifts_mark = true;
             self.want(FileKinds { rdb: false, aof: true }, 0);
         }
     }
@@ -230,7 +231,6 @@ impl FileSaves {
         self.wanted.rdb |= kinds.rdb || (self.is_append_only() && !self.points.is_empty());
         self.wanted.aof |= kinds.aof || self.is_append_only();
         self.wanted_index = self.wanted_index.max(index);
-        self.unrequested = 0;
         self.begun + 1
     }
 
@@ -244,7 +244,7 @@ impl FileSaves {
         if self.unlisted.add(sent, &self.target.files) {
             // A running save has the former list, so it begins anew.
             self.wanted = self.in_progress();
-            self.running = None;
+            self.next_lifts_mark |= self.running.take().is_some_and(|it| it.lifts_mark);
         }
     }
 
@@ -272,10 +272,7 @@ impl FileSaves {
         });
         let aof = self.is_append_only() && (self.aof.error.is_some() || self.journal.needs_save);
         if rdb || aof {
-            let is_requested =
-                self.wanted != FileKinds::default() && self.unrequested <= self.begun;
-            let number = self.want(FileKinds { rdb, aof }, 0);
-            self.unrequested = if is_requested { 0 } else { number };
+            self.want(FileKinds { rdb, aof }, 0);
         }
     }
 
@@ -353,7 +350,7 @@ impl FileSaves {
     ) -> bool {
         self.running = None;
         self.wanted = FileKinds::default();
-        self.unrequested = 0;
+        self.next_lifts_mark = true;
         self.finish_list(node, now);
         let ordered = if self.awaiting_stop.is_empty() { by_signal } else { self.saves_at_stop };
         let files = &self.target.files;
@@ -423,7 +420,7 @@ impl FileSaves {
             .and_then(|()| RunningSave::begin(kinds, self.wanted_index, &self.target, node))
         {
             Ok(mut running) => {
-                running.is_unrequested = self.unrequested == self.begun;
+                running.lifts_mark = std::mem::take(&mut self.next_lifts_mark);
                 self.running = Some(running);
             }
             Err(error) => self.end(kinds, Err(error), node, now),

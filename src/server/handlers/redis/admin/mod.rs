@@ -55,7 +55,7 @@ impl RedisHandler {
             Admin::BeginSave(reply) | Admin::BeginRewrite(reply) => {
                 let aof = matches!(command, Admin::BeginRewrite(_));
                 if state.saves.files.is_some() {
-                    self.begin_file_save(context, FileKinds { rdb: !aof, aof });
+                    self.begin_file_save(context, FileKinds { rdb: !aof, aof }, aof);
                 } else {
                     begin_snapshot(context);
                 }

@@ -78,8 +78,8 @@ pub(super) struct RunningSave {
     pub kinds: FileKinds,
     pub version: DataVersion,
     pub space: Space,
-    /// A save point has begun it, so the increment stays marked (`takeover/journal/increment.rs`).
-    pub is_unrequested: bool,
+    /// Otherwise a marked increment stays so (`takeover/journal/increment.rs`).
+    pub lifts_mark: bool,
     stage: SaveStage,
     /// The entry that the node's log has to have synced.
     wanted_index: Index,
@@ -111,7 +111,7 @@ impl RunningSave {
             kinds,
             version: DataVersion::of(node),
             space: Space::Enough,
-            is_unrequested: false,
+            lifts_mark: true,
             stage: SaveStage::FirstCheck,
             wanted_index,
             renamed: Ok(()),
@@ -186,7 +186,7 @@ impl RunningSave {
         self.save.write(&self.piece, syncs)?;
         self.piece.clear();
         if self.is_last_piece {
-            let keeps_mark = self.is_unrequested && is_marked(files) && files.journal().exists();
+            let keeps_mark = !self.lifts_mark && is_marked(files) && files.journal().exists();
             let is_outdated = files.appendonly
                 && (keeps_mark || DataVersion::of(node).digest != self.version.digest);
             self.save.seal((self.version.digest, is_outdated), files, data_dir, hashes, syncs)?;

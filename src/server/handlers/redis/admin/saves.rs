@@ -211,16 +211,23 @@ pub(super) fn begin_snapshot(context: &mut Context<'_>) -> Index {
 impl RedisHandler {
     pub(super) fn save(&mut self, context: &mut Context<'_>) -> Step {
         let index = begin_snapshot(context);
-        let save = self.begin_file_save(context, FileKinds { rdb: true, aof: false });
+        let save = self.begin_file_save(context, FileKinds { rdb: true, aof: false }, true);
         self.wait_for(context, Awaited::Snapshot(index, save))
     }
 
     /// Returns the number of the save.
-    pub(super) fn begin_file_save(&self, context: &mut Context<'_>, kinds: FileKinds) -> u64 {
+    pub(super) fn begin_file_save(
+        &self,
+        context: &mut Context<'_>,
+        kinds: FileKinds,
+        lifts_mark: bool,
+    ) -> u64 {
         // A follower answers a write before it has applied it.
         let written =
             self.written.max(self.written_earlier).max(context.node.raft().known_commit());
-        context.shared.redis.saves.files.as_mut().map_or(0, |files| files.want(kinds, written))
+        let Some(files) = &mut context.shared.redis.saves.files else { return 0 };
+        files.next_lifts_mark |= lifts_mark;
+        files.want(kinds, written)
     }
 
     pub(super) fn wait_for_disk(
