@@ -108,26 +108,29 @@ impl Collection {
     /// Returns whether the field is new. It keeps its expiry time.
     pub fn set_field(&mut self, field: &[u8], value: &[u8]) -> bool {
         if self.is_small() {
-            let is_short = field.len() + value.len() <= SMALL_PAIR_BYTES_MAX;
-            match self.small_rank(field) {
-                Some(rank) if is_short => {
-                    self.replace_at(rank, field, value);
-                    return false;
-                }
-                None if is_short && self.len() < SMALL_FIELDS_MAX => {
-                    self.push(field, value);
-                    return true;
-                }
-                _ => self.enlarge(),
-            }
+            return self.set_small_field(self.small_rank(field), field, value);
         }
         self.put(&hashed_key(FIELD, field), value)
+    }
+
+    /// `rank` is that of the field, if it exists.
+    fn set_small_field(&mut self, rank: Option<usize>, field: &[u8], value: &[u8]) -> bool {
+        let is_short = field.len() + value.len() <= SMALL_PAIR_BYTES_MAX;
+        match rank {
+            Some(rank) if is_short => self.replace_at(rank, field, value),
+            None if is_short && self.len() < SMALL_FIELDS_MAX => self.push(field, value),
+            _ => {
+                self.enlarge();
+                return self.put(&hashed_key(FIELD, field), value);
+            }
+        }
+        rank.is_none()
     }
 
     /// Like [`Collection::set_field`] for a set, but a member that is there is not written again.
     pub fn add_member(&mut self, member: &[u8]) -> bool {
         if self.is_small() {
-            return self.set_field(member, &[]);
+            return self.small_rank(member).is_none() && self.set_small_field(None, member, &[]);
         }
         let key = hashed_key(FIELD, member);
         let Err(rank) = self.search(&key) else { return false };
