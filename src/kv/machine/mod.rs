@@ -21,7 +21,7 @@ use super::lifetime::shift::{Setback, TimeShift};
 use super::machine::resumed::{AwaitedReply, Resumable, Resumer};
 use super::machine::session::{Executed, Seen, Sessions};
 use super::machine::steps::Execution;
-use super::redis::{PLAIN_WORK_MAX, Recording, Run};
+use super::redis::{Recording, Run};
 use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
@@ -538,9 +538,8 @@ impl Machine {
         let ops = op.ops();
         let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
         if let Ops::One(Step { db, op: Op::Command(invocation), .. }) = &ops
-            && self.resumer.may_begin(PLAIN_WORK_MAX)
-            && let Some(reply) =
-                self.store.execute_plainly((*db, invocation), steps::moment_of(at, 0), at.index)
+            && !self.is_applying()
+            && let Some(reply) = self.store.write_plainly((*db, invocation), at)
         {
             return Some(Outcome::reply(reply));
         }

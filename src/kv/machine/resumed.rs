@@ -99,12 +99,6 @@ impl Resumer {
         self.recording = self.recordings.take(entry);
     }
 
-    /// Whether the present entry is not begun, and one slice has so much work.
-    #[inline]
-    pub fn may_begin(&self, work: u64) -> bool {
-        self.unfinished.is_none() && work <= self.work_per_turn.min(self.affordable_work)
-    }
-
     /// While an entry is partly applied: the digest of the machine before it.
     pub fn digest_before(&self) -> Option<u64> {
         self.unfinished.as_ref().map(|unfinished| unfinished.digest_before)

@@ -1,11 +1,11 @@
-//! What a command can do: look at keys, change them, write its reply, and pause.
+//! What a long command can do: look at keys, change them, write its reply, and pause.
 //!
 //! A command outlives the turn, so it cannot borrow the store. It leaves a message here and yields, and
 //! `run.rs` acts on the message before it calls the command again.
 
-use super::numbers::{put_double, put_double_text, random_below};
+use super::plain_context::PlainContext;
 use super::results::{member_bytes, scored_bytes, share_of_allowance};
-use super::{Db, WRONG_TYPE};
+use super::{Db, Invocation, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::costs::units::BYTES_PER_WORK;
 use crate::kv::rules::{
@@ -13,8 +13,8 @@ use crate::kv::rules::{
     SWEPT_RANGES,
 };
 use crate::kv::store::{Data, EventClass, Stored};
-use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, Stay};
-use crate::util::resp::{self, Version};
+use crate::kv::{BUFFER_BYTES_MIN, Key, Stay};
+use crate::util::resp;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::ops::{Deref, DerefMut, Range};
@@ -57,21 +57,10 @@ pub(super) struct Replied;
 pub(super) type Done = Result<Replied, String>;
 
 pub(super) struct Context {
-    pub db: Db,
-    pub version: Version,
-    /// In milliseconds of Unix time.
-    pub now_ms: u64,
+    pub plain: PlainContext,
     pub value_bytes_max: usize,
-    /// It runs as a read. A blocking command does so to find out whether it has to wait.
-    pub is_read: bool,
     /// A script has called it.
     pub is_scripted: bool,
-    /// The feature level on which the members have agreed.
-    pub agreed_level: FeatureLevel,
-    /// That of the invocation. Below the level of an option, its word means what it did before.
-    pub level: FeatureLevel,
-    pub seed: Cell<u64>,
-    pub reply: RefCell<Vec<u8>>,
     /// How much of the reply was taken away before `reply`, and the heads that belong there.
     pub passed_bytes: Cell<usize>,
     pub late_heads: RefCell<Vec<LateHead>>,
@@ -82,8 +71,6 @@ pub(super) struct Context {
     /// See [`super::Keyspace::wants_events`].
     pub has_listeners: Cell<bool>,
     pub mailbox: RefCell<Mailbox>,
-    pub work: Cell<u64>,
-    pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
     /// The part of `built_bytes` that is freed when the command ends.
     pub scratch_bytes: Cell<usize>,
@@ -92,14 +79,46 @@ pub(super) struct Context {
     /// What a builder has made (`results.rs`), and the length of its longest element.
     pub result_bytes: Cell<usize>,
     pub longest_built: Cell<usize>,
-    /// At how many places it has changed collections. Every node counts the same.
-    pub edits: Cell<usize>,
     /// How many members it has added, changed or removed, until [`super::Run`] tells the store.
     pub changed_members: Cell<usize>,
     /// All that the command writes counts as one change for the save points.
     pub is_one_change: Cell<bool>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
+}
+
+impl Context {
+    #[inline]
+    pub fn new(plain: PlainContext, invocation: &Invocation<'_>) -> Self {
+        Context {
+            plain,
+            value_bytes_max: invocation.value_bytes_max as usize,
+            is_scripted: invocation.moment.is_some(),
+            passed_bytes: Cell::new(0),
+            late_heads: RefCell::default(),
+            fitting_bytes: Cell::new(usize::MAX),
+            is_cut_short: Cell::new(false),
+            has_listeners: Cell::new(true),
+            mailbox: RefCell::default(),
+            built_bytes: Cell::new(0),
+            scratch_bytes: Cell::new(0),
+            is_builder: invocation.grows && invocation.builds_from_keys(),
+            result_bytes: Cell::new(0),
+            longest_built: Cell::new(0),
+            changed_members: Cell::new(0),
+            is_one_change: Cell::new(false),
+            pause_at: Cell::new(0),
+        }
+    }
+}
+
+impl Deref for Context {
+    type Target = PlainContext;
+
+    #[inline]
+    fn deref(&self) -> &PlainContext {
+        &self.plain
+    }
 }
 
 /// What [`Context::insert_at`] could not insert any more.
@@ -349,10 +368,6 @@ impl Context {
         self.build(bytes + if is_shared { bytes.min(INDEXED_BYTES_MAX) } else { bytes });
     }
 
-    pub fn add_edits(&self, count: usize) {
-        self.edits.set(self.edits.get() + count);
-    }
-
     /// The longest reply of a pop with a count. A read only finds out whether there is anything to pop.
     pub fn popped_bytes_max(&self) -> usize {
         match self.agreed_level {
@@ -388,18 +403,10 @@ impl Context {
         }
     }
 
-    pub fn add_work(&self, work: u64) {
-        self.work.set(self.work.get().saturating_add(work));
-    }
-
     /// Counts the work on one element with this many bytes, and pauses if the turn has had enough.
     pub fn step(&self, bytes: usize) -> impl Future<Output = ()> {
-        self.add_work(ELEMENT_WORK + bytes as u64 / BYTES_PER_WORK);
+        self.count_element(bytes);
         self.pause()
-    }
-
-    pub fn all_work(&self) -> u64 {
-        self.work.get().saturating_add(self.search_work.get())
     }
 
     /// The command pauses when it has done this much more work.
@@ -410,10 +417,6 @@ impl Context {
     pub fn pause(&self) -> impl Future<Output = ()> {
         let goes_on = || self.all_work() < self.pause_at.get();
         poll_fn(move |_| if goes_on() { Poll::Ready(()) } else { Poll::Pending })
-    }
-
-    fn add_searches(&self, count: u64) {
-        self.search_work.set(self.search_work.get() + count * SEARCH_WORK);
     }
 
     /// A [`Context::step`] for an element that the command has to search for.
@@ -433,53 +436,10 @@ impl Context {
         self.add_searches(1);
         self.pause()
     }
-
-    pub fn random_below(&self, bound: usize) -> usize {
-        let mut seed = self.seed.get();
-        let number = random_below(&mut seed, bound);
-        self.seed.set(seed);
-        number
-    }
 }
 
-/// The reply.
+/// The parts of a reply that may be long.
 impl Context {
-    #[inline(never)]
-    fn put(&self, put: &dyn Fn(&mut Vec<u8>)) -> Replied {
-        put(&mut self.reply.borrow_mut());
-        Replied
-    }
-
-    pub fn is_resp3(&self) -> bool {
-        self.version == Version::Resp3
-    }
-
-    pub fn simple(&self, text: &str) -> Replied {
-        self.put(&|out| resp::put_simple(out, text))
-    }
-
-    pub fn ok(&self) -> Replied {
-        self.simple("OK")
-    }
-
-    #[inline(never)]
-    pub fn integer(&self, number: i64) -> Replied {
-        self.put(&|out| resp::put_integer(out, number))
-    }
-
-    pub fn count(&self, count: usize) -> Replied {
-        self.integer(count as i64)
-    }
-
-    pub fn flag(&self, is_set: bool) -> Replied {
-        self.integer(is_set.into())
-    }
-
-    #[inline(never)]
-    pub fn bulk(&self, bytes: &[u8]) -> Replied {
-        self.put(&|out| resp::put_bulk(out, bytes))
-    }
-
     /// The name of a field in a map.
     pub fn name(&self, name: &str) -> &Self {
         self.bulk(name.as_bytes());
@@ -540,54 +500,6 @@ impl Context {
     /// Work that only some nodes have to do, so it too only decides when the command pauses.
     pub fn note_hashed(&self, bytes: usize) {
         self.search_work.set(self.search_work.get() + bytes as u64 / BYTES_PER_WORK);
-    }
-
-    /// Bytes that are RESP already.
-    #[inline(never)]
-    pub fn raw(&self, bytes: &[u8]) -> Replied {
-        self.put(&|out| out.extend_from_slice(bytes))
-    }
-
-    #[inline(never)]
-    pub fn double(&self, number: f64) -> Replied {
-        self.put(&|out| put_double(out, self.version, number))
-    }
-
-    pub fn double_in_words(&self, text: &str) -> Replied {
-        self.put(&|out| put_double_text(out, self.version, text.as_bytes()))
-    }
-
-    pub fn null(&self) -> Replied {
-        self.put(&|out| resp::put_null(out, self.version))
-    }
-
-    pub fn null_array(&self) -> Replied {
-        if self.is_resp3() { self.null() } else { self.raw(b"*-1\r\n") }
-    }
-
-    #[inline(never)]
-    pub fn array(&self, elements: usize) -> Replied {
-        self.put(&|out| resp::put_array(out, elements))
-    }
-
-    pub fn map(&self, pairs: usize) -> Replied {
-        self.put(&|out| resp::put_map(out, self.version, pairs))
-    }
-
-    pub fn set_of(&self, elements: usize) -> Replied {
-        self.put(&|out| resp::put_set(out, self.version, elements))
-    }
-
-    /// The beginning of pairs that are nested in RESP3, and flat in RESP2.
-    pub fn pairs(&self, pairs: usize) -> Replied {
-        self.array(if self.is_resp3() { pairs } else { 2 * pairs })
-    }
-
-    /// The beginning of one of those.
-    pub fn pair(&self) {
-        if self.is_resp3() {
-            self.array(2);
-        }
     }
 
     /// The present end of the reply, for [`Context::insert_at`].
@@ -687,8 +599,8 @@ impl Edit<'_> {
     /// A [`Context::step`] for commands that add at scattered places. Their leaves change size classes
     /// and leave gaps, so the tree spends each pause in the store, where a defragmentation finds it.
     pub fn step(&mut self, bytes: usize) -> impl Future<Output = ()> {
-        self.context.add_work(ELEMENT_WORK + bytes as u64 / BYTES_PER_WORK);
-        poll_fn(move |_| self.poll_pause())
+        self.context.count_element(bytes);
+        self.pause()
     }
 
     /// The same for [`Context::search`].
@@ -697,16 +609,21 @@ impl Edit<'_> {
         self.step(bytes)
     }
 
+    /// The same for an element whose work is counted already.
+    pub fn pause(&mut self) -> impl Future<Output = ()> {
+        poll_fn(move |_| self.poll_pause())
+    }
+
     #[inline(never)]
     fn poll_pause(&mut self) -> Poll<()> {
-        let Context { mailbox, pause_at, is_read, .. } = self.context;
+        let Context { mailbox, pause_at, .. } = self.context;
         if self.collection.is_none() {
             self.collection = mailbox.borrow_mut().paused_edit.take().map(|(_, tree)| tree);
         }
         if self.context.all_work() < pause_at.get() {
             return Poll::Ready(());
         }
-        if self.was_tree && self.is_tree() && !is_read {
+        if self.was_tree && self.is_tree() && !self.context.is_read {
             mailbox.borrow_mut().paused_edit =
                 self.collection.take().map(|tree| (self.key.into(), tree));
         }
@@ -755,8 +672,8 @@ impl Edit<'_> {
         self.remove_by_leaves(ranks).await;
     }
 
-    /// For changes whose number differs between nodes.
-    fn uncounted(&mut self) -> &mut Collection {
+    /// For changes that the command counts itself, or whose number differs between nodes.
+    pub fn uncounted(&mut self) -> &mut Collection {
         self.collection.as_mut().expect("the edit is not dropped")
     }
 
@@ -800,8 +717,7 @@ impl Deref for Edit<'_> {
 impl DerefMut for Edit<'_> {
     fn deref_mut(&mut self) -> &mut Collection {
         if self.key_type() != Type::List {
-            self.context.add_searches(2);
-            self.context.add_edits(1);
+            self.context.count_searched_edits(1);
         }
         self.uncounted()
     }

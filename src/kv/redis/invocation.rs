@@ -184,6 +184,12 @@ impl<'a> Invocation<'a> {
         matches!(self.row.undo, Undo::Always)
     }
 
+    /// Whether its row is modest, and it has neither newer options nor the moment of a script.
+    #[inline]
+    pub(in crate::kv) fn is_modest(&self) -> bool {
+        self.row.is_modest && self.level == COLLECTIONS_LEVEL && self.moment.is_none()
+    }
+
     /// Whether it makes a value out of whole keys.
     pub fn builds_from_keys(&self) -> bool {
         match self.row.growth {

@@ -5,15 +5,16 @@
 //! writes is part of the log's format, and a change of that needs a feature level. Time and randomness
 //! come from the entry.
 //!
-//! A command may take many turns. It is written as an `async fn`, so that the compiler turns its loops
-//! into a state machine. There is no runtime and no waker: `run.rs` calls it until it pauses or ends.
-//! The most frequent short writes also have a plain function (`plain.rs`).
+//! A command whose work is short is a plain function (`plain.rs`). One that may take many turns is an
+//! `async fn`, so that the compiler turns its loops into a state machine. There is no runtime and no
+//! waker: `run.rs` calls it until it pauses or ends.
 
 pub(crate) mod args;
 mod commands;
 mod context;
 mod databases;
 mod extent;
+mod for_each;
 mod index;
 mod invocation;
 pub(crate) mod key_specs;
@@ -21,6 +22,7 @@ mod listing;
 mod numbers;
 pub(crate) mod parts;
 mod plain;
+mod plain_context;
 mod read;
 mod recording;
 mod results;
@@ -47,7 +49,7 @@ pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
 pub(crate) use numbers::{add_floats, database};
-pub(super) use plain::PLAIN_WORK_MAX;
+pub(crate) use plain::Ended;
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use recording::Recording;
@@ -55,7 +57,7 @@ pub(super) use recording::Recordings;
 pub(crate) use results::{result_bytes_max, share_of_allowance};
 pub(crate) use row::Row;
 pub(crate) use run::{
-    Bounds, COPIED_WORDS_BYTES_MAX, Edited, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable,
+    Bounds, COPIED_WORDS_BYTES_MAX, Edited, Keyspace, ReadOnly, Run, Traces, WOULD_WRITE, Writable,
 };
 pub(crate) use streamed::StreamedReply;
 pub(super) use write::PUBLISH;

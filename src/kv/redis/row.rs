@@ -9,16 +9,37 @@ use super::Invocation;
 use super::args::Args;
 use super::context::{Context, Done};
 use super::extent::Extent;
+use super::for_each::ForEach;
 use super::key_specs::KeySpec;
 use super::plain::PlainFunction;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::{Supplied, Wait};
-use crate::kv::collections::Type;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL};
 use std::fmt;
 use std::pin::Pin;
 
-/// [`run!`] makes it of an `async fn`.
+/// What executes a command.
+#[derive(Clone, Copy)]
+pub(super) enum Body {
+    /// Its work is always short ([`plain!`]).
+    Plain(PlainFunction),
+    /// It may pause ([`run!`]).
+    Long(Function),
+    /// The future gets many arguments, and what the plain function has found to be long.
+    PlainOrLong(PlainFunction, Function),
+    ForEach(&'static ForEach),
+}
+
+impl Body {
+    /// For `plain!(..).or(run!(..))`.
+    pub const fn or(self, long: Body) -> Body {
+        let (Body::Plain(plain), Body::Long(long)) = (self, long) else {
+            panic!("a plain function comes first, and a future second")
+        };
+        Body::PlainOrLong(plain, long)
+    }
+}
+
 pub(super) type Function = for<'a> fn(&'a Context, Args<'a>) -> Running<'a>;
 pub(super) type Running<'a> = Pin<Box<dyn Future<Output = Done> + 'a>>;
 
@@ -31,19 +52,33 @@ type WaitParser = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Wait<'a>>;
 /// Gets the arguments after the name, which may be invalid.
 type Supplier = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Supplied<'a>>;
 
-/// The [`Function`] that calls an `async fn` with the context, the arguments, and these further values.
+/// The [`Body`] that calls an `async fn` with the context, the arguments, and these further values.
 /// A closure would be compiled again, with its command, in each codegen unit that names the row.
 macro_rules! run {
     ($function:path $(, $more:expr)*) => {{
-        use $crate::kv::redis::{args::Args, context::Context, row::Running};
+        use $crate::kv::redis::{args::Args, context::Context, row::Body, row::Running};
         #[inline(never)]
         fn boxed<'a>(context: &'a Context, args: Args<'a>) -> Running<'a> {
             Box::pin($function(context, args $(, $more)*))
         }
-        boxed
+        Body::Long(boxed)
     }};
 }
 pub(super) use run;
+
+/// The same for a plain function, which also gets the keys.
+macro_rules! plain {
+    ($function:path $(, $more:expr)*) => {{
+        use $crate::kv::redis::plain::{Keys, PlainDone};
+        use $crate::kv::redis::{args::Args, plain_context::PlainContext, row::Body};
+        #[inline(never)]
+        fn called(context: &PlainContext, keys: &mut Keys<'_>, args: Args<'_>) -> PlainDone {
+            $function(context, keys, args $(, $more)*)
+        }
+        Body::Plain(called)
+    }};
+}
+pub(super) use plain;
 
 /// What a write can add to the store. The leader refuses a write that would overfill it.
 #[derive(Clone, Copy)]
@@ -94,8 +129,8 @@ pub(super) enum NewExpiry {
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
     pub signature: Signature,
-    pub(super) function: Function,
-    pub(super) plain: Option<(Type, PlainFunction)>,
+    pub(super) body: Body,
+    pub(super) is_modest: bool,
     pub(super) growth: Growth,
     pub(super) undo: Undo,
     pub(super) new_expiry: NewExpiry,
@@ -119,12 +154,12 @@ pub(super) const fn command(
     arity: Arity,
     flags: &str,
     keys: &'static [KeySpec],
-    function: Function,
+    body: Body,
 ) -> Unleveled {
     Unleveled(Row {
         signature: Signature::new(name, arity, Nesting::Anywhere, flags, keys),
-        function,
-        plain: None,
+        body,
+        is_modest: false,
         growth: Growth::None,
         undo: Undo::Never,
         new_expiry: NewExpiry::None,
@@ -172,9 +207,11 @@ impl Undocumented {
         Undocumented(Row { wait: Some(wait), ..self.0 })
     }
 
-    /// For a frequent write whose first argument is its only key: its short form (`plain.rs`).
-    pub const fn plain(self, key_type: Type, function: PlainFunction) -> Self {
-        Undocumented(Row { plain: Some((key_type, function)), ..self.0 })
+    /// For a command that cannot make a short transaction fail (`machine/steps/modest.rs`): it builds
+    /// nothing, its reply is short, and it only removes, or does no more work than its request tells.
+    pub const fn modest(self) -> Self {
+        assert!(matches!(self.0.undo, Undo::Never), "a modest command is never given up");
+        Undocumented(Row { is_modest: true, ..self.0 })
     }
 
     /// For a write that can end the wait of a blocked pop: what it adds.

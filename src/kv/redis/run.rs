@@ -1,9 +1,11 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
 use super::context::{Change, Context, Done, ELEMENT_WORK, LateHead, Mailbox, Wanted};
+use super::plain;
+use super::plain_context::PlainContext;
 use super::results::result_bytes_max;
 use super::{
-    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Recording, commands,
+    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Recording, Row, commands,
     level_not_agreed,
 };
 use crate::kv::collections::{Collection, Type};
@@ -13,7 +15,6 @@ use crate::kv::table::UNDO_VALUE_BYTES_MAX;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
 use crate::raft::{Bytes, Index};
 use crate::util::resp::error_reply;
-use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -24,10 +25,6 @@ pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key;
 
 /// A command with longer words shares them with its entry.
 pub(crate) const COPIED_WORDS_BYTES_MAX: usize = 64 * 1024;
-
-/// What most writes need, so that their vectors never grow.
-const USUAL_REPLY_BYTES: usize = 24;
-const USUAL_CHANGES: usize = 3;
 
 /// From this length on, a reply gets its buffer at once.
 const LONG_REPLY_BYTES: usize = 1024 * 1024;
@@ -230,24 +227,57 @@ impl Change {
 /// A command that has begun.
 pub(crate) struct Run {
     context: Rc<Context>,
-    command: Pin<Box<dyn Future<Output = Done>>>,
+    stage: Stage,
     bounds: Bounds,
-    /// It has changed the store, or holds a collection of it. Then it cannot be given up.
-    pub has_written: bool,
-    /// Its reply is an error, in place of what it had written.
-    pub has_failed: bool,
-    /// How many of the keys that it has looked at exist, and how many do not.
-    pub lookups: (u64, u64),
+    pub traces: Traces,
     /// The memory of the values that it has looked at.
     pub source_bytes: usize,
     /// The length of the values that it has freed by replacing them within their transaction.
     rewritten_bytes: usize,
-    /// It has ended beyond its bounds, and has changed nothing.
-    pub is_too_large: bool,
     /// The memory for its reply, if that may not hold a second copy of it. Otherwise 0.
     pub reply_space_bytes: usize,
+}
+
+enum Stage {
+    /// Its plain function has not been tried yet.
+    Plain(&'static Row, Bytes),
+    Future(Pin<Box<dyn Future<Output = Done>>>),
+}
+
+/// What a command has met and done so far.
+#[derive(Clone, Default)]
+pub(crate) struct Traces {
+    /// It has changed the store, or holds a collection of it. Then it cannot be given up.
+    pub has_written: bool,
+    /// Its reply is an error, in place of what it had written.
+    pub has_failed: bool,
+    /// It has ended beyond its bounds, and has changed nothing.
+    pub is_too_large: bool,
+    /// How many of the keys that it has looked at exist, and how many do not.
+    pub lookups: (u64, u64),
     /// While its entry can be undone.
     pub edited: Option<Rc<Edited>>,
+}
+
+impl Traces {
+    /// Whether the command has ended with an error before it could change anything.
+    pub fn is_refused(&self) -> bool {
+        self.has_failed && !self.has_written
+    }
+
+    #[inline]
+    pub(super) fn count_lookup(&mut self, exists: bool) {
+        *if exists { &mut self.lookups.0 } else { &mut self.lookups.1 } += 1;
+    }
+
+    /// The command is about to edit a collection that has this size in a snapshot.
+    pub(super) fn note_edited(&mut self, key: &[u8], bytes: usize) {
+        if bytes > UNDO_VALUE_BYTES_MAX {
+            let others_bytes = self.edited.as_ref().map(|others| others.bytes);
+            let key = others_bytes.is_none().then(|| key.into());
+            self.edited = Some(Rc::new(Edited { key, bytes: bytes + others_bytes.unwrap_or(0) }));
+        }
+    }
 }
 
 /// The large collections that a command edits.
@@ -261,70 +291,54 @@ pub(crate) struct Edited {
 impl Run {
     /// `moment` is the time in milliseconds and a random seed, unless the invocation has its own.
     pub fn new(
-        (db, invocation): (Db, &Invocation<'_>),
+        command: (Db, &Invocation<'_>),
         moment: (u64, u64),
         keyspace: &dyn Keyspace,
         bounds: Bounds,
     ) -> Self {
-        let (now_ms, seed) = invocation.moment.unwrap_or(moment);
-        let is_read = keyspace.is_read_only();
-        let (reply_bytes, changes) =
-            if is_read { (0, 0) } else { (USUAL_REPLY_BYTES, USUAL_CHANGES) };
-        let context = Rc::new(Context {
-            db,
-            version: invocation.version,
-            now_ms,
-            value_bytes_max: invocation.value_bytes_max as usize,
-            is_read,
-            is_scripted: invocation.moment.is_some(),
-            agreed_level: keyspace.agreed_level(),
-            level: invocation.level,
-            seed: Cell::new(seed),
-            reply: RefCell::new(Vec::with_capacity(reply_bytes)),
-            passed_bytes: Cell::new(0),
-            late_heads: RefCell::default(),
-            fitting_bytes: Cell::new(usize::MAX),
-            is_cut_short: Cell::new(false),
-            has_listeners: Cell::new(true),
-            mailbox: RefCell::new(Mailbox {
-                changes: Vec::with_capacity(changes),
-                ..Mailbox::default()
-            }),
-            work: Cell::new(0),
-            search_work: Cell::new(0),
-            built_bytes: Cell::new(0),
-            scratch_bytes: Cell::new(0),
-            is_builder: invocation.grows && invocation.builds_from_keys(),
-            result_bytes: Cell::new(0),
-            longest_built: Cell::new(0),
-            edits: Cell::new(0),
-            changed_members: Cell::new(0),
-            is_one_change: Cell::new(false),
-            pause_at: Cell::new(0),
-        });
+        Run::begin(command, moment, keyspace, bounds, command.1.may_be_plain())
+    }
+
+    /// Like `new`, after [`Invocation::execute_plainly`] has found the command to be long.
+    pub fn long(
+        command: (Db, &Invocation<'_>),
+        moment: (u64, u64),
+        keyspace: &dyn Keyspace,
+        bounds: Bounds,
+    ) -> Self {
+        Run::begin(command, moment, keyspace, bounds, false)
+    }
+
+    fn begin(
+        (db, invocation): (Db, &Invocation<'_>),
+        moment: (u64, u64),
+        keyspace: &dyn Keyspace,
+        bounds: Bounds,
+        may_be_plain: bool,
+    ) -> Self {
+        let plain = PlainContext::new((db, invocation), moment, keyspace);
+        let context = Rc::new(Context::new(plain, invocation));
         let Invocation { row, level, words, .. } = *invocation;
+        let shared =
+            if words.len() > COPIED_WORDS_BYTES_MAX { keyspace.share(words) } else { None };
+        let words = shared.unwrap_or_else(|| words.into());
         // The leader checks the level of an entry. A follower may answer a read without it.
-        let command: Pin<Box<dyn Future<Output = Done>>> = match keyspace.check_level(level) {
-            Err(error) if context.is_read => Box::pin(std::future::ready(Err(error))),
-            _ => {
-                let shared =
-                    if words.len() > COPIED_WORDS_BYTES_MAX { keyspace.share(words) } else { None };
-                let words = shared.unwrap_or_else(|| words.into());
-                Box::pin(commands::execute(Rc::clone(&context), row, words))
+        let stage = match keyspace.check_level(level) {
+            Err(error) if context.is_read => {
+                Stage::Future(Box::pin(std::future::ready(Err(error))))
             }
+            _ if may_be_plain => Stage::Plain(row, words),
+            _ => Stage::Future(Box::pin(commands::execute(Rc::clone(&context), row, words))),
         };
+        let traces = Traces::default();
         Run {
             context,
-            command,
+            stage,
             bounds,
-            has_written: false,
-            has_failed: false,
-            lookups: (0, 0),
+            traces,
             source_bytes: 0,
             rewritten_bytes: 0,
-            is_too_large: false,
             reply_space_bytes: 0,
-            edited: None,
         }
     }
 
@@ -335,9 +349,7 @@ impl Run {
 
     /// What it has used so far. After its end, that lacks the reply.
     pub fn used(&self) -> Bounds {
-        let built_bytes = self.context.built_bytes.get();
-        let (work, reply_bytes) = (self.context.work.get(), self.context.reply.borrow().len());
-        Bounds { work, reply_bytes, built_bytes, is_allowance: false }
+        Bounds { built_bytes: self.context.built_bytes.get(), ..self.context.used() }
     }
 
     /// What it has built, and its transaction does not hold after its end.
@@ -358,11 +370,6 @@ impl Run {
     /// See [`Context::is_cut_short`].
     pub fn is_cut_short(&self) -> bool {
         self.context.is_cut_short.get()
-    }
-
-    /// Whether the command has ended with an error before it could change anything.
-    pub fn is_refused(&self) -> bool {
-        self.has_failed && !self.has_written
     }
 
     /// Why it is beyond its bounds, if it is.
@@ -397,7 +404,7 @@ impl Run {
                 Some(reply)
             }
             Err(error) => {
-                self.has_failed = true;
+                self.traces.has_failed = true;
                 Some(error_reply(&error))
             }
         }
@@ -439,14 +446,28 @@ impl Run {
     }
 
     fn advance(&mut self, keyspace: &mut dyn Keyspace) -> Result<Poll<()>, String> {
-        if self.has_written {
+        if self.traces.has_written {
             self.exchange_paused_edit(keyspace)?;
         }
         loop {
-            let polled = self.command.as_mut().poll(&mut task::Context::from_waker(Waker::noop()));
+            let polled = match &mut self.stage {
+                Stage::Future(it) => {
+                    it.as_mut().poll(&mut task::Context::from_waker(Waker::noop()))
+                }
+                Stage::Plain(row, words) => {
+                    let (context, bounds, traces) = (&self.context, &self.bounds, &mut self.traces);
+                    if let Some(done) = plain::call((row, words), context, keyspace, bounds, traces)
+                    {
+                        return done.map(|_| Poll::Ready(()));
+                    }
+                    let future = commands::execute(Rc::clone(context), row, words.clone());
+                    self.stage = Stage::Future(Box::pin(future));
+                    continue;
+                }
+            };
             // Every replica gives up before the same write, or at the same end, however it has paused.
-            if let Some(excess) = self.excess().filter(|_| !self.has_written) {
-                self.is_too_large = true;
+            if let Some(excess) = self.excess().filter(|_| !self.traces.has_written) {
+                self.traces.is_too_large = true;
                 return Err(excess);
             }
             if !self.context.mailbox.borrow().changes.is_empty() {
@@ -460,7 +481,7 @@ impl Run {
             let Some(wanted) = self.context.mailbox.borrow_mut().wanted.take() else {
                 let mut mailbox = self.context.mailbox.borrow_mut();
                 if let Some(dbs) = mailbox.wanted_exchange.take() {
-                    self.has_written |=
+                    self.traces.has_written |=
                         *mailbox.has_exchanged.insert(keyspace.exchange_tables(dbs));
                     continue;
                 }
@@ -499,22 +520,18 @@ impl Run {
         Wanted { db, key, to_edit }: &Wanted,
     ) -> Result<Option<Stored>, String> {
         if let Some(key_type) = to_edit.filter(|_| !keyspace.is_read_only()) {
-            self.has_written = true;
+            self.traces.has_written = true;
             let (store, _) = keyspace.to_write(*db, key)?;
             let lent = store.lend(key, key_type);
             if store.can_undo()
                 && let Some(Stored { data: Data::Collection(collection), .. }) = &lent
-                && collection.snapshot_bytes() > UNDO_VALUE_BYTES_MAX
             {
-                let others_bytes = self.edited.as_ref().map(|others| others.bytes);
-                let bytes = collection.snapshot_bytes() + others_bytes.unwrap_or(0);
-                let key = others_bytes.is_none().then(|| key.clone());
-                self.edited = Some(Rc::new(Edited { key, bytes }));
+                self.traces.note_edited(key, collection.snapshot_bytes());
             }
             return Ok(lent);
         }
         let stored = keyspace.to_read(*db, key)?.and_then(|store| store.stored(key));
-        *if stored.is_some() { &mut self.lookups.0 } else { &mut self.lookups.1 } += 1;
+        self.traces.count_lookup(stored.is_some());
         self.source_bytes += stored.as_ref().map_or(0, |stored| match &stored.data {
             Data::String(value) => value.len(),
             Data::Collection(collection) => collection.loaded_bytes(),
@@ -544,7 +561,7 @@ impl Run {
         let keeps_version = matches!(change, Change::Amend(_)) && keyspace.may_keep_version();
         let (store, at) = keyspace.to_write(db, &key)?;
         let at = if keeps_version { store.modified(&key) } else { at };
-        let is_first = !std::mem::replace(&mut self.has_written, true);
+        let is_first = !std::mem::replace(&mut self.traces.has_written, true);
         if self.context.is_one_change.get() {
             store.count_changes(is_first.into());
             store.uncounted(|store| change.make(store, &key, at));
@@ -585,7 +602,7 @@ impl Run {
 
     /// Ends it. Returns the collections that it has held, which may take long to free.
     pub fn finish(self) -> Vec<Collection> {
-        drop(self.command);
+        drop(self.stage);
         let Mailbox { discarded, changes, .. } = &mut *self.context.mailbox.borrow_mut();
         // A command that was given up has left its edits.
         while let Some((.., change)) = changes.pop() {

@@ -31,7 +31,7 @@ impl StreamedReply {
     pub fn next_piece(&mut self) -> (Vec<u8>, bool) {
         let Some(heads) = &mut self.heads else {
             match self.rehearsal.resume(&mut ReadOnly(None), PIECE_WORK) {
-                Some(error) if self.rehearsal.has_failed => return (error, true),
+                Some(error) if self.rehearsal.traces.has_failed => return (error, true),
                 // Of two heads at one place, the later one is that of the outer aggregate.
                 Some(_) => {
                     let heads = self.heads.insert(self.rehearsal.take_late_heads());

@@ -133,8 +133,8 @@ impl Store {
     }
 
     /// Changes the collection of a key at once. A key that does not exist has the `empty` one, and one
-    /// that becomes empty is deleted. Returns [`ShortEdit::members`], or `None` if the key has another
-    /// type, or if `edit` has changed nothing and says so.
+    /// that becomes empty is deleted. An `edit` that returns `None` has changed nothing. Returns false
+    /// if the key has another type.
     #[inline]
     pub(in crate::kv) fn edit_collection(
         &mut self,
@@ -143,25 +143,30 @@ impl Store {
         empty: fn(Type) -> Collection,
         at: Index,
         mut edit: impl FnMut(&mut Collection) -> Option<ShortEdit>,
-    ) -> Option<usize> {
+    ) -> bool {
         let lookup = self.collections.look_up(key);
         let record = self.collections.found(lookup).or_else(|| self.string(key));
         if record.is_some_and(|it| it.key_type() != key_type) {
-            return None;
+            return false;
         }
         let (is_new, stay) = (record.is_none(), record.map_or(Stay::FOREVER, |it| it.stay()));
-        let mut edited = None;
+        let mut changed = None;
         let mut changes = |collection: &mut Collection| {
-            edited = edit(collection);
-            edited.as_ref().is_some_and(|it| it.members > 0)
+            // Malformed elements may change although the command finds no member.
+            let digest = collection.digest();
+            changed = edit(collection).filter(|it| it.members > 0 || collection.digest() != digest);
+            changed.is_some()
         };
         let unplaced = if record.is_some_and(|it| it.shared_collection().is_some()) {
             self.collections.edit_tree(lookup, key, at, &mut changes)
         } else {
             let mut collection = record.map_or_else(|| empty(key_type), |it| it.collection());
+            if !is_new {
+                self.collections.keep_for_undo(lookup, key);
+            }
             changes(&mut collection).then_some(collection)
         };
-        let ShortEdit { members, event } = edited?;
+        let Some(ShortEdit { members, event }) = changed else { return true };
         if members > 0 {
             if is_new {
                 self.note_event(EventClass::New, "new", key);
@@ -169,12 +174,12 @@ impl Store {
             self.note_event(EventClass::Of(key_type), event, key);
             // The key itself counts as one.
             self.count_changes(members - 1);
-            match unplaced {
-                None => self.note_changed_collection(key),
-                Some(collection) => self.place_edited(key, collection, stay, at),
-            }
         }
-        Some(members)
+        match unplaced {
+            None => self.note_changed_collection(key),
+            Some(collection) => self.place_edited(key, collection, stay, at),
+        }
+        true
     }
 
     fn place_edited(&mut self, key: &[u8], collection: Collection, stay: Stay, at: Index) {

@@ -500,6 +500,7 @@ impl Table {
                 return Some(std::mem::replace(tree, Collection::new(tree.layout())));
             }
         }
+        debug_assert!(tree.is_tree(), "an edit that changes nothing leaves a tree");
         self.totals.count::<true>(&self.segments.get(place), lookup.key_hash);
         None
     }

@@ -4,7 +4,7 @@
 
 use super::Wanted;
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run, StreamedReply};
+use crate::kv::redis::{Bounds, Db, Ended, Invocation, ReadOnly, Run, StreamedReply, Traces};
 use crate::kv::{Answer, Found, LOOK_AHEAD_KEYS};
 use crate::node::{Node, Origin, Ticket};
 use crate::raft::{Index, number};
@@ -59,11 +59,21 @@ impl Node {
             while self.machine.look_ahead(keys) == LOOK_AHEAD_KEYS {}
         }
         let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
-        let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
-        let reply = run.resume(keyspace, FIRST_WORK);
-        if let Origin::Client { .. } = origin {
-            self.count_lookups(&run);
+        let count_lookups = |traces: &Traces| {
+            if let Origin::Client { .. } = origin {
+                self.count_lookups(traces);
+            }
+        };
+        let moment = (self.now_ms(), seed);
+        if let Some(Ended { reply, traces, .. }) =
+            invocation.execute_plainly(db, moment, keyspace, &bounds)
+        {
+            count_lookups(&traces);
+            return Wanted::Found(self.replied(reply, index));
         }
+        let mut run = Run::long((db, &invocation), moment, keyspace, bounds);
+        let reply = run.resume(keyspace, FIRST_WORK);
+        count_lookups(&run.traces);
         match reply {
             Some(reply) => Wanted::Found(self.replied(reply, index)),
             None => {
@@ -73,8 +83,7 @@ impl Node {
                     && run.source_bytes > SHORT_REPLY_BYTES
                     && invocation.words.len() < SHORT_REPLY_BYTES;
                 let again = |()| {
-                    let mut run =
-                        Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
+                    let mut run = Run::long((db, &invocation), moment, keyspace, bounds);
                     assert!(run.resume(keyspace, 0).is_none(), "it has paused with more work");
                     run
                 };
@@ -90,9 +99,9 @@ impl Node {
         }
     }
 
-    pub(in crate::node) fn count_lookups(&self, run: &Run) {
+    pub(in crate::node) fn count_lookups(&self, traces: &Traces) {
         let (hits, misses) = self.reads.lookups.get();
-        self.reads.lookups.set((hits + run.lookups.0, misses + run.lookups.1));
+        self.reads.lookups.set((hits + traces.lookups.0, misses + traces.lookups.1));
     }
 
     /// How many keys the commands of clients have found since the last call, and how many they have not.

@@ -68,7 +68,7 @@ impl Node {
             }
         }
         let reply = reply?;
-        self.count_lookups(&run);
+        self.count_lookups(&run.traces);
         Some(self.replied(reply, self.machine.applied()))
     }
 }

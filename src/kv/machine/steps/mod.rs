@@ -1,13 +1,15 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
+mod modest;
 mod needs;
 mod undo_budget;
 
 use crate::kv::costs::units::OP_WORK;
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::entry::transaction::STEP_ANSWER_BYTES;
+use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{
-    Bounds, Db, Edited, Invocation, Listing, Reading, Recording, Run, Sees, Writable,
+    Bounds, Db, Ended, Invocation, Listing, Reading, Recording, Run, Sees, Traces, Writable,
 };
 use crate::kv::request::read::Budget;
 use crate::kv::rules::{COUNTED_TRANSACTIONS, IN_PLACE_EDITS, WHOLE_SCRIPTS};
@@ -17,7 +19,6 @@ use crate::kv::{
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
-use std::rc::Rc;
 use undo_budget::UndoBudget;
 
 /// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
@@ -301,12 +302,9 @@ struct SliceResult {
     /// [`Run`] explains these.
     freed_bytes: usize,
     result_bytes: usize,
-    is_refused: bool,
-    is_too_large: bool,
     is_cut_short: bool,
-    has_written: bool,
     edits: usize,
-    edited: Option<Rc<Edited>>,
+    traces: Traces,
 }
 
 /// Begins or continues a command.
@@ -321,32 +319,28 @@ fn run(
     let slice = until.saturating_sub(store.work());
     let mut keyspace = Writable(store, at.index);
     let moment = moment_of(at, step);
-    let run = command.get_or_insert_with(|| Run::new(invocation, moment, &keyspace, bounds));
+    if command.is_none()
+        && let Some(ended) =
+            invocation.1.execute_plainly(invocation.0, moment, &mut keyspace, &bounds)
+    {
+        let Ended { reply, used, work, edits, traces } = ended;
+        store.add_work(work);
+        let (reply, freed_bytes, result_bytes, is_cut_short) = (Some(reply), 0, 0, false);
+        return SliceResult { reply, used, freed_bytes, result_bytes, is_cut_short, edits, traces };
+    }
+    let run = command.get_or_insert_with(|| Run::long(invocation, moment, &keyspace, bounds));
     let work_before = run.work();
     let reply = run.resume(&mut keyspace, slice);
     // A command that fails may have begun its reply. That counts, as it does if it pauses meanwhile.
     let reply_bytes = run.used().reply_bytes.max(reply.as_ref().map_or(0, Vec::len));
     let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(run.work() - work_before);
-    let (freed_bytes, is_refused) = (run.freed_bytes(), run.is_refused());
-    let result_bytes = run.result_bytes();
-    let Run { is_too_large, has_written, .. } = *run;
-    let (edits, edited, is_cut_short) = (run.edits(), run.edited.clone(), run.is_cut_short());
+    let (freed_bytes, result_bytes) = (run.freed_bytes(), run.result_bytes());
+    let (edits, is_cut_short, traces) = (run.edits(), run.is_cut_short(), run.traces.clone());
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }
-    SliceResult {
-        reply,
-        used,
-        freed_bytes,
-        result_bytes,
-        is_refused,
-        is_too_large,
-        is_cut_short,
-        has_written,
-        edits,
-        edited,
-    }
+    SliceResult { reply, used, freed_bytes, result_bytes, is_cut_short, edits, traces }
 }
 
 /// Whether there is only one step, which changes something and answers without a value. This decides
@@ -370,7 +364,9 @@ impl StepsDone {
         let Execution { mut bounds, is_measured, is_remembered, .. } = *execution;
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
-        let can_undo = !(is_measured || answers_briefly && is_one_change(&transaction.steps));
+        let can_undo = !(is_measured
+            || modest::cannot_fail(transaction, store.agreed_level())
+            || answers_briefly && is_one_change(&transaction.steps));
         if can_undo {
             store.begin();
         }
@@ -463,10 +459,10 @@ impl StepsDone {
         }
         // What can be undone is judged here, for all commands together.
         let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };
-        let SliceResult { reply, used, freed_bytes, is_refused, .. } =
+        let SliceResult { reply, used, freed_bytes, traces, .. } =
             run(command, store, invocation, (place.at, self.count), bounds, place.until);
         // A script's step has changed a key at the leader, and the script's reply relies on that.
-        if is_refused
+        if traces.is_refused()
             && !self.is_measured
             && invocation.1.moment.is_some()
             && store.agreed_level() >= WHOLE_SCRIPTS
@@ -588,6 +584,23 @@ impl Store {
                 outcome.expect("nothing pauses without a limit")
             }
         }
+    }
+
+    /// Executes a short write that is a whole entry, and returns its reply. `None`: it is long.
+    #[inline]
+    pub(super) fn write_plainly(
+        &mut self,
+        (db, command): (Db, &Invocation<'_>),
+        at: EntryMoment,
+    ) -> Option<Vec<u8>> {
+        // Only a read, or a write that may be given up, can exceed the bounds of its entry.
+        if !command.row.signature.has(Flag::Write) || command.may_be_given_up() {
+            return None;
+        }
+        let keyspace = &mut Writable(self, at.index);
+        let ended = command.execute_plainly(db, moment_of(at, 0), keyspace, &Bounds::NONE)?;
+        self.add_work(ended.work);
+        Some(ended.reply)
     }
 
     /// Ends a command, and frees what it has held over the next turns.

@@ -90,7 +90,7 @@ impl SliceResult {
         // The entries that a group delivers or claims without naming them lie together.
         let edits_max = if command.needs_undo() { command.argument_count() } else { usize::MAX };
         let bytes = self.edits.min(edits_max) * EDIT_BYTES;
-        self.edited.as_deref().map_or(0, |edited| bytes.min(edited.bytes))
+        self.traces.edited.as_deref().map_or(0, |edited| bytes.min(edited.bytes))
     }
 }
 
@@ -221,7 +221,7 @@ impl StepsDone {
     /// What the command has copied of a tree that earlier steps had not.
     fn count_copies(&mut self, db: Db, command: &Invocation<'_>, slice: &SliceResult) -> usize {
         let Some((budget, Edited { key, bytes })) =
-            self.undo_budget.as_mut().zip(slice.edited.as_deref())
+            self.undo_budget.as_mut().zip(slice.traces.edited.as_deref())
         else {
             return 0;
         };
@@ -256,12 +256,12 @@ impl StepsDone {
         }
         let slice = run(running, store, command, (place.at, self.count), Bounds::NONE, place.until);
         let may_cut = self.undo_budget.as_ref().is_some_and(|it| it.only_pops == Some(true));
-        if slice.is_too_large || (slice.is_cut_short && !may_cut) {
+        if slice.traces.is_too_large || (slice.is_cut_short && !may_cut) {
             return Err(Stop::TooLarge);
         }
         let mut used = self.used.plus(slice.used);
         // A removal takes as long as it does alone, where nothing limits it.
-        if slice.has_written
+        if slice.traces.has_written
             && !command.1.row.signature.has(Flag::DenyOom)
             && !command.1.needs_undo()
         {
@@ -278,7 +278,7 @@ impl StepsDone {
                 return Err(Stop::Paused);
             }
         }
-        if slice.has_written {
+        if slice.traces.has_written {
             let unfinished_bytes = self.count_copies(command.0, command.1, &slice);
             self.check_undo(store, place.steps, unfinished_bytes)?;
         }

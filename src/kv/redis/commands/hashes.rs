@@ -3,47 +3,57 @@
 use super::prelude::*;
 use super::{keys, random, scan};
 use crate::kv::parse_integer;
-use crate::util::resp::put_integer;
+use crate::util::resp::Digits;
 use rustc_apfloat::Float;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("hset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
+    command("hset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        Body::ForEach(&HSET))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .plain(Type::Hash, plain_hset)
+        .modest()
         .doc("HSET key field value [field value ...]", "store fields: how many are new"),
-    command("hmset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
+    command("hmset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        Body::ForEach(&ForEach { reply: Reply::Ok, ..HSET }))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("HMSET key field value [field value ...]", "the same, with the reply OK"),
     command("hsetnx", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, Write)],
-        run!(hsetnx))
+        plain!(hsetnx))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("HSETNX key field value", "store a field if it does not exist: 1 if so, else 0"),
-    command("hget", exactly(2), "readonly fast @read @hash @fast", &[key(0, Read)], run!(hget))
+    command("hget", exactly(2), "readonly fast @read @hash @fast", &[key(0, Read)],
+        plain!(short_values, false).or(run!(values, false)))
         .reads(LEVEL_7)
         .doc("HGET key field", "the value of a field, or nothing"),
-    command("hmget", at_least(2), "readonly fast @read @hash @fast", &[key(0, Read)], run!(hmget))
+    command("hmget", at_least(2), "readonly fast @read @hash @fast", &[key(0, Read)],
+        plain!(short_values, true).or(run!(values, true)))
         .reads(LEVEL_7)
         .doc("HMGET key field [field ...]", "the values of several fields"),
     command("hdel", at_least(2), "write fast @write @hash @fast", &[key(0, Write)],
-        run!(remove, Type::Hash))
+        Body::ForEach(&HDEL))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("HDEL key field [field ...]", "remove fields: how many there were"),
     command("hlen", exactly(1), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
-        run!(keys::cardinality, Type::Hash))
+        plain!(keys::cardinality, Type::Hash))
         .reads(LEVEL_7)
+        .modest()
         .doc("HLEN key", "how many fields there are"),
-    command("hstrlen", exactly(2), "readonly fast @read @hash @fast", &[key(0, Metadata)], run!(hstrlen))
+    command("hstrlen", exactly(2), "readonly fast @read @hash @fast", &[key(0, Metadata)],
+        plain!(hstrlen))
         .reads(LEVEL_7)
         .returns(extent::nothing)
         .doc("HSTRLEN key field", "the length of a field's value"),
     command("hexists", exactly(2), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
-        run!(exists, Type::Hash))
+        plain!(exists, Type::Hash))
         .reads(LEVEL_7)
+        .modest()
         .doc("HEXISTS key field", "1 if the field exists, else 0"),
     command("hkeys", exactly(1), "readonly @read @hash @slow", &[key(0, Read)], run!(all, Parts::Fields))
         .reads(LEVEL_7)
@@ -55,14 +65,16 @@ pub const ROWS: &[Row] = &[
         .reads(LEVEL_7)
         .doc("HGETALL key", "all fields with their values"),
     command("hincrby", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
-        run!(hincrby))
+        plain!(hincrby))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("HINCRBY key field n", "add n to a field, the result"),
     command("hincrbyfloat", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
-        run!(hincrbyfloat))
+        plain!(hincrbyfloat))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("HINCRBYFLOAT key field n", "add a number with a fraction, the result"),
     command("hrandfield", at_least(1), "readonly @read @hash @slow", &[key(0, Read)],
         run!(random::members, Type::Hash))
@@ -83,49 +95,72 @@ pub enum Parts {
     Both,
 }
 
-pub async fn hset(cx: &Context, mut args: Args<'_>) -> Done {
-    let [key] = args.take()?;
-    let (pairs, _) = args.pairs()?.as_chunks();
-    let (mut hash, mut added) = (cx.edit(key, Type::Hash).await?, 0);
-    for [field, value] in pairs {
-        hash.persist_field(field);
-        added += usize::from(hash.set_field(field, value));
-        hash.step(field.len() + value.len()).await;
-    }
-    hash.count_members(pairs.len() - added);
-    hash.note("hset");
-    Ok(if args.name == "hmset" { cx.ok() } else { cx.count(added) })
+const HSET: ForEach = ForEach {
+    key_type: Type::Hash,
+    has_pairs: true,
+    step: set,
+    event: "hset",
+    reply: Reply::Count,
+    needs_key: false,
+};
+pub const HDEL: ForEach = ForEach { has_pairs: false, step: remove, event: "hdel", ..HSET };
+
+fn set(cx: &PlainContext, hash: &mut Collection, words: &[&[u8]]) -> Effect {
+    let (field, value) = (words[0], words[1]);
+    // Ending the expiry of a field counts as an edit, whether it has one or not.
+    cx.count_searched_edits(2);
+    cx.count_element(field.len() + value.len());
+    hash.persist_field(field);
+    if hash.set_field(field, value) { Effect::AddedOrRemoved } else { Effect::Replaced }
 }
 
-fn plain_hset(call: &mut PlainCall, hash: &mut Collection, args: &[&[u8]]) -> Option<ShortEdit> {
-    let (pairs @ [_, ..], []) = args.as_chunks() else { return None };
-    let mut added = 0;
-    for [field, value] in pairs {
-        hash.persist_field(field);
-        added += i64::from(hash.set_field(field, value));
-    }
-    put_integer(&mut call.reply, added);
-    Some(ShortEdit { members: pairs.len(), event: "hset" })
+fn remove(cx: &PlainContext, hash: &mut Collection, words: &[&[u8]]) -> Effect {
+    let field = words[0];
+    cx.count_searched_edits(1);
+    cx.count_element(field.len() + hash.field(field).map_or(0, <[u8]>::len));
+    hash.remove_field(field).into()
 }
 
-pub async fn hsetnx(cx: &Context, mut args: Args<'_>) -> Done {
+fn hsetnx(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let [key, field, value] = args.take()?;
-    let mut hash = cx.edit(key, Type::Hash).await?;
-    let is_new = hash.field(field).is_none() && hash.set_field(field, value);
-    hash.note_if(is_new, "hset");
-    Ok(cx.flag(is_new))
+    keys.edit(key, Type::Hash, &mut |hash| {
+        let is_missing = hash.field(field).is_none();
+        cx.count_searched_edits(is_missing.into());
+        let is_new = is_missing && hash.set_field(field, value);
+        cx.flag(is_new);
+        Ok(ShortEdit { members: is_new.into(), event: "hset" })
+    })
 }
 
-pub async fn hget(cx: &Context, mut args: Args<'_>) -> Done {
-    let [key, field] = args.take()?;
-    let hash = cx.read(key, Type::Hash).await?;
-    Ok(cx.value(hash.field(field)).await)
+/// The key and the fields of `HGET` or `HMGET`.
+fn asked_fields<'a>(
+    mut args: Args<'a>,
+    is_array: bool,
+) -> Result<(&'a [u8], &'a [&'a [u8]]), String> {
+    let [key] = args.take()?;
+    let fields = if is_array { Some(args.rest()) } else { args.several(1) };
+    Ok((key, fields.ok_or_else(|| wrong_number(args.name))?))
 }
 
-pub async fn hmget(cx: &Context, mut args: Args<'_>) -> Done {
-    let ([key], fields) = (args.take()?, args.rest());
+fn short_values(
+    cx: &PlainContext,
+    keys: &mut Keys<'_>,
+    args: Args<'_>,
+    is_array: bool,
+) -> PlainDone {
+    let (key, fields) = asked_fields(args, is_array)?;
+    let hash = keys.look_for(key, Type::Hash)?;
+    is_array.then(|| cx.array(fields.len()));
+    for field in fields {
+        cx.short_value(hash.and_then(|hash| hash.field(field)))?;
+    }
+    Ok(Replied)
+}
+
+async fn values(cx: &Context, args: Args<'_>, is_array: bool) -> Done {
+    let (key, fields) = asked_fields(args, is_array)?;
     let hash = cx.read(key, Type::Hash).await?;
-    cx.array(fields.len());
+    is_array.then(|| cx.array(fields.len()));
     for field in fields {
         cx.value(hash.field(field)).await;
         cx.search_again().await;
@@ -133,28 +168,16 @@ pub async fn hmget(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(Replied)
 }
 
-/// `HDEL` and `SREM`.
-pub async fn remove(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
-    let [key] = args.take()?;
-    let (mut hash, mut removed) = (cx.edit(key, key_type).await?, 0);
-    for field in args.rest() {
-        let bytes = field.len() + hash.field(field).map_or(0, <[u8]>::len);
-        removed += usize::from(hash.remove_field(field));
-        cx.step(bytes).await;
-    }
-    hash.note_if(removed > 0, args.name);
-    Ok(cx.count(removed))
-}
-
-pub async fn hstrlen(cx: &Context, mut args: Args<'_>) -> Done {
+fn hstrlen(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let [key, field] = args.take()?;
-    Ok(cx.count(cx.read(key, Type::Hash).await?.field(field).map_or(0, <[u8]>::len)))
+    let value = keys.look_for(key, Type::Hash)?.and_then(|hash| hash.field(field));
+    Ok(cx.count(value.map_or(0, <[u8]>::len)))
 }
 
 /// `HEXISTS` and `SISMEMBER`.
-pub async fn exists(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
+pub fn exists(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>, of: Type) -> PlainDone {
     let [key, field] = args.take()?;
-    Ok(cx.flag(cx.read(key, key_type).await?.field(field).is_some()))
+    Ok(cx.flag(keys.read(key, of)?.field(field).is_some()))
 }
 
 pub async fn all(cx: &Context, mut args: Args<'_>, parts: Parts) -> Done {
@@ -178,29 +201,33 @@ pub async fn all(cx: &Context, mut args: Args<'_>, parts: Parts) -> Done {
     Ok(Replied)
 }
 
-pub async fn hincrby(cx: &Context, mut args: Args<'_>) -> Done {
+fn hincrby(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let [key, field, delta] = args.take()?;
     let delta = integer(delta)?;
-    let mut hash = cx.edit(key, Type::Hash).await?;
-    let current = hash.field(field).map_or(Some(0), parse_integer);
-    let sum = current.ok_or("ERR hash value is not an integer")?.checked_add(delta);
-    let sum = sum.ok_or("ERR increment or decrement would overflow")?;
-    hash.set_field(field, sum.to_string().as_bytes());
-    hash.note("hincrby");
-    Ok(cx.integer(sum))
+    keys.edit(key, Type::Hash, &mut |hash| {
+        let current = hash.field(field).map_or(Some(0), parse_integer);
+        let sum = current.ok_or("ERR hash value is not an integer")?.checked_add(delta);
+        let sum = sum.ok_or("ERR increment or decrement would overflow")?;
+        hash.set_field(field, &Digits::signed(sum));
+        cx.count_searched_edits(1);
+        cx.integer(sum);
+        Ok(ShortEdit { members: 1, event: "hincrby" })
+    })
 }
 
-pub async fn hincrbyfloat(cx: &Context, mut args: Args<'_>) -> Done {
+fn hincrbyfloat(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let [key, field, delta] = args.take()?;
     cx.add_work(super::strings::FLOAT_WORK);
     let delta = long_double(delta).ok_or(NOT_A_FLOAT)?;
     if !delta.is_finite() {
-        return Err("ERR value is NaN or Infinity".to_owned());
+        return Err("ERR value is NaN or Infinity".into());
     }
-    let mut hash = cx.edit(key, Type::Hash).await?;
-    let current = long_double(hash.field(field).unwrap_or(b"0"));
-    let sum = add_long_doubles(current.ok_or("ERR hash value is not a float")?, delta)?;
-    hash.set_field(field, sum.as_bytes());
-    hash.note("hincrbyfloat");
-    Ok(cx.bulk(sum.as_bytes()))
+    keys.edit(key, Type::Hash, &mut |hash| {
+        let current = long_double(hash.field(field).unwrap_or(b"0"));
+        let sum = add_long_doubles(current.ok_or("ERR hash value is not a float")?, delta)?;
+        hash.set_field(field, sum.as_bytes());
+        cx.count_searched_edits(1);
+        cx.bulk(sum.as_bytes());
+        Ok(ShortEdit { members: 1, event: "hincrbyfloat" })
+    })
 }

@@ -11,11 +11,12 @@ use crate::kv::{Stay, parse_integer};
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("exists", at_least(1), "readonly short_reply no_touch @keyspace @read @fast",
-        &[keys_from(0, Metadata)], run!(exists))
+        &[keys_from(0, Metadata)], plain!(exists))
         .reads(LEVEL_7)
+        .modest()
         .doc("EXISTS key [key ...]", "how many of the keys exist"),
     command("type", exactly(1), "readonly short_reply no_touch @keyspace @read @fast",
-        &[key(0, Metadata)], run!(key_type))
+        &[key(0, Metadata)], plain!(key_type))
         .reads(LEVEL_7)
         .doc("TYPE key", "string, list, hash, set, zset, stream, ReJSON-RL, or none"),
     command("rename", exactly(2), "write fast @keyspace @write @slow",
@@ -42,7 +43,7 @@ pub const ROWS: &[Row] = &[
         .returns(extent::nothing)
         .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
     command("touch", at_least(1), "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
-        run!(exists))
+        plain!(exists))
         .reads(LEVEL_7)
         .returns(extent::nothing)
         .doc("TOUCH key [key ...]", "how many of the keys exist"),
@@ -57,22 +58,27 @@ const SAME_OBJECTS: &str = "ERR source and destination objects are the same";
 /// In Redis, longer strings have an allocation of their own.
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-pub async fn key_type(cx: &Context, mut args: Args<'_>) -> Done {
+fn key_type(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let [key] = args.take()?;
-    Ok(cx.simple(cx.look(key).await.map_or("none", |stored| stored.data.key_type().name())))
+    Ok(cx.simple(keys.look(key)?.map_or("none", |record| record.key_type().name())))
 }
 
-pub async fn exists(cx: &Context, mut args: Args<'_>) -> Done {
+fn exists(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
     let mut count = 0;
     for key in args.rest() {
-        count += usize::from(cx.look(key).await.is_some());
+        count += usize::from(keys.look(key)?.is_some());
     }
     Ok(cx.count(count))
 }
 
-pub async fn cardinality(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
+pub fn cardinality(
+    cx: &PlainContext,
+    keys: &mut Keys<'_>,
+    mut args: Args<'_>,
+    of: Type,
+) -> PlainDone {
     let [key] = args.take()?;
-    Ok(cx.count(cx.read(key, key_type).await?.cardinality()))
+    Ok(cx.count(keys.read(key, of)?.cardinality()))
 }
 
 /// The name of the nearest encoding of Redis.

@@ -3,37 +3,39 @@
 use super::keys;
 use super::pops::End;
 use super::prelude::*;
-use crate::util::resp::put_integer;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("lpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
-        run!(push, End::Front, false))
+        Body::ForEach(&LPUSH))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .supplies(|args| waiting::to_key(args.first(), Type::List, args.len().saturating_sub(1)))
-        .plain(Type::List, |call, list, values| plain_push(call, list, values, End::Front))
+        .modest()
         .doc("LPUSH key element [element ...]", "add at the head: the new length"),
     command("rpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
-        run!(push, End::Back, false))
+        Body::ForEach(&RPUSH))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .supplies(|args| waiting::to_key(args.first(), Type::List, args.len().saturating_sub(1)))
-        .plain(Type::List, |call, list, values| plain_push(call, list, values, End::Back))
+        .modest()
         .doc("RPUSH key element [element ...]", "add at the tail: the new length"),
     command("lpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
-        run!(push, End::Front, true))
+        Body::ForEach(&ForEach { needs_key: true, ..LPUSH }))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("LPUSHX key element [element ...]", "add at the head if the list exists"),
     command("rpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
-        run!(push, End::Back, true))
+        Body::ForEach(&ForEach { needs_key: true, ..RPUSH }))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("RPUSHX key element [element ...]", "add at the tail if the list exists"),
     command("llen", exactly(1), "readonly fast short_reply @read @list @fast", &[key(0, Metadata)],
-        run!(keys::cardinality, Type::List))
+        plain!(keys::cardinality, Type::List))
         .reads(LEVEL_7)
+        .modest()
         .doc("LLEN key", "the length of the list"),
     command("lindex", exactly(2), "readonly @read @list @slow", &[key(0, Read)], run!(lindex))
         .reads(LEVEL_7)
@@ -58,10 +60,12 @@ pub const ROWS: &[Row] = &[
     command("lrem", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(lrem))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("LREM key count element", "remove equal elements: how many"),
     command("ltrim", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(ltrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("LTRIM key first last", "keep only a range"),
 ];
 
@@ -75,30 +79,24 @@ pub fn push_to(list: &mut Collection, end: End, value: &[u8]) {
     list.insert_at(if end == End::Front { 0 } else { list.len() }, &[], value);
 }
 
-pub async fn push(cx: &Context, mut args: Args<'_>, end: End, only_if_exists: bool) -> Done {
-    let [key] = args.take()?;
-    let mut list = cx.edit(key, Type::List).await?;
-    if only_if_exists && list.is_empty() {
-        return Ok(cx.count(0));
-    }
-    for value in args.rest() {
-        push_to(&mut list, end, value);
-        cx.step(value.len()).await;
-    }
-    list.note(end.pick("lpush", "rpush"));
-    Ok(cx.count(list.len()))
-}
+const LPUSH: ForEach = ForEach {
+    key_type: Type::List,
+    has_pairs: false,
+    step: |cx, list, words| push(cx, list, End::Front, words[0]),
+    event: "lpush",
+    reply: Reply::Length,
+    needs_key: false,
+};
+const RPUSH: ForEach = ForEach {
+    step: |cx, list, words| push(cx, list, End::Back, words[0]),
+    event: "rpush",
+    ..LPUSH
+};
 
-fn plain_push(
-    call: &mut PlainCall,
-    list: &mut Collection,
-    values: &[&[u8]],
-    end: End,
-) -> Option<ShortEdit> {
-    values.first()?;
-    values.iter().for_each(|value| push_to(list, end, value));
-    put_integer(&mut call.reply, list.len() as i64);
-    Some(ShortEdit { members: values.len(), event: end.pick("lpush", "rpush") })
+fn push(cx: &PlainContext, list: &mut Collection, end: End, value: &[u8]) -> Effect {
+    push_to(list, end, value);
+    cx.count_element(value.len());
+    Effect::AddedOrRemoved
 }
 
 pub async fn lindex(cx: &Context, mut args: Args<'_>) -> Done {

@@ -43,8 +43,9 @@ pub(in crate::kv) use score_ranges::count_by_score;
 
 use super::args::Args;
 use super::context::{Context, Done};
+use super::plain::{FEW_WORDS, decode_words};
+use super::row::Body;
 use super::{NameIndex, Row};
-use crate::kv::Blobs;
 use crate::raft::Bytes;
 use std::rc::Rc;
 
@@ -53,10 +54,14 @@ mod prelude {
     pub(super) use crate::kv::collections::{Collection, Layout, Type};
     pub(super) use crate::kv::redis::args::*;
     pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};
+    pub(super) use crate::kv::redis::for_each::{Effect, ForEach, Reply};
     pub(super) use crate::kv::redis::key_specs::{Access::*, *};
     pub(super) use crate::kv::redis::numbers::*;
-    pub(super) use crate::kv::redis::plain::PlainCall;
-    pub(super) use crate::kv::redis::row::{Growth, NewExpiry, Row, Undo, command, run};
+    pub(super) use crate::kv::redis::plain::{Keys, PlainDone, Stop};
+    pub(super) use crate::kv::redis::plain_context::PlainContext;
+    pub(super) use crate::kv::redis::row::{
+        Body, Growth, NewExpiry, Row, Undo, command, plain, run,
+    };
     pub(super) use crate::kv::redis::signature::{at_least, exactly};
     pub(super) use crate::kv::redis::{Invocation, extent, waiting};
     pub(super) use crate::kv::store::{Data, ShortEdit, Stored};
@@ -129,19 +134,11 @@ pub(crate) const fn row_named(name: &str) -> &'static Row {
 
 /// `words` are those of an [`super::Invocation`].
 pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Bytes) -> Done {
-    let encoded = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?;
-    // Most commands have few words, which need no allocation.
-    let (mut few, many): ([&[u8]; 8], Vec<_>);
-    few = Default::default();
-    let words = match few.get_mut(..encoded.count()) {
-        Some(places) => {
-            places.iter_mut().zip(encoded.iter()).for_each(|(place, word)| *place = word);
-            &*places
-        }
-        None => {
-            many = encoded.to_vec();
-            &many
-        }
-    };
-    (row.function)(&context, Args::new(row.signature.name, &words[1..])).await
+    let (few, many) = (&mut [&[][..]; FEW_WORDS], &mut Vec::new());
+    let args = Args::new(row.signature.name, &decode_words(&words, few, many)?[1..]);
+    match row.body {
+        Body::Long(function) | Body::PlainOrLong(_, function) => function(&context, args).await,
+        Body::ForEach(each) => Box::pin(each.with_pauses(&context, args)).await,
+        Body::Plain(_) => unreachable!("only a plain function with a future says that it is long"),
+    }
 }

@@ -3,19 +3,16 @@
 use super::lists::push_to;
 use super::prelude::*;
 use crate::kv::redis::waiting::Source;
-use crate::util::resp::{Version, put_array, put_bulk, put_null};
 
 #[rustfmt::skip]
 pub const LIST_ROWS: &[Row] = &[
     command("lpop", at_least(1), "write fast @write @list @fast", &[key(0, ReadWrite)],
-        run!(lpop, End::Front))
+        plain!(without_count, Type::List, End::Front).or(run!(lpop, End::Front)))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .plain(Type::List, |call, list, args| plain_pop(call, list, args, End::Front))
         .doc("LPOP key [count]", "take from the head"),
     command("rpop", at_least(1), "write fast @write @list @fast", &[key(0, ReadWrite)],
-        run!(lpop, End::Back))
+        plain!(without_count, Type::List, End::Back).or(run!(lpop, End::Back)))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .plain(Type::List, |call, list, args| plain_pop(call, list, args, End::Back))
         .doc("RPOP key [count]", "take from the tail"),
     command("lmpop", at_least(3), "write @write @list @slow", &[counted(0, ReadWrite)],
         run!(several, Type::List, false))
@@ -32,13 +29,13 @@ pub const LIST_ROWS: &[Row] = &[
         .supplies(|args| waiting::to_key(args.get(1), Type::List, 1))
         .doc("RPOPLPUSH source destination", "the same from the tail to the head"),
     command("blpop", at_least(2), "write blocking @write @list @slow @blocking",
-        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Front))
+        &[keys_from(0, ReadWrite).except_last(1)], plain!(blocking, Type::List, End::Front))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::List, args))
         .returns(extent::per_argument)
         .doc("BLPOP key [key ...] timeout", "take from the head, or wait"),
     command("brpop", at_least(2), "write blocking @write @list @slow @blocking",
-        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Back))
+        &[keys_from(0, ReadWrite).except_last(1)], plain!(blocking, Type::List, End::Back))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::List, args))
         .returns(extent::per_argument)
@@ -65,26 +62,24 @@ pub const LIST_ROWS: &[Row] = &[
 #[rustfmt::skip]
 pub const SORTED_SET_ROWS: &[Row] = &[
     command("zpopmin", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
-        run!(zpop, End::Front))
+        plain!(without_count, Type::SortedSet, End::Front).or(run!(zpop, End::Front)))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .plain(Type::SortedSet, |call, set, args| plain_pop(call, set, args, End::Front))
         .doc("ZPOPMIN key [count]", "take the members with the lowest scores"),
     command("zpopmax", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
-        run!(zpop, End::Back))
+        plain!(without_count, Type::SortedSet, End::Back).or(run!(zpop, End::Back)))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .plain(Type::SortedSet, |call, set, args| plain_pop(call, set, args, End::Back))
         .doc("ZPOPMAX key [count]", "take the members with the highest scores"),
     command("zmpop", at_least(3), "write @write @sortedset @slow", &[counted(0, ReadWrite)],
         run!(several, Type::SortedSet, false))
         .writes(LEVEL_7, Growth::None, Undo::BelowLevel10, NewExpiry::None)
         .doc("ZMPOP numkeys key [key ...] MIN|MAX [COUNT n]", "take from the first set that exists"),
     command("bzpopmin", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
-        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::SortedSet, End::Front))
+        &[keys_from(0, ReadWrite).except_last(1)], plain!(blocking, Type::SortedSet, End::Front))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::SortedSet, args))
         .doc("BZPOPMIN key [key ...] timeout", "ZPOPMIN, or wait"),
     command("bzpopmax", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
-        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::SortedSet, End::Back))
+        &[keys_from(0, ReadWrite).except_last(1)], plain!(blocking, Type::SortedSet, End::Back))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::SortedSet, args))
         .doc("BZPOPMAX key [key ...] timeout", "ZPOPMAX, or wait"),
@@ -152,56 +147,61 @@ async fn fitting_count(cx: &Context, from: &Collection, end: End, wanted: usize)
     count
 }
 
-/// Moves one member, which must exist, into the reply.
-fn pop_one(from: &mut Collection, end: End, reply: &mut Vec<u8>, version: Version) {
-    let rank = end.rank(from);
+/// Moves one member, which must exist, into the reply. With `nests`, it is in an array with its score.
+fn pop_one(cx: &PlainContext, from: &mut Collection, end: End, nests: bool) {
+    let (rank, before) = (end.rank(from), cx.used().reply_bytes);
     if from.key_type() == Type::List {
-        put_bulk(reply, &from.at(rank).unwrap_or_default().1);
+        cx.bulk(&from.at(rank).unwrap_or_default().1);
         from.remove_at(rank);
     } else {
         let (member, score) = from.member_at(rank);
-        put_bulk(reply, &member);
-        put_double(reply, version, score);
+        nests.then(|| cx.array(2));
+        cx.bulk(&member);
+        cx.double(score);
         from.remove_member_at(rank);
+        cx.count_searched_edits(1);
     }
+    cx.count_element(cx.used().reply_bytes - before);
 }
 
-/// Moves `count` members, which must exist, into the reply. With `nests`, a member and its score are an
-/// array.
+/// The same for `count` members.
 async fn pop(cx: &Context, from: &mut Edit<'_>, end: End, count: usize, nests: bool) -> Replied {
     let key_type = from.key_type();
     for _ in 0..count {
-        let mark = cx.mark();
-        if nests && key_type != Type::List {
-            cx.array(2);
-        }
-        pop_one(from, end, &mut cx.reply.borrow_mut(), cx.version);
-        cx.step(cx.mark() - mark).await;
+        pop_one(cx, from.uncounted(), end, nests);
+        cx.pause().await;
     }
     from.note_if(count > 0, end.pop_event(key_type));
     Replied
 }
 
-/// `LPOP`, `ZPOPMIN` and their opposites, without a count.
-fn plain_pop(
-    call: &mut PlainCall,
-    from: &mut Collection,
-    args: &[&[u8]],
+/// `LPOP`, `ZPOPMIN` and their opposites.
+fn without_count(
+    cx: &PlainContext,
+    keys: &mut Keys<'_>,
+    mut args: Args<'_>,
+    key_type: Type,
     end: End,
-) -> Option<ShortEdit> {
-    let [] = args else { return None };
-    let (key_type, members) = (from.key_type(), from.len().min(1));
-    match key_type {
-        Type::List if members == 0 => put_null(&mut call.reply, call.version),
-        Type::List => {}
-        _ => put_array(&mut call.reply, 2 * members),
+) -> PlainDone {
+    let [key] = args.take()?;
+    if !args.is_empty() {
+        return Err(Stop::IsLong);
     }
-    if members > 0 {
-        pop_one(from, end, &mut call.reply, call.version);
-    }
-    Some(ShortEdit { members, event: end.pop_event(key_type) })
+    keys.edit(key, key_type, &mut |from| {
+        let members = from.cardinality().min(1);
+        if key_type != Type::List {
+            cx.array(2 * members);
+        } else if members == 0 {
+            cx.null();
+        }
+        if members > 0 {
+            pop_one(cx, from, end, false);
+        }
+        Ok(ShortEdit { members, event: end.pop_event(key_type) })
+    })
 }
 
+/// With a count, or with a key that is too long for [`without_count`].
 pub async fn lpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
     let (key, count) = match args.rest() {
         [key] => (key, None),
@@ -249,15 +249,32 @@ async fn first_filled<'a>(
 }
 
 /// `BLPOP`, `BZPOPMIN` and their opposites.
-pub async fn blocking(cx: &Context, mut args: Args<'_>, key_type: Type, end: End) -> Done {
-    let (timeout, keys) = args.rest().split_last().ok_or_else(syntax_error)?;
+fn blocking(
+    cx: &PlainContext,
+    keys: &mut Keys<'_>,
+    mut args: Args<'_>,
+    key_type: Type,
+    end: End,
+) -> PlainDone {
+    let (timeout, names) = args.rest().split_last().ok_or_else(syntax_error)?;
     parse_timeout(timeout, cx.now_ms)?;
-    let Some((key, mut from)) = first_filled(cx, keys, key_type).await? else {
-        return Ok(cx.null_array());
-    };
-    cx.array(if key_type == Type::List { 2 } else { 3 });
-    cx.bulk(key);
-    Ok(pop(cx, &mut from, end, 1, false).await)
+    for key in names {
+        let mut members = 0;
+        keys.edit(key, key_type, &mut |from| {
+            members = from.len().min(1);
+            // A read only finds out whether there is anything to pop.
+            if members > 0 && !cx.is_read {
+                cx.array(if key_type == Type::List { 2 } else { 3 });
+                cx.bulk(key);
+                pop_one(cx, from, end, false);
+            }
+            Ok(ShortEdit { members, event: end.pop_event(key_type) })
+        })?;
+        if members > 0 {
+            return Ok(Replied);
+        }
+    }
+    Ok(cx.null_array())
 }
 
 /// `LMPOP`, `ZMPOP` and their blocking forms.

@@ -3,8 +3,7 @@
 use super::prelude::*;
 use super::sets::put_members;
 use crate::kv::redis::COMMAND_WORK_MAX;
-use crate::kv::redis::context::{ELEMENT_WORK, PART_BYTES};
-use crate::util::resp::{put_bulk, put_null};
+use crate::kv::redis::context::ELEMENT_WORK;
 use std::collections::BTreeMap;
 
 /// Returns the length of what it has written, in bytes.
@@ -119,17 +118,22 @@ pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(Replied)
 }
 
-/// `SPOP` without a count.
-pub fn plain_spop(call: &mut PlainCall, set: &mut Collection, args: &[&[u8]]) -> Option<ShortEdit> {
-    let [] = args else { return None };
-    let members = set.len().min(1);
-    if members == 0 {
-        put_null(&mut call.reply, call.version);
-    } else {
-        let rank = random_below(&mut call.seed, set.len());
-        // A longer member is copied in parts.
-        put_bulk(&mut call.reply, &Some(set.field_at(rank).0).filter(|it| it.len() <= PART_BYTES)?);
-        set.remove_at(rank);
-    }
-    Some(ShortEdit { members, event: "spop" })
+/// `SPOP` without a count, unless the member is long.
+pub fn spop_one(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
+    let [key] = args.rest() else { return Err(Stop::IsLong) };
+    keys.edit(key, Type::Set, &mut |set| {
+        let members = set.len().min(1);
+        if members == 0 {
+            cx.null();
+        } else {
+            let rank = cx.random_below(set.len());
+            let (member, _) = set.field_at(rank);
+            cx.expect_short(member.len())?;
+            cx.bulk(&member);
+            set.remove_at(rank);
+            cx.count_searched_edits(1);
+            cx.count_element(cx.used().reply_bytes);
+        }
+        Ok(ShortEdit { members, event: "spop" })
+    })
 }

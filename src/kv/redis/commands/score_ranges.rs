@@ -9,12 +9,13 @@ use std::ops::Range;
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("zcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
-        run!(count, By::Score))
+        plain!(count, By::Score))
         .reads(LEVEL_7)
         .returns(extent::nothing)
+        .modest()
         .doc("ZCOUNT key min max", "how many members have a score in a range"),
     command("zlexcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
-        run!(count, By::Member))
+        plain!(count, By::Member))
         .reads(LEVEL_7)
         .returns(extent::nothing)
         .doc("ZLEXCOUNT key min max", "how many members are in a range"),
@@ -61,16 +62,19 @@ pub const ROWS: &[Row] = &[
         run!(remove, By::Rank))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("ZREMRANGEBYRANK key start stop", "remove a range of places"),
     command("zremrangebyscore", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Score))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("ZREMRANGEBYSCORE key min max", "remove a range of scores"),
     command("zremrangebylex", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Member))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("ZREMRANGEBYLEX key min max", "remove a range of members"),
 ];
 
@@ -151,10 +155,10 @@ impl<'a> Span<'a> {
     }
 }
 
-pub async fn count(cx: &Context, mut args: Args<'_>, by: By) -> Done {
+fn count(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>, by: By) -> PlainDone {
     let [key, min, max] = args.take()?;
     let span = Span::parse(min, max, by)?;
-    Ok(cx.count(span.ranks(&cx.read(key, Type::SortedSet).await?, false).len()))
+    Ok(cx.count(span.ranks(&keys.read(key, Type::SortedSet)?, false).len()))
 }
 
 /// The most members of this sorted set in the reply. `None` unless the command reads a range of scores.

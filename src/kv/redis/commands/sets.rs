@@ -3,27 +3,31 @@
 use super::prelude::*;
 use super::{hashes, keys, random, scan};
 use crate::kv::parse_integer;
-use crate::util::resp::{Digits, put_integer};
+use crate::util::resp::Digits;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("sadd", at_least(2), "write denyoom fast @write @set @fast", &[key(0, Write)], run!(sadd))
+    command("sadd", at_least(2), "write denyoom fast @write @set @fast", &[key(0, Write)],
+        Body::ForEach(&SADD))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .plain(Type::Set, plain_sadd)
+        .modest()
         .doc("SADD key member [member ...]", "add members: how many are new"),
     command("srem", at_least(2), "write fast @write @set @fast", &[key(0, Write)],
-        run!(hashes::remove, Type::Set))
+        Body::ForEach(&ForEach { key_type: Type::Set, event: "srem", ..hashes::HDEL }))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("SREM key member [member ...]", "remove members: how many there were"),
     command("scard", exactly(1), "readonly fast short_reply @read @set @fast", &[key(0, Metadata)],
-        run!(keys::cardinality, Type::Set))
+        plain!(keys::cardinality, Type::Set))
         .reads(LEVEL_7)
+        .modest()
         .doc("SCARD key", "how many members there are"),
     command("sismember", exactly(2), "readonly fast short_reply @read @set @fast", &[key(0, Metadata)],
-        run!(hashes::exists, Type::Set))
+        plain!(hashes::exists, Type::Set))
         .reads(LEVEL_7)
+        .modest()
         .doc("SISMEMBER key member", "1 if it is a member, else 0"),
     command("smismember", at_least(2), "readonly fast @read @set @fast", &[key(0, Read)],
         run!(smismember))
@@ -39,9 +43,8 @@ pub const ROWS: &[Row] = &[
         .returns(extent::nothing)
         .doc("SMOVE source destination member", "move a member between sets"),
     command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],
-        run!(random::spop))
+        plain!(random::spop_one).or(run!(random::spop)))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
-        .plain(Type::Set, random::plain_spop)
         .doc("SPOP key [count]", "take members at random"),
     command("srandmember", at_least(1), "readonly @read @set @slow", &[key(0, Read)],
         run!(random::members, Type::Set))
@@ -82,22 +85,19 @@ pub async fn put_members(cx: &Context, set: &Collection) -> Replied {
     Replied
 }
 
-pub async fn sadd(cx: &Context, mut args: Args<'_>) -> Done {
-    let [key] = args.take()?;
-    let (mut set, mut added) = (cx.edit(key, Type::Set).await?, 0);
-    for member in args.rest() {
-        added += usize::from(set.add_member(member));
-        set.step(member.len()).await;
-    }
-    set.note_if(added > 0, "sadd");
-    Ok(cx.count(added))
-}
+const SADD: ForEach = ForEach {
+    key_type: Type::Set,
+    has_pairs: false,
+    step: add,
+    event: "sadd",
+    reply: Reply::Count,
+    needs_key: false,
+};
 
-fn plain_sadd(call: &mut PlainCall, set: &mut Collection, members: &[&[u8]]) -> Option<ShortEdit> {
-    members.first()?;
-    let added = members.iter().filter(|member| set.add_member(member)).count();
-    put_integer(&mut call.reply, added as i64);
-    Some(ShortEdit { members: added, event: "sadd" })
+fn add(cx: &PlainContext, set: &mut Collection, words: &[&[u8]]) -> Effect {
+    cx.count_searched_edits(1);
+    cx.count_element(words[0].len());
+    set.add_member(words[0]).into()
 }
 
 pub async fn smismember(cx: &Context, mut args: Args<'_>) -> Done {

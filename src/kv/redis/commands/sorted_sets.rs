@@ -2,48 +2,52 @@
 
 use super::prelude::*;
 use super::{keys, random, scan};
-use crate::util::resp::put_integer;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("zadd", at_least(3), "write denyoom fast @write @sortedset @fast", &[key(0, Write)],
-        run!(zadd, false))
+        plain!(zadd_one, false).or(run!(zadd, false)))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .supplies(|args|
             waiting::to_key(args.first(), Type::SortedSet, args.len().saturating_sub(1) / 2))
-        .plain(Type::SortedSet, plain_zadd)
+        .modest()
         .doc("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
             "add members, or change their scores"),
     command("zincrby", exactly(3), "write denyoom fast @write @sortedset @fast", &[key(0, ReadWrite)],
-        run!(zadd, true))
+        plain!(zadd_one, true).or(run!(zadd, true)))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, 1))
+        .modest()
         .doc("ZINCRBY key n member", "add n to a score, the result"),
-    command("zrem", at_least(2), "write fast @write @sortedset @fast", &[key(0, Write)], run!(zrem))
+    command("zrem", at_least(2), "write fast @write @sortedset @fast", &[key(0, Write)],
+        Body::ForEach(&ZREM))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .modest()
         .doc("ZREM key member [member ...]", "remove members: how many there were"),
     command("zcard", exactly(1), "readonly fast short_reply @read @sortedset @fast", &[key(0, Metadata)],
-        run!(keys::cardinality, Type::SortedSet))
+        plain!(keys::cardinality, Type::SortedSet))
         .reads(LEVEL_7)
+        .modest()
         .doc("ZCARD key", "how many members there are"),
     command("zscore", exactly(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
-        run!(scores, false))
+        plain!(zscore))
         .reads(LEVEL_7)
+        .modest()
         .doc("ZSCORE key member", "the score of a member"),
     command("zmscore", at_least(2), "readonly fast @read @sortedset @fast", &[key(0, Read)],
-        run!(scores, true))
+        run!(zmscore))
         .reads(LEVEL_7)
         .returns(extent::nothing)
         .doc("ZMSCORE key member [member ...]", "the scores of several members"),
     command("zrank", at_least(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
-        run!(rank, false))
+        plain!(rank, false))
         .reads(LEVEL_7)
         .doc("ZRANK key member [WITHSCORE]", "the place of a member, from the lowest score"),
     command("zrevrank", at_least(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
-        run!(rank, true))
+        plain!(rank, true))
         .reads(LEVEL_7)
         .doc("ZREVRANK key member [WITHSCORE]", "the same from the highest score"),
     command("zrandmember", at_least(1), "readonly @read @sortedset @slow", &[key(0, Read)],
@@ -58,7 +62,7 @@ pub const ROWS: &[Row] = &[
         .doc("ZSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps"),
 ];
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct AddOptions {
     nx: bool,
     xx: bool,
@@ -104,89 +108,153 @@ fn add_options<'a>(
     Err(error.to_owned())
 }
 
-/// `ZADD` and `ZINCRBY`.
-pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
-    let [key] = args.take()?;
-    let (AddOptions { nx, xx, gt, lt, ch, incr }, pairs) = add_options(&mut args, incr)?;
-    let mut scores = Vec::with_capacity(pairs.len());
-    for [score, _] in pairs {
-        scores.push(double(score)?);
-        cx.step(16 * score.len()).await;
+/// What `ZADD` or `ZINCRBY` has done so far.
+struct Additions {
+    options: AddOptions,
+    added: usize,
+    updated: usize,
+    /// The score of the last member that has met the conditions.
+    last: Option<f64>,
+}
+
+impl Additions {
+    fn new(options: AddOptions) -> Self {
+        Additions { options, added: 0, updated: 0, last: None }
     }
-    let mut set = cx.edit(key, Type::SortedSet).await?;
-    let (mut added, mut updated, mut last) = (0, 0, None);
-    for ([_, member], score) in pairs.iter().zip(scores) {
-        set.search_step(2 * member.len()).await;
+
+    fn parse_score(cx: &PlainContext, text: &[u8]) -> Result<f64, String> {
+        let score = double(text)?;
+        cx.count_element(16 * text.len());
+        Ok(score)
+    }
+
+    fn add(
+        &mut self,
+        cx: &PlainContext,
+        set: &mut Collection,
+        member: &[u8],
+        score: f64,
+    ) -> Result<(), String> {
+        let AddOptions { nx, xx, gt, lt, incr, .. } = self.options;
+        cx.add_searches(1);
+        cx.count_element(2 * member.len());
         let place = set.find_member(member);
         let old = place.score;
         if if old.is_some() { nx } else { xx } {
-            continue;
+            return Ok(());
         }
         let score = if incr { score + old.unwrap_or(0.0) } else { score };
         if score.is_nan() {
             return Err("ERR resulting score is not a number (NaN)".to_owned());
         }
         if old.is_some_and(|old| (gt && score <= old) || (lt && score >= old)) {
-            continue;
+            return Ok(());
         }
-        last = Some(score);
+        self.last = Some(score);
         if old != Some(score) {
             set.set_score_at(place, member, score);
-            *if old.is_some() { &mut updated } else { &mut added } += 1;
+            cx.count_searched_edits(1);
+            *if old.is_some() { &mut self.updated } else { &mut self.added } += 1;
         }
+        Ok(())
     }
-    set.count_members(updated);
-    set.note_if(added + updated > 0, if incr { "zincr" } else { "zadd" });
-    Ok(match last {
-        Some(score) if incr => cx.double(score),
-        None if incr => cx.null(),
-        _ => cx.count(if ch { added + updated } else { added }),
+
+    /// Writes the reply.
+    fn end(&self, cx: &PlainContext) -> ShortEdit {
+        let (AddOptions { ch, incr, .. }, members) = (self.options, self.added + self.updated);
+        match self.last {
+            Some(score) if incr => cx.double(score),
+            None if incr => cx.null(),
+            _ => cx.count(if ch { members } else { self.added }),
+        };
+        ShortEdit { members, event: if incr { "zincr" } else { "zadd" } }
+    }
+}
+
+/// `ZADD` of one member, and `ZINCRBY`.
+fn zadd_one(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>, incr: bool) -> PlainDone {
+    let [key] = args.take()?;
+    let (options, [[score, member]]) = add_options(&mut args, incr)? else {
+        return Err(Stop::IsLong);
+    };
+    let (score, mut additions) = (Additions::parse_score(cx, score)?, Additions::new(options));
+    keys.edit(key, Type::SortedSet, &mut |set| {
+        additions.add(cx, set, member, score)?;
+        Ok(additions.end(cx))
     })
 }
 
-/// `ZADD` of one member, without options.
-fn plain_zadd(call: &mut PlainCall, set: &mut Collection, args: &[&[u8]]) -> Option<ShortEdit> {
-    let [score, member] = args else { return None };
-    let (score, place) = (parse_double(score)?, set.find_member(member));
-    put_integer(&mut call.reply, place.score.is_none().into());
-    let changes = place.score != Some(score);
-    if changes {
-        set.set_score_at(place, member, score);
-    }
-    Some(ShortEdit { members: changes.into(), event: "zadd" })
-}
-
-pub async fn zrem(cx: &Context, mut args: Args<'_>) -> Done {
+async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
     let [key] = args.take()?;
-    let (mut set, mut removed) = (cx.edit(key, Type::SortedSet).await?, 0);
-    for member in args.rest() {
-        removed += usize::from(set.remove_member(member));
-        cx.step(2 * member.len()).await;
+    let (options, pairs) = add_options(&mut args, incr)?;
+    let mut scores = Vec::with_capacity(pairs.len());
+    for [score, _] in pairs {
+        scores.push(Additions::parse_score(cx, score)?);
+        cx.pause().await;
     }
-    set.note_if(removed > 0, "zrem");
-    Ok(cx.count(removed))
+    let (mut set, mut additions) = (cx.edit(key, Type::SortedSet).await?, Additions::new(options));
+    for ([_, member], score) in pairs.iter().zip(scores) {
+        additions.add(cx, set.uncounted(), member, score)?;
+        set.pause().await;
+    }
+    let ShortEdit { members, event } = additions.end(cx);
+    set.count_members(additions.updated);
+    set.note_if(members > 0, event);
+    Ok(Replied)
 }
 
-/// `ZSCORE` and `ZMSCORE`.
-pub async fn scores(cx: &Context, mut args: Args<'_>, is_array: bool) -> Done {
+const ZREM: ForEach = ForEach {
+    key_type: Type::SortedSet,
+    has_pairs: false,
+    step: remove,
+    event: "zrem",
+    reply: Reply::Count,
+    needs_key: false,
+};
+
+fn remove(cx: &PlainContext, set: &mut Collection, words: &[&[u8]]) -> Effect {
+    cx.count_searched_edits(1);
+    cx.count_element(2 * words[0].len());
+    set.remove_member(words[0]).into()
+}
+
+fn put_score(cx: &PlainContext, set: &Collection, member: &[u8]) {
+    set.score(member).map_or_else(|| cx.null(), |score| cx.double(score));
+    cx.add_searches(1);
+    cx.count_element(member.len());
+}
+
+fn zscore(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
+    let [key] = args.take()?;
+    let set = keys.read(key, Type::SortedSet)?;
+    args.rest().iter().for_each(|member| put_score(cx, &set, member));
+    Ok(Replied)
+}
+
+async fn zmscore(cx: &Context, mut args: Args<'_>) -> Done {
     let ([key], members) = (args.take()?, args.rest());
     let set = cx.read(key, Type::SortedSet).await?;
-    is_array.then(|| cx.array(members.len()));
+    cx.array(members.len());
     for member in members {
-        set.score(member).map_or_else(|| cx.null(), |score| cx.double(score));
-        cx.search(member.len()).await;
+        put_score(cx, &set, member);
+        cx.pause().await;
     }
     Ok(Replied)
 }
 
-pub async fn rank(cx: &Context, mut args: Args<'_>, is_reversed: bool) -> Done {
+fn rank(
+    cx: &PlainContext,
+    keys: &mut Keys<'_>,
+    mut args: Args<'_>,
+    is_reversed: bool,
+) -> PlainDone {
     let (key, member, with_score) = match args.rest() {
         [key, member] => (key, member, false),
         [key, member, option] if option.eq_ignore_ascii_case(b"withscore") => (key, member, true),
-        [_, _, _] => return Err(syntax_error()),
-        _ => return Err(wrong_number(args.name)),
+        [_, _, _] => return Err(syntax_error().into()),
+        _ => return Err(wrong_number(args.name).into()),
     };
-    let set = cx.read(key, Type::SortedSet).await?;
+    let set = keys.read(key, Type::SortedSet)?;
     let Some(score) = set.score(member) else {
         return Ok(if with_score { cx.null_array() } else { cx.null() });
     };

@@ -56,7 +56,7 @@ pub fn last_id(text: &[u8]) -> Result<EntryId, String> {
     before.ok_or_else(|| "ERR invalid end ID for the interval".to_owned())
 }
 
-pub fn put_id(cx: &Context, id: EntryId) -> Replied {
+pub fn put_id(cx: &PlainContext, id: EntryId) -> Replied {
     id.put_bulk(&mut cx.reply.borrow_mut());
     Replied
 }

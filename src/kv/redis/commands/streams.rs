@@ -11,12 +11,13 @@ use std::ops::Range;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("xadd", at_least(4), "write denyoom fast @write @stream @fast", &[key(0, Write)], run!(xadd))
+    command("xadd", at_least(4), "write denyoom fast @write @stream @fast", &[key(0, Write)],
+        plain!(xadd_without_options).or(run!(xadd)))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .needs_level_if(LEVEL_8, has_policy)
         .returns(extent::nothing)
         .supplies(|args| waiting::to_key(args.first(), Type::Stream, 1))
-        .plain(Type::Stream, plain_xadd)
+        .modest()
         .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
               *|id field value [field value ...]",
             "add an entry: its id")
@@ -39,7 +40,7 @@ pub const ROWS: &[Row] = &[
         .returns(extent::nothing)
         .doc("XSETID key id [ENTRIESADDED n] [MAXDELETEDID id]", "set the last id of a stream"),
     command("xlen", exactly(1), "readonly fast short_reply @read @stream @fast", &[key(0, Metadata)],
-        run!(keys::cardinality, Type::Stream))
+        plain!(keys::cardinality, Type::Stream))
         .reads(LEVEL_7)
         .doc("XLEN key", "how many entries there are"),
 ];
@@ -271,25 +272,35 @@ pub async fn xadd(cx: &Context, mut args: Args<'_>) -> Done {
     if stream.is_empty() && options.needs_stream {
         return Ok(cx.null());
     }
-    let (id, fields) = (next_id(&stream, wanted, cx.now_ms)?, encode_fields(words));
-    // Each of the two changes counts as an edit.
-    advance_top(&mut stream, id);
-    stream.add_entry(id, &fields);
+    let id = add_entry(cx, stream.uncounted(), wanted, words)?;
     stream.note("xadd");
-    cx.step(fields.len()).await;
+    cx.pause().await;
     options.trim(cx, &mut stream).await;
     Ok(put_id(cx, id))
 }
 
-/// `XADD` with the id `*`, without options.
-fn plain_xadd(call: &mut PlainCall, stream: &mut Collection, args: &[&[u8]]) -> Option<ShortEdit> {
-    let [b"*", words @ ..] = args else { return None };
-    let ([_, ..], []) = words.as_chunks::<2>() else { return None };
-    let id = next_id(stream, NewId::Any, call.now_ms).ok()?;
-    advance_top(stream, id);
-    stream.add_entry(id, &encode_fields(words));
-    id.put_bulk(&mut call.reply);
-    Some(ShortEdit { members: 1, event: "xadd" })
+fn xadd_without_options(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
+    let [key, b"*", words @ ..] = args.rest() else { return Err(Stop::IsLong) };
+    let ([_, ..], []) = words.as_chunks::<2>() else { return Err(wrong_number(args.name).into()) };
+    keys.edit(key, Type::Stream, &mut |stream| {
+        put_id(cx, add_entry(cx, stream, NewId::Any, words)?);
+        Ok(ShortEdit { members: 1, event: "xadd" })
+    })
+}
+
+fn add_entry(
+    cx: &PlainContext,
+    stream: &mut Collection,
+    wanted: NewId,
+    words: &[&[u8]],
+) -> Result<EntryId, &'static str> {
+    let (id, fields, top) =
+        (next_id(stream, wanted, cx.now_ms)?, encode_fields(words), stream.top());
+    stream.set_top(Top { last: id, added: top.added.saturating_add(1), ..top });
+    stream.add_entry(id, &fields);
+    cx.count_searched_edits(2);
+    cx.count_element(fields.len());
+    Ok(id)
 }
 
 fn next_id(stream: &Collection, wanted: NewId, now_ms: u64) -> Result<EntryId, &'static str> {
@@ -303,11 +314,6 @@ fn next_id(stream: &Collection, wanted: NewId, now_ms: u64) -> Result<EntryId, &
         NewId::Exactly(id) => Some(id).filter(|id| *id >= lowest),
     };
     id.ok_or(ID_TOO_SMALL)
-}
-
-fn advance_top(stream: &mut Collection, id: EntryId) {
-    let top = stream.top();
-    stream.set_top(Top { last: id, added: top.added.saturating_add(1), ..top });
 }
 
 fn encode_fields(words: &[&[u8]]) -> Vec<u8> {

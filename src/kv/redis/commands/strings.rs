@@ -8,7 +8,8 @@ use crate::kv::{Stay, Value, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("mget", at_least(1), "readonly @read @string @fast", &[keys_from(0, Read)], run!(mget))
+    command("mget", at_least(1), "readonly @read @string @fast", &[keys_from(0, Read)],
+        plain!(short_mget).or(run!(mget)))
         .reads(LEVEL_7)
         .doc("MGET key [key ...]", "the values of several keys"),
     command("msetnx", at_least(2), "write denyoom @write @string @slow", &[pairs(Write)], run!(msetnx))
@@ -103,7 +104,25 @@ pub fn end_write(
     cx.set(key, Stored { data: Data::String(value), stay }, event);
 }
 
-pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
+fn short_mget(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>) -> PlainDone {
+    let names = args.rest();
+    cx.array(names.len());
+    for key in names {
+        let string = keys.look(key)?.filter(|it| it.key_type() == Type::String);
+        match string.map(|it| it.shared_value()).transpose() {
+            Ok(None) => cx.short_value(None)?,
+            Err(bytes) => cx.short_value(Some(bytes))?,
+            Ok(Some(value)) => {
+                cx.expect_short(value.len())?;
+                // The store's own handle would keep the bytes of a rope that it has joined.
+                cx.short_value(Some(&value.clone()))?
+            }
+        };
+    }
+    Ok(Replied)
+}
+
+async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
     // The store does not change while an entry pauses, so an entry needs no copies beside its reply.
     let replies_at_once = !cx.is_read && cx.agreed_level >= MGET_WITHOUT_COPIES;
     let (keys, mut values) = (args.rest(), Vec::new());

@@ -96,16 +96,21 @@ fn a_leader_stays_like_its_follower_even_if_its_scripts_see_other_keys() {
 
 #[test]
 fn a_command_is_executed_if_a_listener_has_come_since_its_recording() {
-    let (mut recording, mut store) = (record(&mut new_store(), 0, "rpush l a", 1), new_store());
+    let (mut recording, mut store) =
+        (record(&mut new_store(), 0, "xadd x 1-1 f v", 1), new_store());
     store.take_events(true);
-    assert!(!scripted("rpush l a", 1, |command| recording.install(&mut store, (0, command), 1)));
+    assert!(!scripted("xadd x 1-1 f v", 1, |command| recording.install(
+        &mut store,
+        (0, command),
+        1
+    )));
 }
 
 #[test]
 fn the_entry_of_another_leader_gets_no_recording() {
     let mut recordings = Recordings::default();
     for (index, term) in [(5, 1), (6, 1), (9, 1), (7, 3)] {
-        recordings.add(Position { index, term }, record(&mut new_store(), 0, "rpush l a", 1));
+        recordings.add(Position { index, term }, record(&mut new_store(), 0, "xadd x 1-1 f v", 1));
     }
     let found = [(4, 1), (5, 1), (6, 2), (7, 3), (9, 3)]
         .map(|(index, term)| recordings.take(Position { index, term }).is_some());

@@ -22,8 +22,8 @@ pub(crate) use writer::{RdbFormat, RdbWriter};
 
 use crate::kv::LEVEL_8;
 use crate::kv::redis::context::Context;
-use crate::util::resp::Version;
-use std::cell::Cell;
+use crate::kv::redis::plain_context::PlainContext;
+use crate::kv::redis::{Invocation, ReadOnly, row_named};
 use std::pin::pin;
 use std::task::{self, Poll, Waker};
 
@@ -44,35 +44,12 @@ const RDB_STRING_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// For the code of `DUMP` and `RESTORE` outside a node, where it never has to pause.
 fn detached_context(now_ms: u64) -> Context {
-    Context {
-        passed_bytes: Cell::new(0),
-        late_heads: Default::default(),
-        fitting_bytes: Cell::new(usize::MAX),
-        is_cut_short: Cell::default(),
-        has_listeners: Cell::default(),
-        db: 0,
-        version: Version::Resp2,
-        now_ms,
-        value_bytes_max: RDB_STRING_BYTES_MAX,
-        is_read: false,
-        is_scripted: false,
-        agreed_level: LEVEL_8,
-        level: LEVEL_8,
-        seed: Cell::default(),
-        reply: Default::default(),
-        mailbox: Default::default(),
-        work: Cell::default(),
-        search_work: Cell::default(),
-        edits: Cell::default(),
-        changed_members: Cell::default(),
-        is_one_change: Cell::default(),
-        built_bytes: Cell::default(),
-        scratch_bytes: Cell::default(),
-        is_builder: false,
-        result_bytes: Cell::default(),
-        longest_built: Cell::default(),
-        pause_at: Cell::new(u64::MAX),
-    }
+    let restore = Invocation::new(row_named("restore"), &[], RDB_STRING_BYTES_MAX as u32);
+    let mut plain = PlainContext::new((0, &restore), (now_ms, 0), &ReadOnly(None));
+    (plain.is_read, plain.agreed_level, plain.level) = (false, LEVEL_8, LEVEL_8);
+    let context = Context::new(plain, &restore);
+    context.allow_work(u64::MAX);
+    context
 }
 
 fn complete<T>(work: impl Future<Output = T>) -> T {
