@@ -428,6 +428,7 @@ impl Node {
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
         self.tick_cache();
+        self.machine.age_cursors(self.config.tick, self.capacity.bounds_of_read().built_bytes);
         self.archive_keeper().watch();
         self.tick_service();
     }

@@ -39,6 +39,12 @@ impl Submission {
         matches!(self, Submission::Store(Get { .. } | Read(_) | Digest | Backup(_)))
     }
 
+    #[inline]
+    pub(super) fn may_read_at_follower(&self) -> bool {
+        self.reads_state()
+            && !matches!(self, Submission::Store(Request::Read(op)) if op.uses_cursor())
+    }
+
     pub(super) fn is_barrier(&self) -> bool {
         self.request().is_some_and(Request::is_barrier)
     }

@@ -1,6 +1,6 @@
-//! The definitions of indexes, the hashes and documents in them, and queries. `replay_searches` describes
-//! the input. It also checks that a definition parses from its canonical words, and that an index is empty
-//! once its keys are gone.
+//! The definitions of indexes, the hashes and documents in them, queries and aggregations.
+//! `replay_searches` describes the input. It also checks that a definition parses from its canonical
+//! words, and that an index is empty once its keys are gone.
 
 use raftkv::kv::replay_searches;
 

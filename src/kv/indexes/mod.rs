@@ -11,6 +11,7 @@
 
 mod aliases;
 mod content;
+mod cursors;
 mod definitions;
 mod derived;
 mod drop_mark;
@@ -28,14 +29,17 @@ pub(crate) use summary::IndexSummary;
 use super::{Machine, Outcome};
 use crate::util::codec::Malformed;
 use crate::util::resp::error_reply;
+use cursors::Cursors;
 use derived::Derived;
 use std::fmt;
+use std::time::Duration;
 
 #[derive(Default)]
 pub(super) struct Indexes {
     definitions: Definitions,
     /// `None` while there is no index, and nothing of one to free.
     derived: Option<Box<Derived>>,
+    cursors: Cursors,
 }
 
 /// What a turn may spend on indexes.
@@ -49,12 +53,14 @@ pub(crate) struct IndexBudget {
 
 impl Indexes {
     pub fn of(definitions: Definitions) -> Self {
-        Indexes { derived: (!definitions.is_empty()).then(Box::default), definitions }
+        let derived = (!definitions.is_empty()).then(Box::default);
+        Indexes { derived, definitions, cursors: Cursors::default() }
     }
 
     pub fn change(&mut self, entry: &[u8]) -> Result<Outcome, Malformed> {
         let changed = self.definitions.apply(IndexChange::decode(entry)?);
         self.derived.get_or_insert_default().is_current = false;
+        self.cursors.keep_those_of(&|name| self.definitions.get(name).is_some());
         Ok(Outcome::reply(
             changed.map_or_else(|error| error_reply(&error), |()| b"+OK\r\n".to_vec()),
         ))
@@ -63,6 +69,7 @@ impl Indexes {
     #[cold]
     pub fn flush(&mut self) {
         self.definitions = Definitions::default();
+        self.cursors.keep_those_of(&|_| false);
         if let Some(derived) = &mut self.derived {
             derived.is_current = false;
         }
@@ -105,11 +112,17 @@ impl Machine {
         self.indexes.derived.as_ref().map_or(0, |derived| derived.backlog_bytes())
     }
 
+    /// This much time has passed, and a read may now take so much memory.
+    #[inline]
+    pub(crate) fn age_cursors(&mut self, elapsed: Duration, bytes_max: usize) {
+        self.indexes.cursors.age(elapsed, bytes_max);
+    }
+
     /// Brings the indexes nearer to the keys.
     pub(crate) fn update_indexes(&mut self, budget: IndexBudget) {
         assert!(!self.is_applying(), "no index sees a part of an entry");
         let revision = self.applied_revision();
-        let (Indexes { definitions, derived }, store) = self.indexes_and_store();
+        let (Indexes { definitions, derived, .. }, store) = self.indexes_and_store();
         if let Some(derived) = derived {
             derived.update(definitions, store, revision, budget);
         }

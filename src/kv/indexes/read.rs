@@ -8,7 +8,9 @@
 //! The client's node may know an older definition than the read meets. So the answer names the prefixes,
 //! and that node checks the user's permissions against those.
 
+use super::Indexes;
 use super::content::TableKeys;
+use super::cursors::Asker;
 use super::definitions::{no_such_index, shown_name};
 use super::derived::{LiveIndex, end_of, records_under};
 use crate::kv::redis::Reading;
@@ -17,6 +19,7 @@ use crate::kv::table::{Pin, PinKind, Table};
 use crate::kv::{Blobs, FeatureLevel, LEVEL_12, LEVEL_13, Machine, ReadOp};
 use crate::util::codec::{Malformed, Reader, put_bool, put_u8, put_u32};
 use crate::util::resp::{Version, error_reply, put_set, put_simple};
+use std::mem::take;
 use std::ops::Bound;
 
 /// A page of keys becomes one `DEL`, which must fit the lowest limits of a cluster.
@@ -37,8 +40,17 @@ pub(crate) enum IndexQuestion {
     /// The indexed keys from the second word on. The reply is encoded like words: the key from which the
     /// next page goes on, which is empty after the last page, and then the keys.
     Keys = 4,
-    /// The words of its definition, or nothing if there is no such index. It needs level 13.
+    /// The words of its definition, or nothing if there is no such index. It needs level 13, and so do
+    /// all further questions.
     Definition = 5,
+    /// From here on, the name of the index is followed by that of the user, and by a nonce of 8 bytes.
+    Aggregate = 6,
+    Hybrid = 7,
+    /// An aggregation that may be `WITHCURSOR`.
+    OpenCursor = 8,
+    /// With the id of the cursor and the number of rows, in 8 bytes each.
+    ReadCursor = 9,
+    DeleteCursor = 10,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +76,33 @@ pub(crate) enum ReadStep {
 pub(crate) struct RunningSearch {
     search: Search,
     pin: Pin,
+    asked: Asked,
+}
+
+/// What the answer of a search needs besides its result.
+#[derive(Debug, Default)]
+struct Asked {
+    asker: Asker,
     prefixes: Vec<u8>,
+    bytes_max: usize,
+}
+
+impl IndexQuestion {
+    fn is_search(self) -> bool {
+        matches!(self, Self::Search | Self::Aggregate | Self::Hybrid | Self::OpenCursor)
+    }
+
+    fn names_asker(self) -> bool {
+        self as u8 >= Self::Aggregate as u8
+    }
+
+    fn uses_cursor(self) -> bool {
+        self as u8 >= Self::OpenCursor as u8
+    }
+}
+
+fn number_in(word: &[u8]) -> u64 {
+    word.try_into().map_or(0, u64::from_be_bytes)
 }
 
 pub(crate) struct IndexAnswer {
@@ -101,20 +139,58 @@ impl IndexRead {
         IndexRead { question, version, words: Blobs::to_bytes(words.iter().copied()) }
     }
 
-    /// A search gets the dialect as its first option, so that its own `DIALECT` counts instead.
-    pub fn with_default_dialect(self, dialect: &str) -> Self {
-        let words = Blobs::new(&self.words).expect("they were encoded here").to_vec();
-        match words.split_at_checked(2) {
-            Some((head, options)) if self.question == IndexQuestion::Search => {
-                let words = [head, &[b"DIALECT", dialect.as_bytes()], options].concat();
-                IndexRead::new(self.question, &words, self.version)
-            }
-            _ => self,
+    fn words(&self) -> Vec<&[u8]> {
+        Blobs::new(&self.words).expect("they were encoded here").to_vec()
+    }
+
+    fn insert(&mut self, place: usize, added: &[&[u8]]) {
+        if let Some((head, rest)) = self.words().split_at_checked(place) {
+            self.words = Blobs::to_bytes([head, added, rest].concat());
         }
     }
 
+    /// Adds what only the client's node knows. A search gets the default dialect as its first option, so
+    /// that its own `DIALECT` counts instead.
+    pub(crate) fn complete(&mut self, dialect: Option<&str>, user: &str, nonce: fn() -> u64) {
+        let has_dialect = self.question.is_search() && self.question != IndexQuestion::Hybrid;
+        if let Some(dialect) = dialect.filter(|_| has_dialect) {
+            self.insert(2, &[b"DIALECT", dialect.as_bytes()]);
+        }
+        if self.question.names_asker() {
+            self.insert(1, &[user.as_bytes(), &nonce().to_be_bytes()]);
+        }
+    }
+
+    /// The name of the index, if the read may open a cursor on it.
+    pub(crate) fn index_of_new_cursor(&self) -> Option<Vec<u8>> {
+        (self.question == IndexQuestion::OpenCursor).then(|| self.words()[0].to_vec())
+    }
+
+    fn asker_and_arguments<'a>(&self, words: &'a [&'a [u8]]) -> (Asker, &'a [&'a [u8]]) {
+        match &words[1..] {
+            [user, nonce, args @ ..] if self.question.names_asker() => {
+                (Asker { user: user.to_vec(), nonce: number_in(nonce) }, args)
+            }
+            args => (Asker::default(), args),
+        }
+    }
+
+    fn begin_search(
+        &self,
+        live: &LiveIndex,
+        args: &[&[u8]],
+        seed: u64,
+        bytes_max: usize,
+    ) -> Result<Search, String> {
+        if self.question == IndexQuestion::Search {
+            return Search::begin(&live.index, args, self.version, bytes_max);
+        }
+        let is_hybrid = self.question == IndexQuestion::Hybrid;
+        Search::begin_aggregation(&live.index, args, is_hybrid, seed, self.version, bytes_max)
+    }
+
     pub(in crate::kv) fn level(&self) -> FeatureLevel {
-        if self.question == IndexQuestion::Definition { LEVEL_13 } else { LEVEL_12 }
+        if self.question as u8 >= IndexQuestion::Definition as u8 { LEVEL_13 } else { LEVEL_12 }
     }
 
     pub fn into_op(self) -> ReadOp {
@@ -132,11 +208,13 @@ impl IndexRead {
     }
 
     pub(in crate::kv) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        use IndexQuestion::{Aggregate, DeleteCursor, Hybrid, OpenCursor, ReadCursor};
         use IndexQuestion::{Definition, Info, Keys, List, Prefixes, Search};
         const WHAT: &str = "what to read of an index";
         let kind = usize::from(reader.u8(WHAT)?);
-        let question =
-            *[List, Info, Search, Prefixes, Keys, Definition].get(kind).ok_or(Malformed(WHAT))?;
+        let of_indexes = [List, Info, Search, Prefixes, Keys, Definition].into_iter();
+        let mut all = of_indexes.chain([Aggregate, Hybrid, OpenCursor, ReadCursor, DeleteCursor]);
+        let question = all.nth(kind).ok_or(Malformed(WHAT))?;
         let version = if reader.bool("RESP3")? { Version::Resp3 } else { Version::Resp2 };
         Ok(IndexRead::new(question, &Blobs::read(reader)?.to_vec(), version))
     }
@@ -151,7 +229,13 @@ impl ReadOp {
 
     #[inline]
     pub(crate) fn is_index_search(&self) -> bool {
-        self.index_read().is_some_and(|read| read.question == IndexQuestion::Search)
+        self.index_read().is_some_and(|read| read.question.is_search())
+    }
+
+    /// Only the leader has cursors.
+    #[inline]
+    pub(crate) fn uses_cursor(&self) -> bool {
+        self.index_read().is_some_and(|read| read.question.uses_cursor())
     }
 }
 
@@ -178,6 +262,36 @@ fn page_of_keys(live: &LiveIndex, table: &Table, start: &[u8]) -> Vec<u8> {
     Blobs::to_bytes(page)
 }
 
+impl Indexes {
+    /// The answer of a search whose last step has given this reply.
+    fn conclude(&mut self, search: &mut Search, reply: Vec<u8>, asked: Asked) -> ReadStep {
+        let Asked { asker, prefixes, bytes_max } = asked;
+        let Some(result) = search.cursor.take() else { return IndexAnswer::done(reply, &prefixes) };
+        match self.cursors.open(asker, (search.index_name(), &prefixes), result, bytes_max) {
+            Ok((page, _)) => IndexAnswer::done(page, &prefixes),
+            Err(error) => IndexAnswer::done(error_reply(&error), &prefixes),
+        }
+    }
+
+    /// `FT.CURSOR READ` or `DEL`.
+    fn use_cursor(
+        &mut self,
+        read: &IndexRead,
+        bytes_max: usize,
+    ) -> Result<(Vec<u8>, Vec<u8>), String> {
+        let words = read.words();
+        let (asker, args) = read.asker_and_arguments(&words);
+        let number = |at: usize| args.get(at).map_or(0, |word| number_in(word));
+        if read.question == IndexQuestion::ReadCursor {
+            self.cursors.read((number(0), number(1) as usize), &asker, read.version, bytes_max)
+        } else if self.cursors.delete(number(0), &asker) {
+            Ok((b"+OK\r\n".to_vec(), Vec::new()))
+        } else {
+            Err("Cursor does not exist".to_owned())
+        }
+    }
+}
+
 impl Machine {
     /// Begins a read on the present state, for about as much `work` as it takes from that budget. The
     /// answer has about `bytes_max` at most.
@@ -188,13 +302,20 @@ impl Machine {
         work: &mut u64,
     ) -> ReadStep {
         assert!(!self.is_applying(), "no reader sees a part of an entry");
+        if let IndexQuestion::ReadCursor | IndexQuestion::DeleteCursor = read.question {
+            let used = self.indexes.use_cursor(read, bytes_max);
+            let (reply, prefixes) = used.unwrap_or_else(|error| (error_reply(&error), Vec::new()));
+            *work = work.saturating_sub(ANSWER_WORK + reply.len() as u64);
+            return IndexAnswer::done(reply, &prefixes);
+        }
         let revision = self.applied_revision();
         let (indexes, store) = self.indexes_and_store();
         if indexes.derived.as_ref().is_some_and(|derived| !derived.is_fresh(store)) {
             return ReadStep::AwaitsUpdate;
         }
-        let words = Blobs::new(&read.words).expect("they were encoded here").to_vec();
-        let (saved, args) = (indexes.definitions.resolve(words[0]).cloned(), &words[1..]);
+        let words = read.words();
+        let (asker, args) = read.asker_and_arguments(&words);
+        let saved = indexes.definitions.resolve(words[0]).cloned();
         let name = saved.as_ref().map_or(words[0], |it| it.name());
         let live = indexes.derived.as_ref().and_then(|derived| derived.find(name));
         let Some(live) = live.filter(|_| read.question != IndexQuestion::List) else {
@@ -212,23 +333,20 @@ impl Machine {
             IndexQuestion::Info => live.index.info(read.version, live.built_share()),
             _ if !live.is_built() => return ReadStep::AwaitsBuild,
             IndexQuestion::Keys => page_of_keys(live, table, args.first().unwrap_or(&&[][..])),
-            IndexQuestion::Search => {
+            _ => {
                 let bytes_max = bytes_max.saturating_sub(prefixes.len() + size_of::<u32>());
-                match Search::begin(&live.index, args, read.version, bytes_max) {
+                match read.begin_search(live, args, asker.nonce, bytes_max) {
                     Err(error) => error_reply(&error),
                     Ok(mut search) => {
+                        let asked = Asked { asker, prefixes, bytes_max };
                         if let Some(reply) = search.step(&TableKeys { table, pin: None }, work) {
-                            return IndexAnswer::done(reply, &prefixes);
+                            return indexes.conclude(&mut search, reply, asked);
                         }
                         let end = live.prefixes.last().and_then(|last| end_of(last));
                         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
                         let bounds = (Bound::Included(&live.prefixes[0][..]), end);
                         let pin = table.pin(bounds, PinKind::Firm(revision));
-                        return ReadStep::Running(Box::new(RunningSearch {
-                            search,
-                            pin,
-                            prefixes,
-                        }));
+                        return ReadStep::Running(Box::new(RunningSearch { search, pin, asked }));
                     }
                 }
             }
@@ -251,7 +369,7 @@ impl Machine {
             // A definition that this version cannot read can still be dropped.
             (IndexQuestion::Prefixes, Some(_)) | (IndexQuestion::Definition, None) => {}
             (_, Some(error)) => reply = error_reply(&error),
-            (IndexQuestion::Search, None) => reply = no_index_for_search(name),
+            (question, None) if question.is_search() => reply = no_index_for_search(name),
             (_, None) => reply = error_reply(&no_such_index(name)),
         }
         reply
@@ -262,7 +380,7 @@ impl Machine {
             None => ReadStep::Lost,
             Some(table) => match it.search.step(&TableKeys { table, pin: Some(&it.pin) }, work) {
                 None => return ReadStep::Running(it),
-                Some(reply) => IndexAnswer::done(reply, &it.prefixes),
+                Some(reply) => self.indexes.conclude(&mut it.search, reply, take(&mut it.asked)),
             },
         };
         self.discard_search(*it);

@@ -1,5 +1,5 @@
-//! Indexes of hashes and JSON documents, and `FT.SEARCH`. This module knows no store: it reads keys
-//! through `source.rs`.
+//! Indexes of hashes and JSON documents, `FT.SEARCH`, and what `aggregate/` makes of its hits. This
+//! module knows no store: it reads keys through `source.rs`.
 //!
 //! Only a [`Definition`] is replicated. An [`SearchIndex`] is derived from the keys, so how words are
 //! split and ranked is no part of the log's format. An index has two copy-on-write structures:
@@ -17,6 +17,7 @@
 //! Nodes number their documents differently. No result depends on those numbers: hits that are otherwise
 //! equal come in the order of their last change, and then of their names.
 
+mod aggregate;
 mod arguments;
 mod candidates;
 mod cost;
@@ -48,6 +49,7 @@ mod text;
 mod values;
 mod vectors;
 
+pub(crate) use aggregate::{CursorOptions, Rows, set_execution_time};
 pub(crate) use cost::{Cost, Rates};
 pub(crate) use definition::{
     Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Metric, VectorField,
@@ -58,4 +60,6 @@ pub(crate) use index::{Remains, SearchIndex};
 pub(crate) use run::Search;
 pub use sandbox::replay_searches;
 pub(crate) use source::{Content, KeyState, Keys};
+#[cfg(test)]
+pub(crate) use tests::aggregations::rows_of_keys;
 pub(crate) use vectors::{from_bfloat16, from_float16};

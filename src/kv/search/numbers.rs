@@ -36,7 +36,7 @@ pub(super) fn format_distance(distance: f64) -> String {
         return "-nan".to_owned();
     }
     if distance.is_infinite() || (distance.fract() == 0.0 && distance.abs() < i64::MAX as f64) {
-        return (distance + 0.0).to_string();
+        return format!("{:.0}", distance + 0.0);
     }
     let scientific = format!("{distance:.*e}", DISTANCE_DIGITS - 1);
     let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");

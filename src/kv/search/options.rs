@@ -15,7 +15,7 @@ pub(crate) const SEARCH_ARGUMENTS_MAX: usize = 32 * 1024;
 pub(crate) const SEARCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The most words after `RETURN` or `INFIELDS`, and the most uses of `FILTER` and `GEOFILTER`.
 pub(crate) const NAMED_FIELDS_MAX: usize = 4096;
-const DEFAULT_COUNT: usize = 10;
+pub(super) const DEFAULT_COUNT: usize = 10;
 pub(super) const KEY_NAME: &[u8] = b"__key";
 
 /// What `RETURN` or `SORTBY` names.
@@ -61,6 +61,7 @@ pub(super) struct Plan {
 /// The options whose meaning depends on the query, or on which the query depends.
 #[derive(Default)]
 struct Pending<'a> {
+    command: &'a str,
     query: QueryOptions<'a>,
     filters: Vec<Operator>,
     sorted_by: Option<(&'a [u8], bool)>,
@@ -75,17 +76,35 @@ fn field_list<'a>(args: &mut Arguments<'a>, option: &str) -> Result<&'a [&'a [u8
     Ok(list)
 }
 
+pub(super) fn check_size(words: &[&[u8]]) -> Result<(), String> {
+    if words.len() > SEARCH_ARGUMENTS_MAX {
+        return Err(past_limit("a search", SEARCH_ARGUMENTS_MAX, "arguments"));
+    }
+    if words.iter().map(|word| word.len()).sum::<usize>() > SEARCH_BYTES_MAX {
+        return Err(past_limit("the arguments of a search", SEARCH_BYTES_MAX, "bytes"));
+    }
+    Ok(())
+}
+
+/// Gets each option first, in upper case, and returns whether it has taken that option.
+type OwnOptions<'a, 'f> = &'f mut dyn FnMut(&str, &mut Arguments<'a>) -> Result<bool, String>;
+
 impl Plan {
     /// From the words after the index's name.
     pub fn parse(schema: &Schema, words: &[&[u8]]) -> Result<Plan, String> {
-        if words.len() > SEARCH_ARGUMENTS_MAX {
-            return Err(past_limit("a search", SEARCH_ARGUMENTS_MAX, "arguments"));
-        }
-        if words.iter().map(|word| word.len()).sum::<usize>() > SEARCH_BYTES_MAX {
-            return Err(past_limit("the arguments of a search", SEARCH_BYTES_MAX, "bytes"));
-        }
+        Plan::parse_for("FT.SEARCH", schema, words, &mut |_, _| Ok(false))
+    }
+
+    /// The same for a command that also has options of its own.
+    pub fn parse_for<'a>(
+        command: &'a str,
+        schema: &Schema,
+        words: &'a [&'a [u8]],
+        take_own: OwnOptions<'a, '_>,
+    ) -> Result<Plan, String> {
+        check_size(words)?;
         let mut args = Arguments(words);
-        let text = args.value("FT.SEARCH")?;
+        let text = args.value(command)?;
         let mut plan = Plan {
             query: Query::default(),
             scorer: Scorer::Bm25Std,
@@ -98,9 +117,11 @@ impl Plan {
             returned: None,
             returns_arrays: false,
         };
-        let mut pending = Pending::default();
+        let mut pending = Pending { command, ..Pending::default() };
         while let Some(word) = args.next() {
-            plan.parse_option(word, &mut args, &mut pending, schema)?;
+            if !take_own(&uppercase(word), &mut args)? {
+                plan.parse_option(word, &mut args, &mut pending, schema)?;
+            }
         }
         plan.query = Query::parse(text, schema, &pending.query)?;
         for filter in pending.filters {
@@ -177,7 +198,7 @@ impl Plan {
             "FORMAT" if args.take("STRING") => {}
             "HIGHLIGHT" | "SUMMARIZE" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD"
             | "WITHPAYLOADS" | "WITHSORTKEYS" | "WITHCURSOR" | "FORMAT" => {
-                return Err(unsupported(&format!("{option} in FT.SEARCH")));
+                return Err(unsupported(&format!("{option} in {}", pending.command)));
             }
             _ => return Err(format!("Unknown argument `{}`", quoted(word))),
         }

@@ -32,6 +32,32 @@ fn format_number(number: f64) -> String {
     if is_plain { (number + 0.0).to_string() } else { format!("{number:e}") }
 }
 
+/// What comes before the results. In RESP2, each result has so many `elements`.
+pub(super) fn put_head(
+    out: &mut Vec<u8>,
+    version: Version,
+    total: usize,
+    results: usize,
+    elements: usize,
+) {
+    if version == Version::Resp2 {
+        put_array(out, 1 + results * elements);
+        put_integer(out, total as i64);
+    } else {
+        out.extend(b"%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n");
+        put_array(out, results);
+    }
+}
+
+/// What comes after them.
+pub(super) fn put_tail(out: &mut Vec<u8>, version: Version, total: usize) {
+    if version == Version::Resp3 {
+        put_simple(out, "total_results");
+        put_integer(out, total as i64);
+        out.extend(b"+warning\r\n*0\r\n");
+    }
+}
+
 pub(super) struct ReplyWriter<'a> {
     plan: &'a Plan,
     schema: &'a Schema,
@@ -59,13 +85,7 @@ impl<'a> ReplyWriter<'a> {
     pub async fn write(mut self, ranked: Ranked<'_>) -> Result<Vec<u8>, String> {
         let (version, hits) = (self.version, ranked.reversed.len());
         let extras = usize::from(self.plan.with_scores) + usize::from(self.plan.has_content);
-        if version == Version::Resp2 {
-            put_array(&mut self.out, 1 + hits * (1 + extras));
-            put_integer(&mut self.out, ranked.total as i64);
-        } else {
-            self.out.extend(b"%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n");
-            put_array(&mut self.out, hits);
-        }
+        put_head(&mut self.out, version, ranked.total, hits, 1 + extras);
         for (document, score) in ranked.reversed.into_iter().rev() {
             let before = self.out.len();
             if version == Version::Resp3 {
@@ -91,11 +111,7 @@ impl<'a> ReplyWriter<'a> {
             self.meter.hold(self.out.len() - before);
             self.meter.spend(PAIR_WORK + document.record.key().len()).await;
         }
-        if version == Version::Resp3 {
-            self.put_label("total_results");
-            put_integer(&mut self.out, ranked.total as i64);
-            self.out.extend(b"+warning\r\n*0\r\n");
-        }
+        put_tail(&mut self.out, version, ranked.total);
         Ok(self.out)
     }
 

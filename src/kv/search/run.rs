@@ -1,5 +1,6 @@
 //! A search from its arguments to its reply.
 
+use super::aggregate::{Aggregation, CursorOptions, Rows};
 use super::index::{Remains, SearchIndex, Snapshot};
 use super::meter::Task;
 use super::options::Plan;
@@ -13,10 +14,22 @@ use std::fmt;
 const PARSE_WORK: usize = 2000;
 const QUERY_BYTE_WORK: usize = 20;
 
+pub(super) enum Output {
+    Reply(Vec<u8>),
+    Cursor(Rows, CursorOptions),
+}
+
 pub(crate) struct Search {
-    task: Task<Result<Vec<u8>, String>>,
+    task: Task<Result<Output, String>>,
     /// The task has a clone. This one outlives the task, so that [`Remains`] can free it in slices.
     snapshot: Snapshot,
+    /// An aggregation `WITHCURSOR` ends with this, and with an empty reply.
+    pub cursor: Option<(Rows, CursorOptions)>,
+}
+
+fn snapshot_of(index: &SearchIndex) -> Snapshot {
+    assert!(index.is_idle(), "a search must not see half of an update");
+    index.current.clone()
 }
 
 impl Search {
@@ -28,24 +41,50 @@ impl Search {
         version: Version,
         reply_bytes_max: usize,
     ) -> Result<Search, String> {
-        assert!(index.is_idle(), "a search must not see half of an update");
         let plan = Plan::parse(&index.current.schema, words)?;
         let (snapshot, parse_work) =
-            (index.current.clone(), PARSE_WORK + QUERY_BYTE_WORK * words[0].len());
+            (snapshot_of(index), PARSE_WORK + QUERY_BYTE_WORK * words[0].len());
         let task = Task::new(|meter| async move {
             meter.spend(parse_work).await;
             let ranked = rank(&plan, &snapshot, &meter).await?;
             ReplyWriter::new(&plan, &snapshot.schema, &meter, version, reply_bytes_max)
                 .write(ranked)
                 .await
+                .map(Output::Reply)
         });
-        Ok(Search { task, snapshot: index.current.clone() })
+        Ok(Search { task, snapshot: index.current.clone(), cursor: None })
+    }
+
+    /// The same for `FT.AGGREGATE` or `FT.HYBRID`. `seed` chooses random samples.
+    pub fn begin_aggregation(
+        index: &SearchIndex,
+        words: &[&[u8]],
+        is_hybrid: bool,
+        seed: u64,
+        version: Version,
+        reply_bytes_max: usize,
+    ) -> Result<Search, String> {
+        let aggregation = Aggregation::parse(&index.current.schema, words, is_hybrid)?;
+        let (snapshot, bytes) =
+            (snapshot_of(index), words.iter().map(|it| it.len()).sum::<usize>());
+        let task = Task::new(|meter| async move {
+            meter.spend(PARSE_WORK + QUERY_BYTE_WORK * bytes).await;
+            aggregation.run(&snapshot, version, reply_bytes_max, seed, &meter).await
+        });
+        Ok(Search { task, snapshot: index.current.clone(), cursor: None })
     }
 
     /// Runs one slice, and lowers `work` by what it took. The last slice gives the reply, which may be
     /// an error.
     pub fn step(&mut self, keys: &dyn Keys, work: &mut u64) -> Option<Vec<u8>> {
-        Some(self.task.resume(Some(keys), work)?.unwrap_or_else(|error| error_reply(&error)))
+        Some(match self.task.resume(Some(keys), work)? {
+            Ok(Output::Reply(reply)) => reply,
+            Ok(Output::Cursor(rows, options)) => {
+                self.cursor = Some((rows, options));
+                Vec::new()
+            }
+            Err(error) => error_reply(&error),
+        })
     }
 
     pub fn index_name(&self) -> &[u8] {

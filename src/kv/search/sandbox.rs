@@ -1,6 +1,6 @@
 //! An index over keys of its own, without a store. The fuzzer and the tests enter here.
 
-use super::{Content, Definition, KeyState, KeyType, Keys, Search, SearchIndex};
+use super::{Content, Definition, KeyState, KeyType, Keys, Rows, Search, SearchIndex};
 use crate::kv::json::{Unpaced, compact, finish};
 use crate::util::resp::{Version, error_reply};
 use std::collections::BTreeMap;
@@ -90,22 +90,45 @@ impl Sandbox {
     }
 
     pub fn search(&mut self, words: &[&[u8]], version: Version) -> Vec<u8> {
-        let mut search = match Search::begin(&self.index, words, version, REPLY_BYTES_MAX) {
+        self.finish(Search::begin(&self.index, words, version, REPLY_BYTES_MAX))
+    }
+
+    /// A cursor gives the replies of all its pages.
+    pub fn aggregate(&mut self, words: &[&[u8]], is_hybrid: bool, version: Version) -> Vec<u8> {
+        let index = &self.index;
+        let begun = Search::begin_aggregation(index, words, is_hybrid, 0, version, REPLY_BYTES_MAX);
+        self.finish(begun)
+    }
+
+    fn finish(&mut self, begun: Result<Search, String>) -> Vec<u8> {
+        let mut search = match begun {
             Ok(search) => search,
             Err(error) => return error_reply(&error),
         };
         loop {
             self.slices += 1;
             if let Some(reply) = search.step(&self.keys, &mut self.slice_work.clone()) {
-                return reply;
+                return search.cursor.map_or(reply, |(rows, options)| pages(&rows, options.count));
             }
         }
     }
 }
 
+fn pages(rows: &Rows, count: usize) -> Vec<u8> {
+    let (mut replies, mut start) = (Vec::new(), 0);
+    while replies.is_empty() || start < rows.len() {
+        match rows.page(start, count.max(1), 1, REPLY_BYTES_MAX) {
+            Ok((reply, end)) => (replies, start) = ([replies, reply].concat(), end),
+            Err(error) => return error_reply(&error),
+        }
+    }
+    replies
+}
+
 /// Runs lines of words between tabs in slices of this much work, and returns the replies. The first line
-/// has the arguments of `FT.CREATE`. A line that begins with `?` has those of a search, and any other a
-/// key with its values. The fuzzer enters here.
+/// has the arguments of `FT.CREATE`. A line that begins with `?` has those of a search, one with `+`
+/// those of an aggregation, one with `&` those of a hybrid search, and any other a key with its values.
+/// The fuzzer enters here.
 pub fn replay_searches(input: &[u8], slice_work: u64) -> Vec<Vec<u8>> {
     let lines = input.split(|byte| *byte == b'\n');
     let mut lines = lines.map(|line| line.split(|byte| *byte == b'\t').collect::<Vec<_>>());
@@ -117,6 +140,9 @@ pub fn replay_searches(input: &[u8], slice_work: u64) -> Vec<Vec<u8>> {
     for line in lines {
         match &line[..] {
             [b"?", words @ ..] => replies.extend(versions.map(|it| sandbox.search(words, it))),
+            [sign @ (b"+" | b"&"), words @ ..] => {
+                replies.extend(versions.map(|it| sandbox.aggregate(words, *sign == b"&", it)));
+            }
             [key, values @ ..] => sandbox.write(key, values),
             [] => {}
         }

@@ -182,7 +182,7 @@ impl Node {
             _ if self.has_client_left(request.origin) => self.fail_abandoned(request.origin),
             (Route::Leader { to, reads }, Routing::Forward { client, .. }) => {
                 let value_bytes = self.value_bytes_of(&request.submission);
-                if reads == ReadMode::Placed && request.submission.reads_state() {
+                if reads == ReadMode::Placed && request.submission.may_read_at_follower() {
                     self.begin_local_read(client, request);
                 } else {
                     self.forward(client, request, to);

@@ -11,8 +11,8 @@ use std::rc::Rc;
 const UNSUPPORTED: [(&str, &str); 7] = [
     (
         "ft.",
-        "this command of search; it has FT.CREATE, FT.SEARCH, FT.INFO, FT._LIST, FT.DROPINDEX, FT.ALTER \
-         and aliases",
+        "this command of search; it has FT.CREATE, FT.SEARCH, FT.AGGREGATE, FT.CURSOR, FT.HYBRID, \
+         FT.INFO, FT._LIST, FT.DROPINDEX, FT.ALTER and aliases",
     ),
     ("bf. cf. cms. topk. tdigest. ts.", "modules, such as Bloom filters and time series"),
     (

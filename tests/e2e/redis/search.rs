@@ -234,7 +234,7 @@ fn a_user_needs_the_command_and_all_prefixes_of_an_index() {
 #[test]
 fn what_is_missing_is_refused_by_name_and_clients_find_the_module() {
     let (_cluster, mut client) = with_books(1, &[]);
-    assert!(client.ask("FT.AGGREGATE books *").contains("'FT.AGGREGATE': raftkv does not support"));
+    assert!(client.ask("FT.EXPLAIN books *").contains("'FT.EXPLAIN': raftkv does not support"));
     assert!(
         client.ask("EVAL return(redis.call('ft.search','books','*')) 0").contains("not allowed")
     );

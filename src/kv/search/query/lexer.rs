@@ -52,7 +52,7 @@ fn is_escape(text: &[u8]) -> bool {
     matches!(text, [b'\\', next, ..] if next.is_ascii_punctuation() || next.is_ascii_whitespace())
 }
 
-pub(super) fn unescaped(mut text: &[u8]) -> Vec<u8> {
+pub(in crate::kv::search) fn unescaped(mut text: &[u8]) -> Vec<u8> {
     let mut plain = Vec::with_capacity(text.len());
     while !text.is_empty() {
         let at = usize::from(is_escape(text));
@@ -62,7 +62,7 @@ pub(super) fn unescaped(mut text: &[u8]) -> Vec<u8> {
     plain
 }
 
-fn word_bytes(text: &[u8]) -> usize {
+pub(in crate::kv::search) fn word_bytes(text: &[u8]) -> usize {
     let mut at = 0;
     while let Some(byte) = text.get(at) {
         if is_word_byte(*byte) {
@@ -77,7 +77,7 @@ fn word_bytes(text: &[u8]) -> usize {
 }
 
 /// The length of the number at the start of `text`, or 0.
-fn number_bytes(text: &[u8]) -> usize {
+pub(in crate::kv::search) fn number_bytes(text: &[u8]) -> usize {
     let digits = |from: usize| text.iter().skip(from).take_while(|it| it.is_ascii_digit()).count();
     let sign = |at: usize| usize::from(matches!(text.get(at), Some(b'+' | b'-')));
     let mut at = sign(0);

@@ -7,6 +7,9 @@ mod nearest;
 mod parser;
 mod words;
 
+pub(super) use lexer::{number_bytes, unescaped, word_bytes};
+
+use super::definition::VectorField;
 use super::geo::Circle;
 use super::index::Schema;
 use super::numbers::sortable;
@@ -112,6 +115,13 @@ pub(super) struct Nearest {
     pub distance: usize,
 }
 
+/// Which vectors are near enough.
+#[derive(Clone, Copy)]
+pub(super) enum Reach {
+    Nearest(usize),
+    Radius(f64),
+}
+
 #[derive(Default)]
 pub(super) struct Query {
     /// Never empty. The root is the last.
@@ -160,6 +170,24 @@ impl Query {
     pub fn restrict(&mut self, operator: Operator) {
         let and = Operator::And { operands: 2, proximity: Proximity::default() };
         self.nodes.extend([Node { operator, weight: 0.0 }, Node { operator: and, weight: 1.0 }]);
+    }
+
+    /// Leaves only the hits whose vector in this field is near enough to `vector`.
+    pub fn add_vector(
+        &mut self,
+        field: usize,
+        shape: &VectorField,
+        vector: &[u8],
+        reach: Reach,
+    ) -> Result<(), String> {
+        let (probe, distance) = (Probe::new(field, shape, vector)?, self.distances.len());
+        let radius = if let Reach::Radius(radius) = reach { Some(radius) } else { None };
+        self.distances.push(Distance { probe, radius, name: None });
+        match reach {
+            Reach::Nearest(count) => self.nearest = Some(Nearest { count, distance }),
+            Reach::Radius(_) => self.restrict(Operator::Within(distance)),
+        }
+        Ok(())
     }
 
     pub fn distance_named(&self, name: &[u8]) -> Option<usize> {

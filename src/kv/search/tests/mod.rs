@@ -1,6 +1,9 @@
 //! Tests of indexes and searches, on keys without a store.
 
+pub(super) mod aggregations;
 mod bounds;
+mod generated_aggregations;
+mod hybrid;
 mod meaning;
 mod plain_scan;
 mod structures;

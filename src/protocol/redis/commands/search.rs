@@ -21,6 +21,23 @@ const ROWS: &[Row] = &[
         .doc("FT.SEARCH index query [option ...]", "the keys that match, with their contents")
         .differs("Waits until the index is built. Refused in `MULTI` and scripts. [Below](#search).")
         .needs_level(LEVEL_12),
+    command("ft.aggregate", at_least(2), TopLevel, "readonly @read @slow @search", &[], aggregate)
+        .doc("FT.AGGREGATE index query [option ...] [clause ...] [WITHCURSOR [COUNT n] [MAXIDLE ms]]",
+            "group, compute, filter and sort the values of the keys that match")
+        .differs("As `FT.SEARCH`. [Below](#aggregations).")
+        .needs_level(LEVEL_13),
+    command("ft.cursor", at_least(1), TopLevel, "readonly @read @slow @search", &[], unknown_subcommand)
+        .doc("FT.CURSOR READ index id [COUNT n]|DEL index id",
+            "the next rows of an aggregation, or no more")
+        .differs("At any node, but only for the user who has opened the cursor. [Below](#aggregations).")
+        .needs_level(LEVEL_13)
+        .with_subcommands(CURSOR),
+    command("ft.hybrid", at_least(6), TopLevel, "readonly @read @slow @search", &[],
+        |args| ask_index(args, IndexQuestion::Hybrid))
+        .doc("FT.HYBRID index SEARCH query VSIM @field $vector [option ...] [clause ...]",
+            "the best keys by a text and a vector together")
+        .differs("As `FT.SEARCH`, and also in the ACL category `@read`. [Below](#hybrid-search).")
+        .needs_level(LEVEL_13),
     command("ft.info", exactly(1), TopLevel, "readonly @search", &[],
         |args| ask_index(args, IndexQuestion::Info))
         .doc("FT.INFO index", "the definition and the size of an index")
@@ -55,6 +72,18 @@ const ROWS: &[Row] = &[
         .needs_level(LEVEL_13),
 ];
 
+#[rustfmt::skip]
+const CURSOR: &[Row] = &[
+    command("ft.cursor|read", between(2, 4), TopLevel, "readonly @read @slow @search", &[],
+        |args| use_cursor(args, IndexQuestion::ReadCursor))
+        .doc("FT.CURSOR READ index id [COUNT n]", "the next rows, and the id or 0 after the last")
+        .needs_level(LEVEL_13),
+    command("ft.cursor|del", exactly(2), TopLevel, "readonly @read @slow @search", &[],
+        |args| use_cursor(args, IndexQuestion::DeleteCursor))
+        .doc("FT.CURSOR DEL index id", "end a cursor")
+        .needs_level(LEVEL_13),
+];
+
 /// A command whose first answer names the prefixes of its index, so that its user can be checked.
 #[derive(Debug, PartialEq)]
 pub enum IndexCommand {
@@ -69,6 +98,8 @@ pub enum IndexEdit {
     Alter { name: Vec<u8>, fields: Vec<u8> },
     /// The change is an entry. Its user must be allowed to read what these names stand for.
     Alias { unchecked: Vec<Vec<u8>>, change: Vec<u8> },
+    /// A cursor takes memory at the leader, so its user is checked before the read. `None`: it has left.
+    OpenCursor { name: Vec<u8>, read: Option<IndexRead> },
 }
 
 impl IndexEdit {
@@ -77,6 +108,9 @@ impl IndexEdit {
             IndexEdit::Alter { name, fields } => name.len() + fields.len(),
             IndexEdit::Alias { unchecked, change } => {
                 unchecked.iter().map(Vec::len).sum::<usize>() + change.len()
+            }
+            IndexEdit::OpenCursor { name, read } => {
+                name.len() + read.as_ref().map_or(0, IndexRead::bytes)
             }
         }
     }
@@ -125,8 +159,32 @@ fn create(args: &mut Args<'_>) -> Parsed {
     ask(Request::Write { command: change.to_bytes().into() }, Shape::Plain)
 }
 
+/// If `WITHCURSOR` turns out to be a value, the aggregation merely runs at the leader.
+fn aggregate(args: &mut Args<'_>) -> Parsed {
+    let may_open = args.call.args.iter().any(|word| word.eq_ignore_ascii_case(b"withcursor"));
+    ask_index(args, if may_open { IndexQuestion::OpenCursor } else { IndexQuestion::Aggregate })
+}
+
+fn use_cursor(args: &mut Args<'_>, question: IndexQuestion) -> Parsed {
+    let number = |word| str::from_utf8(word).ok()?.parse().ok().map(u64::to_be_bytes);
+    let [index, id] = args.take()?;
+    let count = match args.rest() {
+        [] => [0; 8],
+        [option, count] if option.eq_ignore_ascii_case(b"count") => {
+            number(count).ok_or("Bad value for COUNT")?
+        }
+        _ => return Err("Unknown argument".to_owned()),
+    };
+    ask_with(args, question, &[index, &number(id).ok_or("Bad cursor ID")?, &count])
+}
+
 fn ask_index(args: &mut Args<'_>, question: IndexQuestion) -> Parsed {
-    let read = IndexRead::new(question, args.rest(), args.scope.version);
+    let words = args.rest();
+    ask_with(args, question, words)
+}
+
+fn ask_with(args: &Args<'_>, question: IndexQuestion, words: &[&[u8]]) -> Parsed {
+    let read = IndexRead::new(question, words, args.scope.version);
     // A follower may send the read to its leader.
     let bytes_max = args.limits.command_bytes_max();
     if read.bytes() > bytes_max {

@@ -1,4 +1,4 @@
-//! `FT.ALTER` and the commands of aliases, at the client's node.
+//! `FT.ALTER`, the commands of aliases and the opening of a cursor, at the client's node.
 //!
 //! Each first reads the definitions that it concerns, whose prefixes its user must be allowed to read.
 //! `FT.ALTER` then proposes the whole new definition, on the condition that the old one is still there.
@@ -14,7 +14,7 @@ use crate::protocol::redis::{IndexEdit, Reply};
 /// Asks for the definition that has to be checked next.
 pub(super) fn next_read(edit: &IndexEdit) -> Option<Request> {
     let name = match edit {
-        IndexEdit::Alter { name, .. } => name,
+        IndexEdit::Alter { name, .. } | IndexEdit::OpenCursor { name, .. } => name,
         IndexEdit::Alias { unchecked, .. } => unchecked.last()?,
     };
     let read = IndexRead::new(IndexQuestion::Definition, &[name], Version::Resp2);
@@ -54,13 +54,17 @@ impl RedisHandler {
             let is_overtaken = reply == error_reply(IndexChange::ALTERED_MEANWHILE);
             return next_read(edit).filter(|_| is_overtaken).ok_or(reply);
         }
-        let definition = self.index_reply(context, answer, form);
+        let reply = self.index_reply(context, answer, form);
         match edit {
-            _ if is_error(&definition) => Err(definition),
+            _ if is_error(&reply) => Err(reply),
             IndexEdit::Alter { name, fields } => {
-                let change = IndexChange::adding_fields(name, &definition, fields);
+                let change = IndexChange::adding_fields(name, &reply, fields);
                 change.map(|it| write(it.to_bytes())).map_err(|why| error_reply(&why))
             }
+            IndexEdit::OpenCursor { read, .. } => match read.take() {
+                Some(read) => Ok(Request::Read(read.into_op())),
+                None => Err(reply),
+            },
             IndexEdit::Alias { unchecked, change } => {
                 unchecked.pop();
                 if unchecked.is_empty() {

@@ -7,6 +7,7 @@
 use super::RedisHandler;
 use super::pending::{AnswerContext, Pending, Progress};
 use crate::host;
+use crate::kv::search::set_execution_time;
 use crate::kv::{
     Answer, Blobs, DropMark, IndexAnswer, IndexChange, IndexQuestion, IndexRead, KeyAccess,
     Outcome, Request,
@@ -14,7 +15,7 @@ use crate::kv::{
 use crate::node::RequestKind;
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::resp::{Version, error_reply, is_error};
-use crate::protocol::redis::{IndexCommand, Reply, answer_to_resp};
+use crate::protocol::redis::{IndexCommand, IndexEdit, Reply, answer_to_resp};
 use crate::raft::Index;
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
@@ -23,6 +24,10 @@ use crate::server::handlers::users::denials::Asker;
 
 const PARTLY_DROPPED: &str = "INDETERMINATE some keys of the index are deleted, and then a step has \
     failed; outcome unknown, send the command again";
+
+/// The leader may have turned the page, so a client that simply tried again could miss its rows.
+const PAGE_IN_DOUBT: &str = "INDETERMINATE the leader has not given the rows of the cursor; outcome \
+    unknown, begin the aggregation again";
 
 /// An `FT.DROPINDEX` in flight.
 #[derive(Debug)]
@@ -71,8 +76,11 @@ impl RedisHandler {
         let kind = RequestKind::Alone;
         match it {
             IndexCommand::Read(mut read) => {
-                if let Some(dialect) = context.shared.redis.node_settings.default_dialect() {
-                    read = read.with_default_dialect(dialect);
+                let dialect = context.shared.redis.node_settings.default_dialect();
+                read.complete(dialect, self.info.login.name(), || fastrand::u64(..));
+                if let Some(name) = read.index_of_new_cursor() {
+                    let edit = Box::new(IndexEdit::OpenCursor { name, read: Some(read) });
+                    return self.index_command(context, IndexCommand::Edit(edit));
                 }
                 self.submit(context, Pending::IndexRead, kind, Request::Read(read.into_op()));
             }
@@ -96,7 +104,18 @@ impl RedisHandler {
         answer: Answer,
         form: Reply,
     ) {
-        let reply = self.index_reply(context, answer, form);
+        let recipient = context.asked.recipient;
+        let name = recipient.command.map_or("", |row| row.name);
+        if name == "ft.cursor|read" && matches!(answer, Answer::Failed(_)) {
+            return self.send_reply(context, error_reply(PAGE_IN_DOUBT));
+        }
+        let mut reply = self.index_reply(context, answer, form);
+        if name == "ft.hybrid" {
+            set_execution_time(
+                &mut reply,
+                host::now().saturating_duration_since(recipient.arrived),
+            );
+        }
         self.send_reply(context, reply);
     }
 
@@ -125,8 +144,9 @@ impl RedisHandler {
         denied_key: impl Fn(&crate::kv::User) -> Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
         let name = context.asked.recipient.command.expect("it is a Redis command").name;
+        let (name, subcommand) = name.split_once('|').unwrap_or((name, ""));
         let checked = self.info.login.check(context.node.users(), |user| {
-            acl::check_subcommand(user, name, "")?;
+            acl::check_subcommand(user, name, subcommand)?;
             denied_key(user).map_or(Ok(()), |key| Err(Denial::Key(key)))
         });
         let (refused, user) = (checked.err()?, self.info.login.name());

@@ -50,7 +50,7 @@ fn a_wrong_number_of_arguments_is_told_with_the_name_of_the_command() {
 #[test]
 fn a_command_that_stays_out_says_so() {
     for (line, what) in [
-        ("ft.aggregate index a", "this command of search"),
+        ("ft.explain index a", "this command of search"),
         ("BF.ADD a b", "modules"),
         ("VSIM a ELE b", "vector sets"),
         ("PSYNC ? -1", "Redis's replication"),

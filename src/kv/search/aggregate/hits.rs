@@ -1,0 +1,148 @@
+//! The hits from which the rows begin, and the values that a row takes from its hit. Only this file asks
+//! the engine.
+
+use super::row::{ROW_BYTES_MAX, Row, row_too_large};
+use super::value::Value;
+use crate::kv::json::Kind;
+use crate::kv::search::documents::Document;
+use crate::kv::search::index::Snapshot;
+use crate::kv::search::meter::Meter;
+use crate::kv::search::numbers::parse_number;
+use crate::kv::search::options::Plan;
+use crate::kv::search::ranking::rank;
+use crate::kv::search::source::Content;
+use crate::kv::search::text::lowercase;
+use crate::kv::search::values::{FieldValue, Locator, decode};
+
+/// What becomes of the value of a field.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Conversion {
+    None,
+    Number,
+    Lowercase,
+    /// All matches of a path, as the text of a JSON array.
+    Array,
+}
+
+#[derive(Clone)]
+pub(super) enum Source {
+    Key,
+    Score,
+    /// The score from the text (0) or the vector (1) of a hybrid search.
+    PartialScore(usize),
+    /// By its number in the query.
+    Distance(usize),
+    Field {
+        locator: Locator,
+        conversion: Conversion,
+        is_sortable: bool,
+    },
+}
+
+pub(super) struct Hits<'a> {
+    pub plan: &'a Plan,
+    /// Also counts those that the plan's limit has left out.
+    pub total: usize,
+    /// With their scores. The first hit comes last.
+    pub reversed: Vec<(&'a Document, f64)>,
+    /// For each of those, if the search is hybrid.
+    pub partial_scores: Vec<[Option<f64>; 2]>,
+}
+
+impl<'a> Hits<'a> {
+    pub async fn find(
+        plan: &'a Plan,
+        snapshot: &'a Snapshot,
+        meter: &'a Meter,
+    ) -> Result<Self, String> {
+        let ranked = Box::pin(rank(plan, snapshot, meter)).await?;
+        Ok(Hits {
+            plan,
+            total: ranked.total,
+            reversed: ranked.reversed,
+            partial_scores: Vec::new(),
+        })
+    }
+
+    pub fn key(&self, hit: usize) -> &'a [u8] {
+        self.reversed[hit].0.record.key()
+    }
+
+    /// The entry that has last changed its key.
+    pub fn modified(&self, hit: usize) -> u64 {
+        self.reversed[hit].0.modified
+    }
+
+    pub async fn distance(&self, hit: usize, number: usize, meter: &Meter) -> Option<f64> {
+        self.plan.query.distances[number].of(self.reversed[hit].0, meter).await
+    }
+
+    pub async fn load(&self, loads: &[(usize, Source)], row: &mut Row<'_>) -> Result<(), String> {
+        let (hit, meter, mut content) = (row.hit, row.meter, None);
+        let number = |number: Option<f64>| number.map_or(Value::Missing, Value::Number);
+        for (column, source) in loads {
+            let value = match source {
+                Source::Key => Value::text(self.key(hit)),
+                Source::Score => Value::Number(self.reversed[hit].1),
+                Source::PartialScore(part) => number(self.partial_scores[hit][*part]),
+                Source::Distance(at) => number(self.distance(hit, *at, meter).await),
+                Source::Field { locator, conversion, .. } => {
+                    if content.is_none() {
+                        content = meter.fetch(self.key(hit)).await;
+                    }
+                    let Some(content) = &content else { continue };
+                    field(locator, *conversion, &**content, meter).await?
+                }
+            };
+            row.charge(value.bytes())?;
+            row.values[*column] = value;
+        }
+        Ok(())
+    }
+}
+
+fn raw<'a>(value: &FieldValue<'a>) -> &'a [u8] {
+    match value {
+        FieldValue::Bytes(bytes) => bytes,
+        FieldValue::Json(value) => value.text(),
+    }
+}
+
+async fn field(
+    locator: &Locator,
+    conversion: Conversion,
+    content: &dyn Content,
+    meter: &Meter,
+) -> Result<Value, String> {
+    let values = locator.find(content, meter).await?;
+    let Some(first) = values.first() else { return Ok(Value::Missing) };
+    if conversion == Conversion::Array {
+        let mut array = Vec::new();
+        for value in &values {
+            if array.len() + raw(value).len() > ROW_BYTES_MAX {
+                return Err(row_too_large());
+            }
+            array.push(if array.is_empty() { b'[' } else { b',' });
+            meter.append(&mut array, raw(value)).await;
+        }
+        array.push(b']');
+        return Ok(Value::text(&array));
+    }
+    if raw(first).len() > ROW_BYTES_MAX {
+        return Err(row_too_large());
+    }
+    Ok(match (*first, conversion) {
+        (FieldValue::Bytes(bytes), Conversion::Lowercase) => Value::text(&lowercase(bytes)),
+        (FieldValue::Bytes(bytes), Conversion::Number) => {
+            parse_number(bytes).map_or(Value::Missing, Value::Number)
+        }
+        (FieldValue::Bytes(bytes), _) => Value::text(bytes),
+        (FieldValue::Json(value), _) => match (value.kind(), value.number()) {
+            (_, Some(number)) => Value::Number(number.to_f64()),
+            (Kind::Null, _) => Value::Null,
+            (Kind::Boolean, _) => Value::truth(value.boolean() == Some(true)),
+            (Kind::String, _) => Value::text(&decode(value, meter).await),
+            _ => Value::text(value.text()),
+        },
+    })
+}
