@@ -26,6 +26,7 @@ mod definition;
 mod documents;
 mod extraction;
 mod geo;
+mod highlight;
 mod index;
 mod info;
 mod long_text;

@@ -3,6 +3,7 @@
 use super::arguments::{Arguments, bad_argument, past_limit, quoted, unsupported, uppercase};
 use super::definition::{FieldKind, KeyType};
 use super::geo::Circle;
+use super::highlight::Highlight;
 use super::index::Schema;
 use super::numbers::parse_number;
 use super::query::{Limit, Operator, Query, QueryOptions};
@@ -56,6 +57,7 @@ pub(super) struct Plan {
     pub returned: Option<Vec<Returned>>,
     /// In dialect 3, a JSON path gives an array of all its matches.
     pub returns_arrays: bool,
+    pub highlight: Option<Box<Highlight>>,
 }
 
 /// The options whose meaning depends on the query, or on which the query depends.
@@ -116,6 +118,7 @@ impl Plan {
             with_scores: false,
             returned: None,
             returns_arrays: false,
+            highlight: None,
         };
         let mut pending = Pending { command, ..Pending::default() };
         while let Some(word) = args.next() {
@@ -126,6 +129,9 @@ impl Plan {
         plan.query = Query::parse(text, schema, &pending.query)?;
         for filter in pending.filters {
             plan.query.restrict(filter);
+        }
+        if let Some(highlight) = &mut plan.highlight {
+            highlight.take_terms(&plan.query);
         }
         if let Some((name, is_descending)) = pending.sorted_by {
             let name = name.strip_prefix(b"@").unwrap_or(name);
@@ -196,8 +202,9 @@ impl Plan {
             "TIMEOUT" => _ = args.count(option)?,
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             "FORMAT" if args.take("STRING") => {}
-            "HIGHLIGHT" | "SUMMARIZE" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD"
-            | "WITHPAYLOADS" | "WITHSORTKEYS" | "WITHCURSOR" | "FORMAT" => {
+            "HIGHLIGHT" => self.highlight.get_or_insert_default().parse(args, schema)?,
+            "SUMMARIZE" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD" | "WITHPAYLOADS"
+            | "WITHSORTKEYS" | "WITHCURSOR" | "FORMAT" => {
                 return Err(unsupported(&format!("{option} in {}", pending.command)));
             }
             _ => return Err(format!("Unknown argument `{}`", quoted(word))),

@@ -155,6 +155,28 @@ impl<'a> ReplyWriter<'a> {
         self.put_pair(name, Some(&[text])).await
     }
 
+    /// The value of this field of a hash, with the tags of `HIGHLIGHT`.
+    async fn put_hash_text(
+        &mut self,
+        name: &[u8],
+        field: &[u8],
+        text: &[u8],
+    ) -> Result<(), String> {
+        let (plan, mut marked) = (self.plan, None);
+        if let Some(highlight) = plan.highlight.as_ref().filter(|it| it.covers(field)) {
+            let marking = highlight.mark(
+                (field, text),
+                (&plan.query, self.schema),
+                self.bytes_max,
+                self.meter,
+            );
+            marked = Some(Box::pin(marking).await);
+        }
+        self.put_text(name, marked.as_deref().unwrap_or(text)).await?;
+        self.meter.release(marked.map_or(0, |it| it.len()));
+        Ok(())
+    }
+
     async fn put_distance(
         &mut self,
         name: &[u8],
@@ -213,7 +235,7 @@ impl<'a> ReplyWriter<'a> {
         for rank in 0..content.field_count() {
             let (name, value) = content.field_at(rank);
             if Some(&name) != sorted_name && plan.query.distance_named(&name).is_none() {
-                self.put_text(&name, value).await?;
+                self.put_hash_text(&name, &name, value).await?;
             }
         }
         Ok(())
@@ -239,7 +261,9 @@ impl<'a> ReplyWriter<'a> {
             None => Ok(()),
             Some(FieldValue::Bytes(bytes)) => match parse_number(bytes).filter(|_| is_number) {
                 Some(number) => self.put_text(name, format_number(number).as_bytes()).await,
-                None => self.put_text(name, bytes).await,
+                None => {
+                    self.put_hash_text(name, spec.map_or(name, |it| &it.identifier), bytes).await
+                }
             },
             Some(FieldValue::Json(value)) if value.kind() == Kind::Null && !shows_null => Ok(()),
             Some(_) if self.plan.returns_arrays && !spec.is_some_and(|it| it.sortable) => {

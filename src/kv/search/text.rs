@@ -55,7 +55,9 @@ pub(super) fn is_word_byte(byte: u8) -> bool {
 
 /// Moves the bytes up to the next separator from `text` to `word`, and passes that separator. A
 /// backslash makes the next byte a part of the word. The word is empty between two separators.
-pub(super) fn take_word(text: &mut &[u8], word: &mut Vec<u8>) {
+/// Returns how many bytes it had in the text.
+pub(super) fn take_word(text: &mut &[u8], word: &mut Vec<u8>) -> usize {
+    let len = text.len();
     word.clear();
     while let Some(&byte) = text.split_off_first() {
         if byte == b'\\' {
@@ -63,7 +65,8 @@ pub(super) fn take_word(text: &mut &[u8], word: &mut Vec<u8>) {
         } else if is_word_byte(byte) {
             word.push(byte);
         } else {
-            break;
+            return len - text.len() - 1;
         }
     }
+    len
 }

@@ -254,9 +254,7 @@ fn what_is_left_out_is_refused_by_name() {
         let error = Definition::parse(&split(&format!("i SCHEMA t {kind}"))).unwrap_err();
         assert!(is_refused(&error, kind.split(' ').next_back().unwrap()), "{error}");
     }
-    for option in
-        ["HIGHLIGHT", "SUMMARIZE", "WITHSORTKEYS", "SCORER HAMMING", "DIALECT 4", "LANGUAGE greek"]
-    {
+    for option in ["SUMMARIZE", "WITHSORTKEYS", "SCORER HAMMING", "DIALECT 4", "LANGUAGE greek"] {
         let error = houses().ask("house", option);
         assert!(is_refused(&error, option), "{error}");
     }

@@ -3,6 +3,7 @@
 pub(super) mod aggregations;
 mod bounds;
 mod generated_aggregations;
+mod highlight;
 mod hybrid;
 mod meaning;
 mod plain_scan;
