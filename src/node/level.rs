@@ -113,6 +113,9 @@ impl Node {
             _ if level < LEVEL_13 && !self.machine.definitions().aliases().is_empty() => {
                 "aliases of search indexes need level 13: remove them with FT.ALIASDEL".to_owned()
             }
+            _ if self.machine.definitions().iter().any(|index| level < index.level()) => {
+                "search indexes with a LANGUAGE need level 13: drop them first".to_owned()
+            }
             _ if level < LEVEL_13 && self.may_come_to_need_level_13() => {
                 return Err(overloaded(
                     "writes that may need level 13 are not applied yet".to_owned(),
@@ -123,7 +126,7 @@ impl Node {
         Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")))
     }
 
-    /// Whether the rest of the log may bring an alias, or keys to a database above 15.
+    /// Whether the rest of the log may bring an alias, a language, or keys to a database above 15.
     fn may_come_to_need_level_13(&self) -> bool {
         let log = self.raft.log();
         (self.machine.applied() + 1..=log.last().index).any(|index| {

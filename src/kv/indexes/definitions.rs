@@ -116,6 +116,11 @@ impl SavedIndex {
         self.0.len()
     }
 
+    /// A language other than English needs level 13.
+    pub fn level(&self) -> FeatureLevel {
+        if self.words().get(1).is_some_and(|it| it == b"LANGUAGE") { LEVEL_13 } else { LEVEL_12 }
+    }
+
     /// A node checks this before it proposes a definition.
     pub fn parse(&self) -> Result<Definition, String> {
         Definition::parse(&self.words())
@@ -180,7 +185,11 @@ impl IndexChange {
 
     /// The feature level of an encoded change.
     pub fn level(command: &[u8]) -> FeatureLevel {
-        if command.get(1).is_some_and(|kind| *kind >= ALTER) { LEVEL_13 } else { LEVEL_12 }
+        if command.get(1).is_some_and(|kind| *kind >= ALTER) {
+            return LEVEL_13;
+        }
+        let change = IndexChange::decode(command).ok();
+        change.as_ref().and_then(IndexChange::added).map_or(LEVEL_12, SavedIndex::level)
     }
 
     pub fn decode(command: &[u8]) -> Result<Self, Malformed> {

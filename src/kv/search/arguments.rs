@@ -1,6 +1,7 @@
 //! A cursor over the words of `FT.CREATE` or `FT.SEARCH`, and the errors that both commands share.
 
 use super::numbers::{parse_count, parse_number};
+use super::text::Language;
 
 /// The most bytes of a user's word that an error repeats.
 const QUOTED_BYTES_MAX: usize = 128;
@@ -65,11 +66,8 @@ impl<'a> Arguments<'a> {
     }
 
     /// The value of `LANGUAGE`.
-    pub fn english(&mut self) -> Result<(), String> {
-        let language = self.value("LANGUAGE")?;
-        if language.eq_ignore_ascii_case(b"english") {
-            return Ok(());
-        }
-        Err(unsupported(&format!("LANGUAGE {}", quoted(language))))
+    pub fn language(&mut self) -> Result<Language, String> {
+        let name = self.value("LANGUAGE")?;
+        Language::named(name).ok_or_else(|| unsupported(&format!("LANGUAGE {}", quoted(name))))
     }
 }

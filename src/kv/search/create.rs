@@ -4,7 +4,7 @@
 use super::arguments::{Arguments, bad_argument, past_limit, quoted, unsupported, uppercase};
 use super::definition::{Algorithm, Definition, Field, FieldKind, KeyType, VectorField};
 use super::definition::{ELEMENT_TYPES, KEY_TYPES, METRICS};
-use super::text::lowercase;
+use super::text::{Language, lowercase};
 use super::values::Locator;
 
 /// The most bytes of a definition's words. Each word counts one more.
@@ -55,6 +55,7 @@ impl Definition {
             prefixes: Vec::new(),
             default_score: 1.0,
             score_field: None,
+            language: Language::ENGLISH,
             stop_words: None,
             no_offsets: false,
             no_highlight: false,
@@ -120,7 +121,7 @@ impl Definition {
                 words.dedup();
                 self.stop_words = Some(words);
             }
-            "LANGUAGE" => args.english()?,
+            "LANGUAGE" => self.language = args.language()?,
             "NOOFFSETS" => self.no_offsets = true,
             "NOHL" => self.no_highlight = true,
             "NOFIELDS" => self.no_fields = true,

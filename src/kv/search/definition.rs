@@ -1,5 +1,7 @@
 //! The definition of an index, which is all that is replicated of it.
 
+use super::text::Language;
+
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Definition {
     pub name: Vec<u8>,
@@ -9,6 +11,7 @@ pub(crate) struct Definition {
     /// The factor of a document's score, unless `score_field` has one.
     pub default_score: f64,
     pub score_field: Option<Vec<u8>>,
+    pub language: Language,
     /// Sorted, and in lower case. `None` stands for the default list.
     pub stop_words: Option<Vec<Vec<u8>>>,
     /// Phrases match their words in any order and distance.
@@ -122,6 +125,11 @@ impl Definition {
     /// the same in every release. They are part of the log's format.
     pub fn words(&self) -> Vec<Vec<u8>> {
         let mut words = Words(vec![self.name.clone()]);
+        // English has no word, so that level 12 can read it. Another language comes first, where
+        // `SavedIndex::level` looks for it.
+        if self.language != Language::ENGLISH {
+            words.option("LANGUAGE", self.language.name());
+        }
         words.option("ON", name_in(&KEY_TYPES, self.key_type));
         words.list("PREFIX", &self.prefixes);
         words.option("SCORE", number_word(self.default_score));

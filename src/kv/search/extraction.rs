@@ -233,7 +233,7 @@ impl<'a> Extraction<'a> {
             self.length = self.length.saturating_add(frequency_of(self.spec(), false));
             self.add_term(Class::Word, &word)?;
             if !no_stem && word.len() >= STEMMED_BYTES_MIN {
-                if let Some(stem) = stem(&word) {
+                if let Some(stem) = stem(self.definition.language, &word) {
                     self.add_term(Class::Stem, &stem)?;
                 }
                 self.meter.spend(STEM_WORK).await;

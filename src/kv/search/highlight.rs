@@ -7,7 +7,7 @@ use super::index::Schema;
 use super::meter::Meter;
 use super::query::{Filter, Labels, Operator, Query};
 use super::record::{Class, is_up_to};
-use super::text::{STEMMED_BYTES_MIN, is_stop_word, lowercase, stem, take_word};
+use super::text::{Language, STEMMED_BYTES_MIN, is_stop_word, lowercase, stem, take_word};
 use std::collections::BTreeMap;
 
 /// The most uses of `HIGHLIGHT` in a search.
@@ -92,12 +92,12 @@ impl Highlight {
         self.fields.contains_key(hash_field)
     }
 
-    fn lists(&self, word: &[u8], field: &Field) -> bool {
+    fn lists(&self, word: &[u8], field: &Field, language: Language) -> bool {
         let has_stem = matches!(field.kind, FieldKind::Text { no_stem: false, .. })
             && word.len() >= STEMMED_BYTES_MIN;
         let lists_stem = |stem: Vec<u8>| self.labels.contains_key(&Class::Stem.label(&stem));
         self.labels.contains_key(&Class::Word.label(word))
-            || (has_stem && stem(word).is_some_and(lists_stem))
+            || (has_stem && stem(language, word).is_some_and(lists_stem))
     }
 
     async fn fits_pattern(&self, word: &[u8], query: &Query, meter: &Meter) -> bool {
@@ -136,7 +136,8 @@ impl Highlight {
             let word = lowercase(&raw);
             let is_wanted = !word.is_empty()
                 && !is_stop_word(definition.stop_words.as_deref(), &word)
-                && (self.lists(&word, field) || self.fits_pattern(&word, query, meter).await);
+                && (self.lists(&word, field, definition.language)
+                    || self.fits_pattern(&word, query, meter).await);
             let (written, separator) = before[..before.len() - text.len()].split_at(len);
             let parts: &[&[u8]] = match is_wanted {
                 true => &[opening, written, closing, separator],

@@ -117,6 +117,9 @@ impl SearchIndex {
             ("prefixes", Item::List(definition.prefixes.iter().map(|it| Item::Name(it)).collect())),
             ("default_score", Item::Double(definition.default_score)),
         ];
+        if definition.language != super::Language::ENGLISH {
+            keys.insert(2, ("default_language", name(definition.language.name())));
+        }
         keys.extend(definition.score_field.as_ref().map(|it| ("score_field", Item::Name(it))));
         keys.push(("indexes_all", name("false")));
         let mut pairs = vec![

@@ -63,4 +63,5 @@ pub use sandbox::replay_searches;
 pub(crate) use source::{Content, KeyState, Keys};
 #[cfg(test)]
 pub(crate) use tests::aggregations::rows_of_keys;
+pub(crate) use text::Language;
 pub(crate) use vectors::{from_bfloat16, from_float16};

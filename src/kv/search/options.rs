@@ -163,7 +163,7 @@ impl Plan {
             "INORDER" => pending.query.proximity.in_order = true,
             "SLOP" if args.take("-1") => pending.query.proximity.slop = None,
             "SLOP" => pending.query.proximity.slop = Some(args.count(option)?),
-            "LANGUAGE" => args.english()?,
+            "LANGUAGE" => pending.query.language = Some(args.language()?),
             "RETURN" => pending.returned = Some(field_list(args, option)?),
             "INKEYS" => {
                 self.only_keys = Some(args.list(option)?.iter().map(|it| it.to_vec()).collect())

@@ -1,4 +1,4 @@
-//! Words: how a text is split into them, their case, stop words and English stems.
+//! Words: how a text is split into them, their case, stop words and stems.
 
 use rust_stemmers::{Algorithm, Stemmer};
 
@@ -10,8 +10,55 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
 ];
 /// A shorter word of a document is indexed without its stem, as in Redis.
 pub(super) const STEMMED_BYTES_MIN: usize = 4;
-/// No English word is longer.
-const STEMMED_BYTES_MAX: usize = 64;
+/// No English word is longer. Other scripts take up to three bytes for a letter.
+const STEMMED_ENGLISH_BYTES_MAX: usize = 64;
+const STEMMED_BYTES_MAX: usize = 3 * STEMMED_ENGLISH_BYTES_MAX;
+
+/// Each with its number in Redis's files.
+const LANGUAGES: [(&str, u64, Algorithm); 18] = [
+    ("english", 0, Algorithm::English),
+    ("arabic", 1, Algorithm::Arabic),
+    ("danish", 5, Algorithm::Danish),
+    ("dutch", 6, Algorithm::Dutch),
+    ("finnish", 7, Algorithm::Finnish),
+    ("french", 8, Algorithm::French),
+    ("german", 9, Algorithm::German),
+    ("greek", 10, Algorithm::Greek),
+    ("hungarian", 12, Algorithm::Hungarian),
+    ("italian", 13, Algorithm::Italian),
+    ("norwegian", 18, Algorithm::Norwegian),
+    ("portuguese", 19, Algorithm::Portuguese),
+    ("romanian", 20, Algorithm::Romanian),
+    ("russian", 21, Algorithm::Russian),
+    ("spanish", 22, Algorithm::Spanish),
+    ("swedish", 23, Algorithm::Swedish),
+    ("tamil", 24, Algorithm::Tamil),
+    ("turkish", 25, Algorithm::Turkish),
+];
+
+/// A place in [`LANGUAGES`]. It decides only the stems: as in Redis, all have the same stop words.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Language(usize);
+
+impl Language {
+    pub const ENGLISH: Language = Language(0);
+
+    pub fn named(name: &[u8]) -> Option<Language> {
+        LANGUAGES.iter().position(|it| name.eq_ignore_ascii_case(it.0.as_bytes())).map(Language)
+    }
+
+    pub fn numbered(number: u64) -> Option<Language> {
+        LANGUAGES.iter().position(|it| it.1 == number).map(Language)
+    }
+
+    pub fn name(self) -> &'static str {
+        LANGUAGES[self.0].0
+    }
+
+    pub fn number(self) -> u64 {
+        LANGUAGES[self.0].1
+    }
+}
 
 /// `custom` is sorted, and in lower case like `word`.
 pub(super) fn is_stop_word(custom: Option<&[Vec<u8>]>, word: &[u8]) -> bool {
@@ -22,10 +69,12 @@ pub(super) fn is_stop_word(custom: Option<&[Vec<u8>]>, word: &[u8]) -> bool {
 }
 
 /// The stem of a word in lower case, if it differs from the word.
-pub(super) fn stem(word: &[u8]) -> Option<Vec<u8>> {
-    let word = Some(word).filter(|it| it.len() <= STEMMED_BYTES_MAX)?;
+pub(super) fn stem(language: Language, word: &[u8]) -> Option<Vec<u8>> {
+    let is_english = language == Language::ENGLISH;
+    let bytes_max = if is_english { STEMMED_ENGLISH_BYTES_MAX } else { STEMMED_BYTES_MAX };
+    let word = Some(word).filter(|it| it.len() <= bytes_max)?;
     let word = std::str::from_utf8(word).ok()?;
-    let stem = Stemmer::create(Algorithm::English).stem(word);
+    let stem = Stemmer::create(LANGUAGES[language.0].2).stem(word);
     (stem != word).then(|| stem.into_owned().into_bytes())
 }
 

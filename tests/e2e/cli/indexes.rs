@@ -20,7 +20,7 @@ fn added_fields_and_aliases_are_taken_over_from_a_snapshot_and_from_a_log() {
         &format!("JSON.SET item $ {item}"),
         "_FT._ALIASADDIFNX current shop",
         "_FT._ALTERIFNX current SCHEMA ADD $.size AS size NUMERIC",
-        "_FT._CREATEIFNX dropped LANGUAGE german SCHEMA t TEXT",
+        "_FT._CREATEIFNX dropped LANGUAGE hindi SCHEMA t TEXT",
         "_FT._DROPINDEXIFX dropped _FORCEKEEPDOCS",
     ]);
     for (name, file, flags) in
@@ -45,7 +45,6 @@ fn what_searches_would_lack_stops_a_takeover_and_an_import() {
     };
     for said in [dir.cluster.log(0), import(&["--dry-run"], 1), import(&[], 3)] {
         for what in [
-            "\"language\": raftkv does not support languages",
             "\"filter\": raftkv does not support FILTER",
             "\"temporary\": raftkv does not support TEMPORARY",
             "\"phonetic\": raftkv does not support PHONETIC",
@@ -58,7 +57,8 @@ fn what_searches_would_lack_stops_a_takeover_and_an_import() {
     }
     client.expect(&[("DBSIZE", ":0"), ("FT._LIST", "[]")]);
     import(&["--partial"], 1);
-    client.expect(&[("DBSIZE", ":1"), ("FT._LIST", "[+plain +synonyms]")]);
+    client.expect(&[("DBSIZE", ":1"), ("FT._LIST", "[+language +plain +synonyms]")]);
+    assert!(client.ask("FT.INFO language").contains("+default_language +german"));
     let log = aof(&["FT._CREATEIFNX i SCHEMA t TEXT", "FT.SYNUPDATE i 1 car auto"]);
     RedisDir::with("appendonly.aof", log).refuses(&APPEND_ONLY, "cannot copy the synonyms");
 }

@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 
 const SKIPPED_KEYS: &str = "SKIPINITIALSCAN leaves out the keys that are older than it, and raftkv \
     indexes all keys";
+const NEEDS_LEVEL_13: &str =
+    "it needs feature level 13: upgrade all members, and run `cltraft member level 13`";
 const UNCOMPARED: &str = "warning: only the key types, the prefixes, and the names and types of the \
     fields of the indexes are compared. Other options and aliases are not checked";
 
@@ -126,13 +128,21 @@ impl SourceIndexes {
         usable
     }
 
-    /// Counts the aliases that the cluster would refuse as losses, before anything is changed.
+    /// Counts the aliases and languages that the cluster would refuse as losses, before anything is
+    /// changed.
     pub fn note_refused_aliases(
         &mut self,
         client: &mut Client,
         config: &ClientConfig,
         target: &Target,
     ) -> Result<(), String> {
+        for index in self.definitions().iter() {
+            if index.level() == LEVEL_13 && target.capacity.is_below_level(LEVEL_13) {
+                let unusable = IndexChange::Replace(SavedIndex::of_words(&[index.name()]));
+                self.all.apply(unusable)?;
+                self.take(SearchItem::lack(index.name(), "the language of", NEEDS_LEVEL_13));
+            }
+        }
         let definitions = self.definitions();
         if definitions.aliases().is_empty() {
             return Ok(());
@@ -140,7 +150,7 @@ impl SourceIndexes {
         let present = Session::new(config).read(client, index_names)?;
         for alias in definitions.aliases().iter() {
             let why = if target.capacity.is_below_level(LEVEL_13) {
-                "it needs feature level 13: upgrade all members, and run `cltraft member level 13`"
+                NEEDS_LEVEL_13
             } else if present.contains(&alias.name) {
                 "the cluster has an index of that name"
             } else {

@@ -15,6 +15,7 @@ use super::index::Schema;
 use super::numbers::sortable;
 use super::patterns::Pattern;
 use super::record::Class;
+use super::text::Language;
 use super::vectors::Probe;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -52,6 +53,8 @@ pub(super) struct QueryOptions<'a> {
     pub is_modern: bool,
     pub parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub verbatim: bool,
+    /// `None` stands for that of the index.
+    pub language: Option<Language>,
     pub keeps_stop_words: bool,
     pub text_fields: TextFields,
     pub proximity: Proximity,

@@ -111,7 +111,7 @@ impl Parser<'_> {
             return Ok(true);
         }
         // A word that is its own stem is indexed only as a word.
-        let stem = stem(&word);
+        let stem = stem(self.options.language.unwrap_or(self.definition.language), &word);
         self.push_text(listed(Class::Stem, &[stem.as_ref().unwrap_or(&word)]))?;
         if let Some(stem) = &stem {
             self.push_text(listed(Class::Word, &[stem]))?;

@@ -245,7 +245,7 @@ fn what_is_left_out_is_refused_by_name() {
         error.contains(name) && error.ends_with("not supported; not done")
     };
     for option in
-        ["FILTER x", "TEMPORARY 9", "LANGUAGE german", "LANGUAGE_FIELD l", "SKIPINITIALSCAN"]
+        ["FILTER x", "TEMPORARY 9", "LANGUAGE hindi", "LANGUAGE_FIELD l", "SKIPINITIALSCAN"]
     {
         let error = Definition::parse(&split(&format!("i {option} SCHEMA t TEXT"))).unwrap_err();
         assert!(is_refused(&error, option.split(' ').next().unwrap()), "{error}");
@@ -254,7 +254,7 @@ fn what_is_left_out_is_refused_by_name() {
         let error = Definition::parse(&split(&format!("i SCHEMA t {kind}"))).unwrap_err();
         assert!(is_refused(&error, kind.split(' ').next_back().unwrap()), "{error}");
     }
-    for option in ["SUMMARIZE", "WITHSORTKEYS", "SCORER HAMMING", "DIALECT 4", "LANGUAGE greek"] {
+    for option in ["SUMMARIZE", "WITHSORTKEYS", "SCORER HAMMING", "DIALECT 4", "LANGUAGE irish"] {
         let error = houses().ask("house", option);
         assert!(is_refused(&error, option), "{error}");
     }

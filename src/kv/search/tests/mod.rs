@@ -5,6 +5,7 @@ mod bounds;
 mod generated_aggregations;
 mod highlight;
 mod hybrid;
+mod languages;
 mod meaning;
 mod plain_scan;
 mod structures;

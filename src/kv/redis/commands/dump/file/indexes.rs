@@ -16,7 +16,7 @@
 use super::module_state::{ModuleState, ModuleValue, SEARCH_TYPE};
 use crate::kv::json::Path;
 use crate::kv::search::{
-    Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Metric, VectorField,
+    Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Language, Metric, VectorField,
 };
 use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
 use ModuleValue::{Double, Number, Text};
@@ -222,13 +222,13 @@ impl<'a> RecordReader<'a> {
         let prefixes = self.list(Self::name)?;
         let (filter, language_field) = (self.optional_name()?, self.optional_name()?);
         let (score_field, payload_field) = (self.optional_name()?, self.optional_name()?);
-        let (default_score, language) = (self.double()?, self.number()?);
+        let (default_score, language) = (self.double()?, Language::numbered(self.number()?));
         self.skip(usize::from(self.version >= VERSION_OF_INDEX_ALL))?;
         self.lack_if(flags & TEMPORARY != 0, "TEMPORARY");
         self.lack_if(filter.is_some(), "FILTER");
         self.lack_if(language_field.is_some(), "LANGUAGE_FIELD");
         self.lack_if(payload_field.is_some(), "PAYLOAD_FIELD");
-        self.lack_if(language != 0, "languages other than English");
+        self.lack_if(language.is_none(), "its LANGUAGE");
         let stop_words = match flags & STOP_WORDS {
             0 => None,
             _ => Some(self.list(|reader| Some(reader.bytes()?.to_vec()))?),
@@ -239,6 +239,7 @@ impl<'a> RecordReader<'a> {
             prefixes,
             default_score,
             score_field,
+            language: language.unwrap_or(Language::ENGLISH),
             stop_words,
             no_offsets: flags & OFFSETS == 0,
             no_highlight: flags & HIGHLIGHTS == 0,
@@ -404,7 +405,7 @@ fn put_index(out: &mut Vec<ModuleValue>, definition: &Definition) {
     for name in [None, None, definition.score_field.as_deref(), None] {
         put_optional_name(out, name);
     }
-    out.extend([Double(definition.default_score), Number(0), Number(0)]);
+    out.extend([Double(definition.default_score), Number(definition.language.number()), Number(0)]);
     if let Some(words) = &definition.stop_words {
         out.push(Number(words.len() as u64));
         out.extend(words.iter().cloned().map(Text));
@@ -511,6 +512,7 @@ mod tests {
              INDEXMISSING $.p GEO $.v[*] VECTOR FLAT 6 TYPE FLOAT16 DIM 3 DISTANCE_METRIC IP",
             "b MAXTEXTFIELDS NOHL STOPWORDS 0 SCHEMA t TEXT SORTABLE NOINDEX v VECTOR HNSW 10 TYPE \
              INT8 DIM 9 DISTANCE_METRIC L2 M 5 EPSILON 0.5",
+            "c LANGUAGE Turkish SCHEMA t TEXT",
         ] {
             let mut all = defined(line);
             all.apply(IndexChange::AddAlias(Alias::new(b"other", &line.as_bytes()[..1]))).unwrap();
@@ -549,11 +551,8 @@ mod tests {
         };
         let mut state = record_of(&defined("i SCHEMA t TEXT")).unwrap();
         let end = state.values.len() - 1;
-        state.values[end - 3] = Number(8);
-        assert!(
-            named(&state)[0]
-                .ends_with("\"i\": raftkv does not support languages other than English")
-        );
+        state.values[end - 3] = Number(4);
+        assert!(named(&state)[0].ends_with("\"i\": raftkv does not support its LANGUAGE"));
         state.version = 28;
         assert!(named(&state)[0].contains("has the unknown version 28, and raftkv reads 21 to 27"));
         state.version = WRITTEN_VERSION;

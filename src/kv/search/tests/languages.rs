@@ -1,0 +1,54 @@
+//! Stems in languages other than English.
+
+use super::{flat, sandbox};
+use crate::kv::search::Language;
+use crate::kv::search::text::stem;
+use crate::util::resp::Version;
+
+#[test]
+fn an_index_and_a_query_have_their_languages() {
+    for (language, text, query) in [
+        ("german", "Die Kinder spielen", "Kindern"),
+        ("French", "Les chevaux", "cheval"),
+        ("russian", "Красные книги", "книга"),
+        ("greek", "Οι άνθρωποι", "άνθρωπος"),
+    ] {
+        let mut index = sandbox(&format!("i LANGUAGE {language} SCHEMA t TEXT"));
+        index.set("k", &["t", text]);
+        assert_eq!(index.find(query), "k", "{language}");
+        assert!(index.ask(query, "HIGHLIGHT").contains("<b>"), "{language}");
+        let shown = format!("+default_language +{}", language.to_lowercase());
+        assert!(flat(&index.index.info(Version::Resp2, 1.0)).contains(&shown));
+    }
+    let mut index = sandbox("i SCHEMA t TEXT");
+    index.set("k", &["t", "Kind"]);
+    assert_eq!([index.find("Kindern"), index.find_with("Kindern", "LANGUAGE german")], ["", "k"]);
+}
+
+/// The stemmers cut strings at offsets of bytes, and every node stems every write.
+#[test]
+fn no_word_makes_a_stemmer_panic() {
+    const SCRIPTS: [&str; 5] = [
+        "aeiouyslnrtdkmgcjäöüåøáéíóúãçăâîşţğıőűß'",
+        "аеиоуыяюйвлмнстшщьё",
+        "αεηιουωςσμντκθρλάέίό",
+        "اأإآويىةتنمكهلبفسءؤئًـ",
+        "அஇஉஎகஙசடணதநபமயரலவளறனாிீுூெேைொோ்",
+    ];
+    let rng = &mut fastrand::Rng::with_seed(1);
+    let scripts = SCRIPTS.map(|it| Vec::from_iter(it.chars()));
+    for language in (0..30).filter_map(Language::numbered) {
+        let mut stems = 0;
+        for round in 0..6000 {
+            let own = round % scripts.len();
+            let word: String = (0..rng.usize(1..10))
+                .map(|_| {
+                    let script = &scripts[if rng.u8(..12) == 0 { rng.usize(..5) } else { own }];
+                    script[rng.usize(..script.len())]
+                })
+                .collect();
+            stems += usize::from(stem(language, word.as_bytes()).is_some());
+        }
+        assert!(stems > 0, "{}", language.name());
+    }
+}
