@@ -19,9 +19,10 @@ COPY src src
 # HEAD)
 ARG REVISION
 # Builds for the architecture of the image. --target keeps crt-static away from procedural macros, which
-# do not support it.
+# do not support it. The other flags save padding, as in scripts/common.sh.
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
-    && RAFTKV_COMMIT="$REVISION" RUSTFLAGS="-C target-feature=+crt-static" \
+    && RAFTKV_COMMIT="$REVISION" RUSTFLAGS="-C target-feature=+crt-static \
+        -C llvm-args=-align-all-functions=2 -C llvm-args=-max-bytes-for-alignment=3" \
         cargo build --profile static --locked --bins --target "$target" \
     && mkdir -p /server/usr/local/bin /client/usr/local/bin /data \
     && cp "target/$target/static/srvraft" /server/usr/local/bin/ \

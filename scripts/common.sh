@@ -147,7 +147,9 @@ build_static() {
     complain "building static binaries for $target"
     # --target keeps crt-static away from build scripts and procedural macros, which do not support it.
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
+    # The usual alignment of functions and loops would add 180 KB of padding.
     RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static $(packing_flag "$target") \
+-C llvm-args=-align-all-functions=2 -C llvm-args=-max-bytes-for-alignment=3 \
 --remap-path-prefix=${REMAPPED_ROOT:-$ROOT}=/raftkv --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
         cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" "$@" >&2 ||
         die "the build failed" "the compiler's messages are above"
