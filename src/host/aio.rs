@@ -7,8 +7,9 @@
 //! caller, keeps them until the completion, also if the [`Request`] is dropped.
 
 use super::aligned::Aligned;
-use super::return_if_simulated;
+use super::{now, return_if_simulated};
 use rustix::event::{EventfdFlags, eventfd};
+use rustix::io::{Errno, ReadWriteFlags};
 use slab::Slab;
 use std::cell::RefCell;
 use std::fs::File;
@@ -16,6 +17,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 use vmm_sys_util::aio::{
     IOCB_CMD_FDSYNC, IOCB_CMD_FSYNC, IOCB_CMD_PWRITE, IOCB_FLAG_RESFD, IoContext, IoControlBlock,
     IoEvent,
@@ -23,6 +25,11 @@ use vmm_sys_util::aio::{
 
 /// More than a node has in flight. Each counts towards the machine's `fs.aio-max-nr`.
 const REQUESTS_MAX: usize = 16;
+/// For so long after a submission or a look, only a wake-up makes a poll ask the kernel. A longer turn
+/// asks anyway, so that it does not leave a complete request to the next one.
+const QUIET_TIME: Duration = Duration::from_micros(100);
+/// No kernel knows this flag of a write.
+const UNKNOWN_WRITE_FLAG: u32 = 1 << 31;
 
 thread_local! {
     static QUEUE: RefCell<Option<Queue>> = const { RefCell::new(None) };
@@ -54,6 +61,11 @@ struct Queue {
     wakes: OwnedFd,
     has_warned: bool,
     is_last_refused: bool,
+    /// The kernel obeys the flags of a write. gVisor ignores them, and reports success.
+    obeys_flags: bool,
+    /// A completion may be there that will not wake the loop again.
+    is_woken: bool,
+    quiet_until: Instant,
 }
 
 struct Submitted {
@@ -78,17 +90,47 @@ pub(crate) fn is_accepted() -> bool {
     QUEUE.with_borrow(|queue| queue.as_ref().is_some_and(|queue| !queue.is_last_refused))
 }
 
+/// Whether the kernel takes [`write_durably`].
+pub(crate) fn has_durable_writes() -> bool {
+    QUEUE
+        .with_borrow(|queue| queue.as_ref().is_some_and(|it| it.obeys_flags && !it.is_last_refused))
+}
+
+/// The file of [`start`] has become readable anew.
+pub(crate) fn note_wake_up() {
+    QUEUE.with_borrow_mut(|queue| {
+        if let Some(queue) = queue {
+            queue.is_woken = !queue.in_flight.is_empty();
+        }
+    });
+}
+
 /// As one call of `pwrite`, which may write less. It blocks unless the file is open for direct writes.
 pub(crate) fn write(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
-    let block = IoControlBlock {
+    let request = submit(write_block(offset, bytes.bytes(), 0), file, Some(bytes));
+    // A write to the page cache is complete already, and the next step should not wait for a turn.
+    note_wake_up();
+    request.unwrap_or_else(|| Request::complete(file.write_at(bytes.bytes(), offset)))
+}
+
+/// Like [`write`], but the bytes that it reports as written are durable, with the metadata that lead to
+/// them. If the kernel cannot do that, it writes nothing.
+pub(crate) fn write_durably(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
+    let block = write_block(offset, bytes.bytes(), ReadWriteFlags::DSYNC.bits());
+    let request = has_durable_writes().then(|| submit(block, file, Some(bytes))).flatten();
+    request.unwrap_or_else(|| Request::complete(Ok(0)))
+}
+
+fn write_block(offset: u64, bytes: &[u8], flags: u32) -> IoControlBlock {
+    IoControlBlock {
         aio_lio_opcode: IOCB_CMD_PWRITE as u16,
-        aio_buf: bytes.bytes().as_ptr() as u64,
-        aio_nbytes: bytes.bytes().len() as u64,
+        // This is `aio_rw_flags` since Linux 4.13.
+        aio_reserved1: flags,
+        aio_buf: bytes.as_ptr() as u64,
+        aio_nbytes: bytes.len() as u64,
         aio_offset: offset as i64,
         ..IoControlBlock::default()
-    };
-    submit(block, file, Some(bytes))
-        .unwrap_or_else(|| Request::complete(file.write_at(bytes.bytes(), offset)))
+    }
 }
 
 /// Covers the writes that are complete by now.
@@ -116,28 +158,17 @@ pub(crate) fn close_in_background(file: File) {
 }
 
 /// `None`: the kernel has not begun the request, so the blocking call may take its place.
-fn submit(
-    mut block: IoControlBlock,
-    file: &Rc<File>,
-    bytes: Option<&Rc<Aligned>>,
-) -> Option<Request> {
+fn submit(block: IoControlBlock, file: &Rc<File>, bytes: Option<&Rc<Aligned>>) -> Option<Request> {
     QUEUE.with_borrow_mut(|queue| {
         let queue = queue.as_mut()?;
-        block.aio_data = queue.in_flight.vacant_key() as u64;
-        block.aio_fildes = file.as_raw_fd() as u32;
-        block.aio_flags = IOCB_FLAG_RESFD;
-        block.aio_resfd = queue.wakes.as_raw_fd() as u32;
-        let submitted = queue.context.submit(&[&mut block]);
+        let submitted = queue.submit(block, file.as_raw_fd(), bytes);
         queue.is_last_refused = submitted.is_err();
-        if let Err(error) = submitted {
-            if !std::mem::replace(&mut queue.has_warned, true) {
-                warn_of_refusal(&error);
-            }
-            return None;
+        if let Err(error) = &submitted
+            && !std::mem::replace(&mut queue.has_warned, true)
+        {
+            warn_of_refusal(error);
         }
-        let outcome = Outcome::default();
-        queue.in_flight.insert(Submitted { outcome: Rc::clone(&outcome), _bytes: bytes.cloned() });
-        Some(Request { outcome, synced: None })
+        submitted.ok().map(|outcome| Request { outcome, synced: None })
     })
 }
 
@@ -158,19 +189,51 @@ impl Queue {
             wakes: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             has_warned: false,
             is_last_refused: false,
+            obeys_flags: false,
+            is_woken: false,
+            quiet_until: now(),
         };
         // A seccomp profile may deny only this call. Then no request's result could ever be fetched.
         queue.reap(false)?;
+        // Only a kernel that reads the flags refuses this write, which is empty and goes to no disk.
+        let probe = write_block(0, &[], UNKNOWN_WRITE_FLAG);
+        let probed = queue.submit(probe, queue.wakes.as_raw_fd(), None);
+        queue.obeys_flags =
+            probed.is_err_and(|it| Errno::from_io_error(&it) == Some(Errno::OPNOTSUPP));
         Ok(queue)
+    }
+
+    fn submit(
+        &mut self,
+        mut block: IoControlBlock,
+        file: RawFd,
+        bytes: Option<&Rc<Aligned>>,
+    ) -> io::Result<Outcome> {
+        block.aio_data = self.in_flight.vacant_key() as u64;
+        block.aio_fildes = file as u32;
+        block.aio_flags = IOCB_FLAG_RESFD;
+        block.aio_resfd = self.wakes.as_raw_fd() as u32;
+        self.context.submit(&[&mut block])?;
+        self.quiet_until = now() + QUIET_TIME;
+        let outcome = Outcome::default();
+        self.in_flight.insert(Submitted { outcome: Rc::clone(&outcome), _bytes: bytes.cloned() });
+        Ok(outcome)
+    }
+
+    /// Like [`Queue::reap`], but it saves the system call while a completion is unlikely, and would
+    /// still wake the loop.
+    fn reap_if_due(&mut self, waits: bool) -> io::Result<()> {
+        if waits || self.is_woken || now() >= self.quiet_until { self.reap(waits) } else { Ok(()) }
     }
 
     /// Takes the completions that are there, after it has waited for one if `waits`.
     fn reap(&mut self, waits: bool) -> io::Result<()> {
         let mut events = [IoEvent::default(); REQUESTS_MAX];
         let count = match self.context.get_events(waits.into(), &mut events, None) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             count => count?,
         };
+        (self.is_woken, self.quiet_until) = (count == REQUESTS_MAX, now() + QUIET_TIME);
         for event in &events[..count] {
             let result = usize::try_from(event.res)
                 .map_err(|_| io::Error::from_raw_os_error(-event.res as i32));
@@ -201,8 +264,8 @@ impl Request {
     fn take(&mut self, waits: bool) -> Option<io::Result<usize>> {
         if self.outcome.borrow().is_none() {
             assert!(Rc::strong_count(&self.outcome) > 1, "the result of a request is taken once");
-            let reaped =
-                QUEUE.with_borrow_mut(|it| it.as_mut().expect("it has the request").reap(waits));
+            let reaped = QUEUE
+                .with_borrow_mut(|it| it.as_mut().expect("it has the request").reap_if_due(waits));
             if let Err(error) = reaped {
                 return Some(Err(error));
             }
@@ -247,6 +310,33 @@ mod tests {
             start().expect("this kernel has AIO");
         }
         assert_eq!(fs::read(&path).unwrap(), b"onetwo");
+        fs::remove_file(path).unwrap();
+    }
+
+    #[test]
+    fn a_durable_write_writes_nothing_unless_the_kernel_obeys_its_flag() {
+        let (path, file) = temporary("durable");
+        let written = |text| write_durably(&file, 0, &aligned(text)).wait().unwrap();
+        assert_eq!(written(b"before"), 0);
+        start().expect("this kernel has AIO");
+        assert_eq!(written(b"one"), 3);
+        QUEUE.with_borrow_mut(|queue| queue.as_mut().unwrap().obeys_flags = false);
+        assert_eq!(written(b"two"), 0);
+        assert_eq!(fs::read(&path).unwrap(), b"one");
+        fs::remove_file(path).unwrap();
+    }
+
+    #[test]
+    fn a_poll_leaves_a_new_completion_to_its_wake_up() {
+        let (path, file) = temporary("woken");
+        start().expect("this kernel has AIO");
+        // A write to the page cache is complete when it is submitted.
+        let mut request = write_durably(&file, 0, &aligned(b"one"));
+        let later = now() + Duration::from_secs(3600);
+        QUEUE.with_borrow_mut(|queue| queue.as_mut().unwrap().quiet_until = later);
+        assert!(request.poll().is_none());
+        note_wake_up();
+        assert_eq!(request.poll().unwrap().unwrap(), 3);
         fs::remove_file(path).unwrap();
     }
 

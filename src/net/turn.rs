@@ -236,7 +236,7 @@ impl Net {
             SIGNAL_TOKEN => self.queued.extend(self.signals.pending().map(NetEvent::Signal)),
             // The dialer checks its sockets in every turn.
             DNS_TOKEN => {}
-            WAKE_TOKEN => {}
+            WAKE_TOKEN => host::aio::note_wake_up(),
             token => self.on_connection_event(ConnId::from_token(token), Readiness::of(event)),
         }
     }

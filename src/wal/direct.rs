@@ -4,12 +4,17 @@
 //! the kernel would first copy each write, and then write whole pages for a part of one. A direct write
 //! of whole sectors goes straight from memory to the disk. And a restart reads what the disk has, not
 //! what the kernel remembers of a write that failed.
+//!
+//! A direct write can also be durable by itself, which saves the sync and its wake-up. That is left to
+//! ext4 and XFS. Other file systems may drop the flag, as FUSE can, or block the submission until the
+//! disk is done.
 
 use super::InFlight;
 use super::sector::SECTOR_BYTES;
 use crate::host::aio;
 use crate::host::aligned::{Aligned, is_aligned};
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::fs::{AtFlags, FsWord, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, fstatfs, statx};
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -17,12 +22,15 @@ use std::rc::Rc;
 
 /// The most bytes in one direct write. Longer ones are split.
 const DIRECT_BYTES_MAX: usize = 1 << 20;
+/// What `statfs` calls ext4 and XFS.
+const DURABLE_FILE_SYSTEMS: [FsWord; 2] = [0xEF53, 0x5846_5342];
 
 /// A file open for writing.
 pub struct OpenFile {
     pub file: Rc<File>,
-    /// Its writes go past the page cache.
-    is_direct: bool,
+    /// Its writes go past the page cache. A submitted write may end that.
+    is_direct: Rc<Cell<bool>>,
+    has_durable_writes: bool,
 }
 
 impl OpenFile {
@@ -32,7 +40,12 @@ impl OpenFile {
         let has_sectors = bytes > 0 && bytes.is_multiple_of(SECTOR_BYTES as u64);
         // Some file systems have no direct writes. Then it is a file like any other.
         let is_direct = has_sectors && set_direct(&file, true).is_ok();
-        OpenFile { file: Rc::new(file), is_direct }
+        let has_durable_writes = is_direct && queues_durable_writes(&file);
+        OpenFile { file: Rc::new(file), is_direct: Rc::new(is_direct.into()), has_durable_writes }
+    }
+
+    pub(super) fn can_write_durably(&self) -> bool {
+        self.has_durable_writes && self.is_direct.get() && aio::has_durable_writes()
     }
 
     /// Writes all of `bytes`. `memory` is scratch space that the caller should reuse.
@@ -49,20 +62,32 @@ impl OpenFile {
         Ok(())
     }
 
-    pub(super) fn submit_write(&self, offset: u64, bytes: &Rc<Aligned>) -> SubmittedWrite {
-        let request = aio::write(&self.file, offset, bytes);
-        SubmittedWrite { request, file: Rc::clone(&self.file), offset, bytes: Rc::clone(bytes) }
+    pub(super) fn submit_write(
+        &self,
+        offset: u64,
+        bytes: &Rc<Aligned>,
+        is_durable: bool,
+    ) -> SubmittedWrite {
+        let submit = if is_durable { aio::write_durably } else { aio::write };
+        SubmittedWrite {
+            request: submit(&self.file, offset, bytes),
+            file: Rc::clone(&self.file),
+            is_direct: Rc::clone(&self.is_direct),
+            offset,
+            bytes: Rc::clone(bytes),
+            is_durable,
+        }
     }
 
     fn write_part(&mut self, memory: &mut Aligned, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        if self.is_direct {
+        if self.is_direct.get() {
             let bytes = if is_aligned(bytes) { bytes } else { memory.copy(bytes) };
             match self.file.write_all_at(bytes, offset) {
                 // This disk has larger sectors, or these were not whole ones. The kernel refused before
                 // it wrote anything.
                 Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
                     set_direct(&self.file, false)?;
-                    self.is_direct = false;
+                    self.is_direct.set(false);
                 }
                 written => return written,
             }
@@ -74,8 +99,10 @@ impl OpenFile {
 pub(super) struct SubmittedWrite {
     request: aio::Request,
     file: Rc<File>,
+    is_direct: Rc<Cell<bool>>,
     offset: u64,
     bytes: Rc<Aligned>,
+    is_durable: bool,
 }
 
 impl SubmittedWrite {
@@ -84,11 +111,15 @@ impl SubmittedWrite {
         let written = match written {
             // See `OpenFile::write_part`.
             Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
-                set_direct(&self.file, false).map(|()| 0)?
+                set_direct(&self.file, false)?;
+                self.is_direct.set(false);
+                0
             }
             written => written?,
         };
-        self.file.write_all_at(&self.bytes.bytes()[written..], self.offset + written as u64)
+        let rest = &self.bytes.bytes()[written..];
+        self.file.write_all_at(rest, self.offset + written as u64)?;
+        if self.is_durable && !rest.is_empty() { self.file.sync_data() } else { Ok(()) }
     }
 }
 
@@ -101,6 +132,15 @@ impl InFlight for SubmittedWrite {
         let written = self.request.wait();
         self.complete(written)
     }
+}
+
+fn queues_durable_writes(file: &File) -> bool {
+    // With `data=journal` or encryption, ext4 accepts `O_DIRECT` and uses the page cache all the same.
+    // Linux says so since 6.1.
+    let is_cached = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).is_ok_and(|it| {
+        it.stx_mask & StatxFlags::DIOALIGN.bits() != 0 && it.stx_dio_offset_align == 0
+    });
+    !is_cached && fstatfs(file).is_ok_and(|it| DURABLE_FILE_SYSTEMS.contains(&it.f_type))
 }
 
 fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
@@ -173,8 +213,24 @@ mod tests {
     /// A second attempt through the page cache would hide the error of the disk.
     #[test]
     fn a_direct_write_that_fails_is_not_tried_in_another_way() {
-        let mut file = OpenFile { file: File::open("/dev/null").unwrap().into(), is_direct: true };
+        let mut file = OpenFile::new(File::open("/dev/null").unwrap(), 0);
+        file.is_direct.set(true);
         assert!(file.write_at(&mut Aligned::default(), 0, &[1; SECTOR_BYTES]).is_err());
-        assert!(file.is_direct);
+        assert!(file.is_direct.get());
+    }
+
+    /// This device takes every write, and refuses every sync.
+    #[test]
+    fn what_a_durable_write_has_left_out_is_written_and_synced() {
+        let file = OpenFile::new(File::options().write(true).open("/dev/null").unwrap(), 0);
+        let mut bytes = Aligned::default();
+        bytes.fill(2 * SECTOR_BYTES);
+        let bytes = Rc::new(bytes);
+        let is_synced = |is_durable, written| {
+            file.submit_write(0, &bytes, is_durable).complete(written).is_err()
+        };
+        assert!(is_synced(true, Ok(0)) && is_synced(true, Ok(SECTOR_BYTES)));
+        assert!(is_synced(true, Err(io::ErrorKind::InvalidInput.into())));
+        assert!(!is_synced(true, Ok(2 * SECTOR_BYTES)) && !is_synced(false, Ok(SECTOR_BYTES)));
     }
 }

@@ -10,7 +10,8 @@
 //! - after a write or a sync has failed, any part of its data may or may not be durable;
 //! - a full disk may refuse any call that changes it, also a rename, a removal or a sync;
 //! - a submitted request takes effect at any time before its completion, and a submitted sync covers
-//!   only what was complete before.
+//!   only what was complete before;
+//! - a durable write makes its own bytes durable, and no others.
 
 use super::direct::OpenFile;
 use super::identity::FILE as IDENTITY_NAME;
@@ -44,6 +45,8 @@ pub enum DiskRequest<'a, F> {
         file: &'a mut F,
         offset: u64,
         bytes: &'a Rc<Aligned>,
+        /// The bytes are durable at the completion. See [`Disk::can_write_durably`].
+        is_durable: bool,
     },
     SyncData(&'a mut F),
     /// Also syncs the file's times, for which a file system commits its journal.
@@ -55,8 +58,9 @@ impl<F> DiskRequest<'_, F> {
     /// Makes the blocking call.
     pub fn carry_out<D: Disk<File = F> + ?Sized>(self, disk: &mut D) -> io::Result<()> {
         match self {
-            DiskRequest::Write { file, offset, bytes } => {
-                disk.write_at(file, offset, bytes.bytes())
+            DiskRequest::Write { file, offset, bytes, is_durable } => {
+                disk.write_at(file, offset, bytes.bytes())?;
+                if is_durable { disk.sync_data(file) } else { Ok(()) }
             }
             DiskRequest::SyncData(file) | DiskRequest::SyncAll(file) => disk.sync_data(file),
             DiskRequest::SyncDir => disk.sync_dir(),
@@ -142,6 +146,12 @@ pub trait Disk {
     /// A disk without a queue makes the blocking call, and the request is complete at once.
     fn submit(&mut self, request: DiskRequest<'_, Self::File>) -> Box<dyn InFlight> {
         Box::new(Some(request.carry_out(self)))
+    }
+
+    /// Whether a durable write to this file is one request that does not block. It has to lie within the
+    /// durable length of the file.
+    fn can_write_durably(&self, _file: &Self::File) -> bool {
+        false
     }
 
     /// Free room in bytes; `None` if it is unknown.
@@ -336,13 +346,17 @@ impl Disk for FileDisk {
 
     fn submit(&mut self, request: DiskRequest<'_, OpenFile>) -> Box<dyn InFlight> {
         match request {
-            DiskRequest::Write { file, offset, bytes } => {
-                Box::new(file.submit_write(offset, bytes))
+            DiskRequest::Write { file, offset, bytes, is_durable } => {
+                Box::new(file.submit_write(offset, bytes, is_durable))
             }
             DiskRequest::SyncData(file) => Box::new(aio::sync(&file.file, SyncKind::Data)),
             DiskRequest::SyncAll(file) => Box::new(aio::sync(&file.file, SyncKind::All)),
             DiskRequest::SyncDir => Box::new(aio::sync(&self.handle, SyncKind::All)),
         }
+    }
+
+    fn can_write_durably(&self, file: &OpenFile) -> bool {
+        file.can_write_durably()
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

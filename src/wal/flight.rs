@@ -69,6 +69,10 @@ impl<D: Disk> Wal<D> {
         // commit could begin in the middle of a stall.
         if self.has_tail() {
             self.disk.sync_times_too(DiskQueue::Log);
+        } else {
+            // The segment's length and its earlier batches are durable. A new segment, a changed hard
+            // state or a long batch has further steps, and so keeps its sync.
+            self.disk.merge_sync(DiskQueue::Log);
         }
         let begins_segment = self.active.header.number != segment;
         self.flight = Some(Flight { synced_index, bytes, begins_segment });

@@ -21,6 +21,8 @@ struct Device {
     error: Cell<Option<io::ErrorKind>>,
     /// The offset and the length of each submitted write.
     writes: RefCell<Vec<(u64, usize)>>,
+    /// A letter for each request: `w` for a write, `d` for a durable one, `s` for a sync.
+    requests: RefCell<String>,
 }
 
 struct LateDisk(FileDisk, Rc<Device>);
@@ -48,12 +50,18 @@ impl Disk for LateDisk {
     type File = OpenFile;
 
     fn submit(&mut self, request: DiskRequest<'_, OpenFile>) -> Box<dyn InFlight> {
-        let mut write = None;
-        if let DiskRequest::Write { file, offset, bytes } = request {
+        let (mut write, mut letter) = (None, 's');
+        if let DiskRequest::Write { file, offset, bytes, is_durable } = request {
+            letter = if is_durable { 'd' } else { 'w' };
             self.1.writes.borrow_mut().push((offset, bytes.bytes().len()));
             write = Some((Rc::clone(&file.file), offset, Rc::clone(bytes)));
         }
+        self.1.requests.borrow_mut().push(letter);
         Box::new(LateRequest { device: Rc::clone(&self.1), write })
+    }
+
+    fn can_write_durably(&self, _: &OpenFile) -> bool {
+        true
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -129,11 +137,25 @@ impl Log {
 
     /// Returns whether the tail has the new entry.
     fn write(&mut self, may_overlap: bool) -> bool {
+        self.append();
+        self.wal.write_tail_beside_sync(may_overlap).unwrap()
+    }
+
+    fn append(&mut self) {
         let index = self.entries.len() as Index + 1;
         let payload = Payload::Command(vec![index as u8; 700 + 300 * (index as usize % 7)].into());
         self.entries.push(Entry { term: 1, index, payload });
         self.wal.append_entries(&self.entries[self.entries.len() - 1..]);
-        self.wal.write_tail_beside_sync(may_overlap).unwrap()
+    }
+
+    /// Appends an entry, and returns the requests of its sync.
+    fn requests_of_batch(&mut self) -> String {
+        self.append();
+        self.device.requests.take();
+        self.device.permits.set(usize::MAX);
+        self.wal.begin_sync().unwrap();
+        assert!(self.wal.poll_sync().unwrap());
+        self.device.requests.take()
     }
 
     fn assert_kill_loses_nothing(self) {
@@ -162,6 +184,35 @@ fn a_kill_after_any_request_loses_nothing_of_either_batch() {
         assert!(log.device.writes.borrow().iter().all(is_whole), "{:?}", log.device.writes);
         log.assert_kill_loses_nothing();
     }
+}
+
+#[test]
+fn a_batch_is_one_request_unless_its_sync_has_more_to_cover() {
+    let mut log = Log::new("durable");
+    assert_eq!(log.requests_of_batch(), "ws", "the times of the tail");
+    log.wal.remove_tail().unwrap();
+    assert_eq!(log.requests_of_batch(), "d");
+    log.wal.append_hard_state(HardState { term: 2, voted_for: None });
+    assert_eq!(log.requests_of_batch(), "wws", "the copy of the hard state");
+    let other = std::iter::repeat_with(|| log.requests_of_batch()).find(|it| it != "d");
+    assert_eq!(other.unwrap(), "wssws", "the header and the name of a segment");
+    log.assert_kill_loses_nothing();
+}
+
+#[test]
+fn a_durable_write_that_finds_the_disk_full_is_repeated() {
+    let mut log = Log::new("durable-full");
+    log.wal.sync().unwrap();
+    log.wal.remove_tail().unwrap();
+    log.append();
+    log.device.requests.take();
+    log.wal.begin_sync().unwrap();
+    log.device.permits.set(1);
+    log.device.error.set(Some(io::ErrorKind::StorageFull));
+    assert!(log.wal.poll_sync().unwrap_err().is_full());
+    log.wal.sync().unwrap();
+    assert_eq!(log.device.requests.take(), "dd");
+    log.assert_kill_loses_nothing();
 }
 
 #[test]

@@ -35,7 +35,7 @@ const QUEUES: usize = DiskQueue::Directory as usize + 1;
 pub(super) type SharedFile<D> = Rc<RefCell<<D as Disk>::File>>;
 
 enum DiskStep<F> {
-    Write { file: F, offset: u64, bytes: Rc<Aligned> },
+    Write { file: F, offset: u64, bytes: Rc<Aligned>, is_durable: bool },
     SyncData(F),
     SyncAll(F),
     Rename { from: String, to: String },
@@ -144,6 +144,20 @@ impl<D: Disk> Jobs<D> {
         }
     }
 
+    /// If the job is one write and its sync, makes them one request where the disk can. That request
+    /// covers no earlier write, so nothing else in the file may wait for a sync.
+    pub fn merge_sync(&mut self, queue: DiskQueue) {
+        let steps = &mut self.queues[queue as usize].steps;
+        if let [DiskStep::Write { file, is_durable, .. }, DiskStep::SyncData(synced)] =
+            steps.make_contiguous()
+            && Rc::ptr_eq(file, synced)
+            && self.disk.can_write_durably(&file.borrow())
+        {
+            *is_durable = true;
+            steps.pop_back();
+        }
+    }
+
     #[inline]
     pub fn is_busy(&self, queue: DiskQueue) -> bool {
         !self.queues[queue as usize].steps.is_empty()
@@ -201,11 +215,14 @@ impl<D: Disk> Jobs<D> {
 impl<F> DiskStep<Rc<RefCell<F>>> {
     fn submit<D: Disk<File = F>>(&self, disk: &mut D) -> Box<dyn InFlight> {
         match self {
-            DiskStep::Write { file, offset, bytes } => disk.submit(DiskRequest::Write {
-                file: &mut file.borrow_mut(),
-                offset: *offset,
-                bytes,
-            }),
+            DiskStep::Write { file, offset, bytes, is_durable } => {
+                disk.submit(DiskRequest::Write {
+                    file: &mut file.borrow_mut(),
+                    offset: *offset,
+                    bytes,
+                    is_durable: *is_durable,
+                })
+            }
             DiskStep::SyncData(file) => disk.submit(DiskRequest::SyncData(&mut file.borrow_mut())),
             DiskStep::SyncAll(file) => disk.submit(DiskRequest::SyncAll(&mut file.borrow_mut())),
             DiskStep::Rename { from, to } => Box::new(Some(disk.rename(from, to))),
@@ -232,7 +249,8 @@ impl<D: Disk> Disk for Jobs<D> {
         };
         let mut copy = Aligned::default();
         copy.copy(bytes);
-        self.add(queue, DiskStep::Write { file: Rc::clone(file), offset, bytes: Rc::new(copy) })
+        let (file, bytes) = (Rc::clone(file), Rc::new(copy));
+        self.add(queue, DiskStep::Write { file, offset, bytes, is_durable: false })
     }
 
     fn sync_data(&mut self, file: &mut Self::File) -> io::Result<()> {

@@ -1,7 +1,8 @@
 //! The write-ahead log: everything that a node has promised, oldest first. One call of [`Wal::sync`]
 //! makes everything appended since the last one durable, with one write and one fdatasync. The snapshots
 //! that let the log drop its oldest part are kept here too. A server does not wait for these calls:
-//! `flight.rs` and `jobs.rs` make the same ones in the background.
+//! `flight.rs` and `jobs.rs` make the same ones in the background, and as one durable write where the
+//! disk can.
 //!
 //! # The idea
 //!

@@ -104,8 +104,8 @@ impl Disk for NodeDisk {
 
     fn submit(&mut self, request: DiskRequest<'_, Self::File>) -> Box<dyn InFlight> {
         let request = match request {
-            DiskRequest::Write { file, offset, bytes } => {
-                file.as_mut().map(|file| DiskRequest::Write { file, offset, bytes })
+            DiskRequest::Write { file, offset, bytes, is_durable } => {
+                file.as_mut().map(|file| DiskRequest::Write { file, offset, bytes, is_durable })
             }
             DiskRequest::SyncData(file) => file.as_mut().map(DiskRequest::SyncData),
             DiskRequest::SyncAll(file) => file.as_mut().map(DiskRequest::SyncAll),
@@ -115,6 +115,10 @@ impl Disk for NodeDisk {
             (NodeDisk::Folder(disk), Some(request)) => disk.submit(request),
             _ => Box::new(Some(Ok(()))),
         }
+    }
+
+    fn can_write_durably(&self, file: &Self::File) -> bool {
+        file.as_ref().is_some_and(OpenFile::can_write_durably)
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

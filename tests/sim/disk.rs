@@ -39,7 +39,7 @@ pub enum Operation {
 
 /// What a request in the queue does.
 pub enum Work {
-    Write { file: usize, offset: u64, bytes: Vec<u8> },
+    Write { file: usize, offset: u64, bytes: Vec<u8>, is_durable: bool },
     Sync(SyncScope),
 }
 
@@ -52,6 +52,8 @@ struct Submitted {
 struct State {
     /// If not, the process makes blocking calls, as under a kernel that refuses AIO.
     has_queue: bool,
+    /// The file system takes durable writes, as ext4 does.
+    has_durable_writes: bool,
     /// The armed failure has struck a request in the queue.
     has_fired_late: bool,
     late_refusals: u64,
@@ -93,7 +95,9 @@ impl SimDisk {
         let mut rng = fastrand::Rng::with_seed(seed);
         let copies_on_write = rng.u32(0..3) == 0;
         let device = Rc::new(RefCell::new(Device::new(rng.fork())));
-        let state = State { rng, copies_on_write, has_queue: true, ..State::default() };
+        let has_durable_writes = seed % 4 != 3;
+        let state =
+            State { rng, copies_on_write, has_durable_writes, has_queue: true, ..State::default() };
         SimDisk { mem: MemDisk::default(), state: Rc::new(RefCell::new(state)), device }
     }
 
@@ -221,7 +225,7 @@ impl SimDisk {
         match work {
             Work::Sync(scope) if is_done() => self.mem.end_sync(scope),
             Work::Sync(_) => {}
-            Work::Write { file, offset, bytes } => {
+            Work::Write { file, offset, bytes, .. } => {
                 let sectors = (*offset..).step_by(SECTOR_BYTES).zip(bytes.chunks(SECTOR_BYTES));
                 for (offset, sector) in sectors.filter(|_| is_done()) {
                     // A full disk may refuse it, and nobody is left to hear that.
@@ -234,7 +238,11 @@ impl SimDisk {
     fn complete(&mut self, work: &Work) -> io::Result<()> {
         let had_fired = self.fired().is_some();
         let result = match work {
-            Work::Write { file, offset, bytes } => self.write(*file, *offset, bytes),
+            Work::Write { file, offset, bytes, is_durable } => {
+                let written = self.write(*file, *offset, bytes);
+                let syncs = *is_durable && written.is_ok();
+                if syncs { self.sync_range(*file, *offset, bytes.len()) } else { written }
+            }
             Work::Sync(scope) => self.sync_late(scope),
         };
         let mut state = self.state.borrow_mut();
@@ -250,6 +258,12 @@ impl SimDisk {
             if result.is_ok() { bytes.len() } else { self.sectors_of(offset, bytes.len()) };
         // The first error counts, even if the disk is full as well.
         result.and(self.mem.write_at(&mut file, offset, &bytes[..written]))
+    }
+
+    /// The second half of a durable write, which fails in the ways of a sync.
+    fn sync_range(&mut self, file: usize, offset: u64, bytes: usize) -> io::Result<()> {
+        let scope = self.mem.begin_sync_range(file, offset, bytes);
+        self.sync_late(&scope)
     }
 
     fn sync_late(&mut self, scope: &SyncScope) -> io::Result<()> {
@@ -417,17 +431,22 @@ impl Disk for SimDisk {
         }
         self.state.borrow_mut().operations += 1;
         let work = match request {
-            DiskRequest::Write { file, offset, bytes } => {
-                Work::Write { file: *file, offset, bytes: bytes.bytes().to_vec() }
+            DiskRequest::Write { file, offset, bytes, is_durable } => {
+                Work::Write { file: *file, offset, bytes: bytes.bytes().to_vec(), is_durable }
             }
             DiskRequest::SyncData(file) | DiskRequest::SyncAll(file) => {
                 Work::Sync(self.mem.begin_sync_data(*file))
             }
             DiskRequest::SyncDir => Work::Sync(self.mem.begin_sync_dir()),
         };
-        let is_sync = matches!(work, Work::Sync(_));
+        let is_sync = !matches!(work, Work::Write { is_durable: false, .. });
         let id = self.device().submit(work, is_sync);
         Box::new(Submitted { disk: self.clone(), id })
+    }
+
+    fn can_write_durably(&self, file: &usize) -> bool {
+        let state = self.state.borrow();
+        state.has_queue && state.has_durable_writes && !self.mem.is_cached(*file)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {

@@ -218,6 +218,18 @@ impl MemDisk {
         SyncScope::Data { file, number: *syncs_begun, written, dirty }
     }
 
+    /// The sync of a durable write, which covers only the sectors of that write.
+    pub fn begin_sync_range(&self, file: usize, offset: u64, bytes: usize) -> SyncScope {
+        let (start, end) = (offset as usize, offset as usize + bytes);
+        let durable_bytes = self.0.borrow().files[file].durable.len();
+        assert!(end <= durable_bytes, "a durable write lies within the durable length");
+        let mut scope = self.begin_sync_data(file);
+        if let SyncScope::Data { dirty, .. } = &mut scope {
+            dirty.retain(|sector| sectors(start, end).contains(sector));
+        }
+        scope
+    }
+
     pub fn begin_sync_dir(&self) -> SyncScope {
         let state = self.0.borrow();
         SyncScope::Names(state.synced_names + state.unsynced_names.len())

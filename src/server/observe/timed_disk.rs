@@ -277,8 +277,12 @@ impl<D: Disk> Disk for TimedDisk<D> {
 
     fn submit(&mut self, request: DiskRequest<'_, Self::File>) -> Box<dyn InFlight> {
         let (request, kind) = match request {
-            DiskRequest::Write { file: TimedFile { file, writes, .. }, offset, bytes } => {
-                (DiskRequest::Write { file, offset, bytes }, RequestKind::Write(Rc::clone(writes)))
+            DiskRequest::Write { file: timed, offset, bytes, is_durable } => {
+                let kind = match is_durable {
+                    true => RequestKind::Sync(timed.kind, Duration::ZERO),
+                    false => RequestKind::Write(Rc::clone(&timed.writes)),
+                };
+                (DiskRequest::Write { file: &mut timed.file, offset, bytes, is_durable }, kind)
             }
             DiskRequest::SyncData(TimedFile { file, kind, writes }) => {
                 (DiskRequest::SyncData(file), RequestKind::Sync(*kind, writes.take()))
@@ -300,6 +304,10 @@ impl<D: Disk> Disk for TimedDisk<D> {
         }
         let key = syncs.requests.insert(begun, now);
         Box::new(TimedRequest { request, key, kind, syncs: Rc::clone(&self.syncs) })
+    }
+
+    fn can_write_durably(&self, file: &Self::File) -> bool {
+        self.disk.can_write_durably(&file.file)
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

@@ -77,6 +77,17 @@ fn while_a_sync_hangs_reads_are_answered_and_its_write_is_not() {
     reader.expect(&[("GET key", "new")]);
 }
 
+/// Promise: A write is synced also under a kernel that takes a durable write for a plain one.
+#[test]
+fn a_kernel_that_ignores_the_flags_of_a_write_gets_a_sync() {
+    let (mut cluster, shim, mut client) = one_node("always", &[Fault::IgnoreFlags]);
+    client.expect(&[("SET key old", "+OK")]);
+    shim.begin(Fault::FailSyncs);
+    client.send_line("SET key new");
+    assert_eq!(cluster.await_exit(0).code(), Some(1), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("Input/output error"), "{}", cluster.log(0));
+}
+
 #[test]
 fn under_everysec_a_hanging_sync_holds_writes_back_and_no_read() {
     let (cluster, shim, mut reader) = one_node("everysec", &[]);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
+#include <linux/fs.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -47,12 +48,16 @@ static int sync_blocking(long call, int file) {
 int fdatasync(int file) { return sync_blocking(SYS_fdatasync, file); }
 int fsync(int file) { return sync_blocking(SYS_fsync, file); }
 
+/* A durable write is both a write and a sync. */
+static int is_write(const struct iocb *block) { return block->aio_lio_opcode == IOCB_CMD_PWRITE; }
+static int is_sync(const struct iocb *block) { return !is_write(block) || block->aio_rw_flags & RWF_DSYNC; }
+
 static const char *hold_of(const struct iocb *block) {
-    return block->aio_lio_opcode == IOCB_CMD_PWRITE ? "hold-writes" : "hold-syncs";
+    return !is_sync(block) || (is_write(block) && has("hold-writes")) ? "hold-writes" : "hold-syncs";
 }
 
 static long submit_now(long context, struct iocb *block) {
-    if (block->aio_lio_opcode != IOCB_CMD_PWRITE && has("fail-syncs")) failing |= 1ULL << block->aio_data;
+    if (is_sync(block) && has("fail-syncs")) failing |= 1ULL << block->aio_data;
     /* An interrupted write has written nothing. */
     if (has("interrupt")) block->aio_nbytes = 0;
     return real_syscall(SYS_io_submit, context, 1L, &block);
@@ -70,6 +75,7 @@ static void *submit_late(void *argument) {
 /* A node submits one request at a time. A held one returns at once, and a thread submits it later. */
 static long submit(long context, long count, struct iocb **blocks) {
     if (count != 1) abort();
+    if (has("ignore-flags")) (*blocks)->aio_rw_flags = 0;
     if (!has(hold_of(*blocks))) return submit_now(context, *blocks);
     struct late_request *request = malloc(sizeof *request);
     *request = (struct late_request){context, **blocks};

@@ -20,6 +20,8 @@ pub enum Fault {
     FailSyncs,
     /// Submitted writes and syncs end with `EINTR`.
     Interrupt,
+    /// As in gVisor, the flags of a submitted write have no effect.
+    IgnoreFlags,
     RefuseEvents,
     RefuseSetup,
     RefuseSubmit,
@@ -33,6 +35,7 @@ impl Fault {
             Fault::HoldWrites => "hold-writes",
             Fault::FailSyncs => "fail-syncs",
             Fault::Interrupt => "interrupt",
+            Fault::IgnoreFlags => "ignore-flags",
             Fault::RefuseEvents => "refuse-events",
             Fault::RefuseSetup => "refuse-setup",
             Fault::RefuseSubmit => "refuse-submit",
