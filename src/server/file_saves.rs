@@ -70,6 +70,10 @@ impl<D: Disk> JournalSource for Replica<D> {
         self.node().machine().applied()
     }
 
+    fn logged_bytes(&self) -> u64 {
+        Replica::logged_bytes(self)
+    }
+
     fn newest_snapshot(&self) -> Option<SnapshotFile> {
         self.wal().snapshots().last().copied()
     }
@@ -78,16 +82,19 @@ impl<D: Disk> JournalSource for Replica<D> {
         self.wal().read_kept_snapshot(position, offset, JOURNAL_STEP_BYTES)
     }
 
-    fn applied_entries(&self, first: Index) -> Vec<Entry> {
+    fn read_applied(&self, first: Index, each: &mut dyn FnMut(&Entry)) {
         let (log, applied) = (self.node().raft().log(), JournalSource::applied(self));
         if log.get(first).is_none() {
-            return self
-                .wal()
-                .read_kept_entries(first..=applied, JOURNAL_STEP_BYTES)
-                .unwrap_or_default();
+            let entries = self.wal().read_kept_entries(first..=applied, JOURNAL_STEP_BYTES);
+            return entries.unwrap_or_default().iter().for_each(each);
         }
-        let mut entries = log.slice(first, JOURNAL_STEP_BYTES);
-        entries.retain(|entry| entry.index <= applied);
-        entries
+        let mut bytes = 0;
+        for entry in log.iter_from(first).take_while(|entry| entry.index <= applied) {
+            bytes += entry.cost_bytes();
+            if bytes > JOURNAL_STEP_BYTES && entry.index > first {
+                return;
+            }
+            each(entry);
+        }
     }
 }

@@ -10,6 +10,7 @@
 //!
 //! A copy may end within a record, which then does not count.
 
+use super::JournalSource;
 use crate::raft::payload::{put_payload, read_payload};
 use crate::raft::{Entry, Index};
 use crate::util::codec::{Malformed, Reader, put_sized, put_u64};
@@ -23,6 +24,9 @@ const HEAD_BYTES: usize = 13;
 const PIECE: u8 = 1;
 const END_OF_SNAPSHOT: u8 = 2;
 const ENTRIES: u8 = 3;
+/// The buffer of a record begins with room for these, so that it rarely moves.
+const EXPECTED_ENTRY_BYTES: usize = 128;
+const EXPECTED_ENTRIES_MAX: Index = 8192;
 
 pub(crate) enum JournalRecord {
     Piece(Vec<u8>),
@@ -34,33 +38,45 @@ fn checksum(bytes: &[u8]) -> [u8; 4] {
     (xxh3_64(bytes) as u32).to_be_bytes()
 }
 
-impl JournalRecord {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![0; HEAD_BYTES];
-        out[0] = match self {
-            JournalRecord::Piece(piece) => {
-                out.extend_from_slice(piece);
-                PIECE
-            }
-            JournalRecord::EndOfSnapshot(index) => {
-                put_u64(&mut out, *index);
-                END_OF_SNAPSHOT
-            }
-            JournalRecord::Entries(entries) => {
-                for entry in entries {
-                    put_u64(&mut out, entry.term);
-                    put_sized(&mut out, |out| put_payload(out, &entry.payload));
-                }
-                ENTRIES
-            }
-        };
-        let (head, body) = out.split_at_mut(HEAD_BYTES);
-        head[1..5].copy_from_slice(&(body.len() as u32).to_be_bytes());
-        head[5..9].copy_from_slice(&checksum(body));
-        let of_head = checksum(&head[..9]);
-        head[9..].copy_from_slice(&of_head);
-        out
-    }
+/// The head of a record whose body will have about this length.
+fn begin_record(kind: u8, body_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEAD_BYTES + body_bytes);
+    out.push(kind);
+    out.resize(HEAD_BYTES, 0);
+    out
+}
+
+fn end_record(mut out: Vec<u8>) -> Vec<u8> {
+    let (head, body) = out.split_at_mut(HEAD_BYTES);
+    head[1..5].copy_from_slice(&(body.len() as u32).to_be_bytes());
+    head[5..9].copy_from_slice(&checksum(body));
+    let of_head = checksum(&head[..9]);
+    head[9..].copy_from_slice(&of_head);
+    out
+}
+
+pub(super) fn encode_piece(piece: &[u8]) -> Vec<u8> {
+    let mut out = begin_record(PIECE, piece.len());
+    out.extend_from_slice(piece);
+    end_record(out)
+}
+
+pub(super) fn encode_end_of_snapshot(index: Index) -> Vec<u8> {
+    let mut out = begin_record(END_OF_SNAPSHOT, size_of::<Index>());
+    put_u64(&mut out, index);
+    end_record(out)
+}
+
+/// The record of the next entries, and the last of them. `None`: the source lacks the first.
+pub(super) fn encode_entries(source: &dyn JournalSource, first: Index) -> Option<(Vec<u8>, Index)> {
+    let count = source.applied().saturating_sub(first).min(EXPECTED_ENTRIES_MAX) as usize;
+    let (mut out, mut last) = (begin_record(ENTRIES, count * EXPECTED_ENTRY_BYTES), None);
+    source.read_applied(first, &mut |entry| {
+        put_u64(&mut out, entry.term);
+        put_sized(&mut out, |out| put_payload(out, &entry.payload));
+        last = Some(entry.index);
+    });
+    last.map(|last| (end_record(out), last))
 }
 
 pub(crate) struct JournalReader {

@@ -29,18 +29,24 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use writer::{Progress, Writer};
 
-/// The entries of this time share one write.
-const APPEND_INTERVAL: Duration = Duration::from_millis(5);
+/// The entries of this time share one write. The increment is checked as often.
+const APPEND_INTERVAL: Duration = Duration::from_millis(200);
+/// So much new log is appended sooner, while it is in the CPU's cache and takes a short step.
+const APPEND_BYTES: u64 = 512 << 10;
+/// While a journal is missing or being written, its steps and syncs follow each other at this pace.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(5);
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The node whose data are copied. Each call returns a bounded part.
 pub(crate) trait JournalSource {
     fn applied(&self) -> Index;
+    /// About the bytes of all entries that the log has taken since the start.
+    fn logged_bytes(&self) -> u64;
     fn newest_snapshot(&self) -> Option<SnapshotFile>;
     fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>>;
-    /// Empty if the node no longer has that entry.
-    fn applied_entries(&self, first: Index) -> Vec<Entry>;
+    /// Passes none if the node no longer has the first.
+    fn read_applied(&self, first: Index, each: &mut dyn FnMut(&Entry));
 }
 
 pub(crate) struct JournalPlace<'a> {
@@ -60,7 +66,11 @@ pub(crate) struct Journal {
     sync_at: Instant,
     /// The entry at which the increment was last found to be right.
     checked: Option<Index>,
+    /// The increment has its mark, and needs no check before this time.
+    marked_until: Option<Instant>,
     due_at: Instant,
+    /// The log's bytes and the newest snapshot at the last step, unless that has failed.
+    seen: Option<(u64, Option<SnapshotFile>)>,
     has_backlog: bool,
     /// The append-only files are not the node's own, so there is no journal until the next save.
     awaits_save: bool,
@@ -82,7 +92,9 @@ impl Journal {
             syncing: None,
             sync_at: now,
             checked: None,
+            marked_until: None,
             due_at: now,
+            seen: None,
             has_backlog: false,
             awaits_save: false,
             needs_save: false,
@@ -95,13 +107,19 @@ impl Journal {
         self.has_backlog
     }
 
-    pub fn is_due(&self, now: Instant) -> bool {
-        self.has_backlog || now >= self.due_at
+    /// A new snapshot does not wait either, because the node is about to drop the log before it.
+    #[inline]
+    pub fn is_due(&self, source: &dyn JournalSource, now: Instant) -> bool {
+        let is_outdated = |(bytes, snapshot)| {
+            source.logged_bytes() >= bytes + APPEND_BYTES || source.newest_snapshot() != snapshot
+        };
+        self.has_backlog || now >= self.due_at || self.seen.is_some_and(is_outdated)
     }
 
     /// A save has ended, so the files may be new.
     pub fn note_save(&mut self) {
-        (self.checked, self.awaits_save, self.needs_save) = (None, false, false);
+        (self.checked, self.marked_until) = (None, None);
+        (self.awaits_save, self.needs_save) = (false, false);
     }
 
     /// Fails while another file is in the journal's place.
@@ -121,15 +139,39 @@ impl Journal {
         is_changed: &dyn Fn() -> bool,
         now: Instant,
     ) {
-        (self.due_at, self.has_backlog) = (now + APPEND_INTERVAL, false);
-        let done = self
-            .check(place.files)
-            .and_then(|()| self.mark(place, source.applied(), is_changed))
-            .and_then(|()| self.append(place, source, now))
-            .and_then(|()| self.renew(place, source));
-        if let Err(error) = done {
-            self.fail(place, &error, now);
+        self.has_backlog = false;
+        if let Err(error) = self.step(place, source, is_changed, now) {
+            return self.fail(place, &error, now);
         }
+        let is_steady = self.present.is_some() && self.next.is_none();
+        self.due_at = now + if is_steady { APPEND_INTERVAL } else { RENEWAL_INTERVAL };
+        self.seen = Some((source.logged_bytes(), source.newest_snapshot()));
+    }
+
+    fn step(
+        &mut self,
+        place: &JournalPlace<'_>,
+        source: &dyn JournalSource,
+        is_changed: &dyn Fn() -> bool,
+        now: Instant,
+    ) -> io::Result<()> {
+        let path = place.files.journal();
+        match self.present.as_ref().map(|writer| writer.is_at(&path)) {
+            Some(Ok(false)) => return Err(super::saving::may_be_restore(&path)),
+            Some(Err(error)) if error.kind() == ErrorKind::NotFound => self.begin_anew(place),
+            _ => {}
+        }
+        if self.marked_until.is_none_or(|until| now >= until) {
+            self.mark(place, source.applied(), is_changed, now)?;
+        }
+        self.append(place, source, now)?;
+        self.renew(place, source)
+    }
+
+    /// The journal is gone, or cannot go on.
+    fn begin_anew(&mut self, place: &JournalPlace<'_>) {
+        self.remove(place);
+        (self.checked, self.marked_until) = (None, None);
     }
 
     /// Frees the journal's disk space for a save. Returns whether it had any.
@@ -144,7 +186,7 @@ impl Journal {
 
     fn fail(&mut self, place: &JournalPlace<'_>, error: &io::Error, now: Instant) {
         self.remove(place);
-        (self.due_at, self.has_backlog) = (now + RETRY_DELAY, false);
+        (self.due_at, self.seen, self.has_backlog) = (now + RETRY_DELAY, None, false);
         self.error = Some(format!(
             "appending to the files in {} is not done: {error}. The node's log has every write",
             place.files.append_only_dir().display()
@@ -178,6 +220,7 @@ impl Journal {
         JournalPlace { files, data_dir, .. }: &JournalPlace<'_>,
         applied: Index,
         is_changed: &dyn Fn() -> bool,
+        now: Instant,
     ) -> io::Result<()> {
         if self.checked != Some(applied) && !self.needs_save && is_changed() {
             let is_marked = is_marked(files);
@@ -189,6 +232,7 @@ impl Journal {
             } else if !is_marked {
                 increment::mark(files)?;
             }
+            self.marked_until = Some(now + APPEND_INTERVAL);
         }
         self.checked = Some(applied);
         Ok(())
@@ -201,13 +245,9 @@ impl Journal {
         now: Instant,
     ) -> io::Result<()> {
         let Some(writer) = &mut self.present else { return Ok(()) };
-        let is_gone =
-            writer.is_at(&place.files.journal()).is_err_and(|it| it.kind() == ErrorKind::NotFound);
-        let progress =
-            if is_gone { Progress::Gap } else { writer.go_on(source, place.reserved_bytes)? };
+        let progress = writer.go_on(source, place.reserved_bytes)?;
         if progress == Progress::Gap {
-            self.remove(place);
-            self.checked = None;
+            self.begin_anew(place);
             return Ok(());
         }
         self.has_backlog = progress == Progress::Behind;

@@ -1,7 +1,7 @@
 //! One file of the journal: a copy of one of the node's snapshots, and of the entries after it.
 
 use super::JournalSource;
-use super::format::{JournalRecord, TITLE};
+use super::format::{self, TITLE};
 use crate::host::aio::SyncKind;
 use crate::raft::Index;
 use crate::takeover::Syncs;
@@ -18,6 +18,7 @@ const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
 pub(super) struct Writer {
     file: Rc<File>,
+    inode: u64,
     pub snapshot: Option<SnapshotFile>,
     /// How much of the snapshot is copied. `None`: all of it.
     copied_bytes: Option<u64>,
@@ -47,8 +48,10 @@ impl Writer {
     ) -> io::Result<Self> {
         let mut file = File::options().append(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(TITLE)?;
+        let metadata = file.metadata()?;
         Ok(Writer {
-            is_beside_log: file.metadata()?.dev() == data_dir.metadata()?.dev(),
+            is_beside_log: metadata.dev() == data_dir.metadata()?.dev(),
+            inode: metadata.ino(),
             file: Rc::new(file),
             snapshot,
             copied_bytes: Some(0),
@@ -62,7 +65,7 @@ impl Writer {
     /// Whether that is this file, and nobody else has written to it.
     pub fn is_at(&self, path: &Path) -> io::Result<bool> {
         let found = path.metadata()?;
-        Ok(found.ino() == self.file.metadata()?.ino() && found.len() == self.bytes)
+        Ok(found.ino() == self.inode && found.len() == self.bytes)
     }
 
     /// Appends one record, if one is due. Fails unless that leaves `reserved_bytes` to the node.
@@ -77,20 +80,20 @@ impl Writer {
                 let piece = source.snapshot_piece(file.position, offset);
                 let Some(piece) = piece else { return Ok(Progress::Gap) };
                 self.copied_bytes = Some(offset + piece.len() as u64);
-                JournalRecord::Piece(piece)
+                format::encode_piece(&piece)
             }
             None if self.copied_bytes.take().is_some() => {
-                JournalRecord::EndOfSnapshot(self.last_index)
+                format::encode_end_of_snapshot(self.last_index)
             }
             None if self.last_index >= source.applied() => return Ok(Progress::CaughtUp),
             None => {
-                let entries = source.applied_entries(self.last_index + 1);
-                let Some(last) = entries.last() else { return Ok(Progress::Gap) };
-                self.last_index = last.index;
-                JournalRecord::Entries(entries)
+                let entries = format::encode_entries(source, self.last_index + 1);
+                let Some((record, last_index)) = entries else { return Ok(Progress::Gap) };
+                self.last_index = last_index;
+                record
             }
         };
-        self.write(&record.encode(), reserved_bytes)?;
+        self.write(&record, reserved_bytes)?;
         let is_behind = self.copied_bytes.is_some() || self.last_index < source.applied();
         Ok(if is_behind { Progress::Behind } else { Progress::CaughtUp })
     }

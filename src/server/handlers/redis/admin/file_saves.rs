@@ -279,7 +279,7 @@ impl FileSaves {
     /// Takes one short step of the journal, if one is due.
     #[inline]
     pub(crate) fn append(&mut self, source: &dyn JournalSource, node: &Node, now: Instant) {
-        if self.is_append_only() && self.journal.is_due(now) && self.aof.changes.is_some() {
+        if self.is_append_only() && self.journal.is_due(source, now) && self.aof.changes.is_some() {
             let is_changed =
                 || match self.running.as_ref().and_then(RunningSave::digest_of_named_base) {
                     Some(digest) => digest != DataVersion::of(node).digest,
