@@ -14,6 +14,9 @@ const FILL_RESERVE_TURNS: u64 = 64;
 /// A node checks the room on its disk in every tick, and whenever it has written this fraction of a
 /// segment. Otherwise one busy tick could use up the room for the next snapshot.
 const LOOKS_PER_SEGMENT: u64 = 16;
+/// An idle node checks only after so many ticks, while it has this many times the room that it needs.
+const IDLE_LOOK_TICKS: u64 = 50;
+const AMPLE_ROOM_TIMES: u64 = 16;
 /// Checksums add at most one part in this many to the payload of a snapshot.
 const CHECKSUMS_FRACTION: usize = 1024;
 /// Files that are only kept for an undo take one part in this many of the disk space that is to spare,
@@ -234,7 +237,7 @@ impl<D: Disk> Replica<D> {
     pub(super) fn look_for_space(&mut self) -> Result<(), WalError> {
         let now = Some(self.node.now_ticks());
         let is_much = self.unlooked_bytes >= self.wal.segment_bytes() / LOOKS_PER_SEGMENT;
-        if is_much || self.looked_at_ticks != now {
+        if is_much || (self.looked_at_ticks != now && !self.may_skip_look()) {
             self.unlooked_bytes = 0;
             self.looked_at_ticks = now;
             let mut has_room = self.has_room_for_snapshot()?;
@@ -256,6 +259,14 @@ impl<D: Disk> Replica<D> {
         self.is_low = self.wal.is_low() || self.is_refused() || self.lacks_room;
         self.node.refuse_growth(self.is_low);
         Ok(())
+    }
+
+    fn may_skip_look(&self) -> bool {
+        self.is_idle()
+            && self.taking.is_none()
+            && !self.is_low
+            && self.room.is_some_and(|room| room.free / AMPLE_ROOM_TIMES >= room.needed)
+            && self.looked_at_ticks.is_some_and(|at| self.node.now_ticks() < at + IDLE_LOOK_TICKS)
     }
 
     /// Whether a new snapshot would free room: log can be removed after it, and the state may have

@@ -199,8 +199,12 @@ impl<D: Disk> Server<D> {
         let idle_timeout = Some(handlers.redis.idle_timeout).filter(|timeout| !timeout.is_zero());
         let reason = |(conn, handler): (ConnId, &Handler)| {
             let awaits_body = matches!(handler, Handler::Etcd(client) if client.awaits_body());
-            let silence = net.silence(conn).filter(|_| awaits_body || handler.has_answered())?;
             let is_asking = awaits_body || net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
+            // The state of an idle client is not in the CPU's cache.
+            if !is_asking && idle_timeout.is_none() {
+                return None;
+            }
+            let silence = net.silence(conn).filter(|_| awaits_body || handler.has_answered())?;
             let is_idle = !handler.has_listener() && net.outbox_len(conn) == 0;
             let idle_timeout = idle_timeout.filter(|_| is_idle);
             Some((conn, silent_for_too_long(silence, is_asking, idle_timeout)?))
@@ -277,7 +281,7 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections that make this node hold most, if all together hold too much.
     fn close_greediest(&mut self, now: Instant) {
-        self.measure_memory(self.view(now).buffers());
+        self.measure_memory(self.view(now).buffers(), now);
         let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
             let closable =

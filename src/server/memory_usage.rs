@@ -10,6 +10,7 @@ use crate::node::{MemoryUsage, store_share};
 use crate::protocol::binary::message::MemoryReport;
 use crate::wal::Disk;
 use log::info;
+use std::time::Instant;
 
 /// The pressure is rounded up to this, so that a busy node does not report it in every turn.
 const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
@@ -17,11 +18,10 @@ const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
 const CONNECTIONS_STEP_PART: usize = 32;
 
 impl<D: Disk> Server<D> {
-    pub(super) fn measure_memory(&mut self, buffers: Buffers) {
+    pub(super) fn measure_memory(&mut self, buffers: Buffers, now: Instant) {
         let Server { config, replica, net, peers, admission, handlers, .. } = self;
-        let Some((limit_bytes, mut own_bytes)) =
-            config.memory_limit.zip(admission.memory.meter.bytes())
-        else {
+        let Some(limit_bytes) = config.memory_limit else { return };
+        let Some(mut own_bytes) = admission.memory.meter.recent_bytes(limit_bytes, now) else {
             return;
         };
         admission.memory.purging.adapt(own_bytes, limit_bytes);
@@ -31,7 +31,7 @@ impl<D: Disk> Server<D> {
             purge();
         }
         if has_ended || admission.memory.purging.purge_if_risen(own_bytes, limit_bytes) {
-            own_bytes = admission.memory.meter.bytes().unwrap_or(own_bytes);
+            own_bytes = admission.memory.meter.measure(now).unwrap_or(own_bytes);
         }
         let (held_bytes, kernel_bytes) =
             (buffers.total(), net.connections_known() * KERNEL_SOCKET_BYTES);

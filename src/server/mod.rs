@@ -306,7 +306,7 @@ impl<D: Disk> Server<D> {
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
         notify("READY=1");
-        self.measure_memory(admission::memory::Buffers::default());
+        self.measure_memory(admission::memory::Buffers::default(), host::now());
         self.wakes_at = host::now();
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
         while let Some(next) = self.turn(timeout, &mut events)? {
