@@ -58,6 +58,7 @@ impl Cursor {
     }
 
     fn turn_page(&mut self, bytes_max: usize) -> Result<Page, String> {
+        let bytes_max = bytes_max.saturating_sub(self.prefixes.len());
         let (reply, end) = self.rows.page(self.next_row, self.page_rows, self.id, bytes_max)?;
         (self.last_row, self.next_row, self.idle) = (self.next_row, end, Duration::ZERO);
         Ok((reply, self.prefixes.clone()))

@@ -18,8 +18,9 @@ const WORD_WORK: usize = 700;
 pub(super) struct Highlight {
     /// The opening and the closing tag of each use.
     tags: Vec<[Vec<u8>; 2]>,
-    /// By the name of a hash's field: the number of its tags, and its number in the schema.
-    tags_of: BTreeMap<Vec<u8>, usize>,
+    /// For each field of the schema, the number of its tags.
+    tags_of: Vec<Option<usize>>,
+    /// The numbers of the texts that have tags, by their names in a hash.
     fields: BTreeMap<Vec<u8>, usize>,
     /// The labels of the wanted words and stems, and the nodes of the query that have patterns.
     labels: BTreeMap<Vec<u8>, usize>,
@@ -38,15 +39,13 @@ impl Highlight {
             return Err(past_limit("a search", HIGHLIGHTS_MAX, "uses of HIGHLIGHT"));
         }
         let names = if args.take("FIELDS") { args.list("HIGHLIGHT")? } else { &[] };
+        self.tags_of.resize(definition.fields.len(), None);
         for name in names {
             let unknown = || format!("Property `{}` is not in schema", quoted(name));
-            let number = schema.field_named(name).ok_or_else(unknown)?;
-            self.add_field(&definition.fields[number], number);
+            self.tags_of[schema.field_named(name).ok_or_else(unknown)?] = Some(self.tags.len());
         }
-        for (number, field) in definition.fields.iter().enumerate() {
-            if names.is_empty() && !self.fields.contains_key(&field.identifier) {
-                self.add_field(field, number);
-            }
+        if names.is_empty() {
+            self.tags_of.iter_mut().for_each(|it| _ = it.get_or_insert(self.tags.len()));
         }
         let tags: [&[u8]; 2] = match args.take("TAGS") {
             true => [args.value("HIGHLIGHT")?, args.value("HIGHLIGHT")?],
@@ -56,15 +55,14 @@ impl Highlight {
         Ok(())
     }
 
-    fn add_field(&mut self, field: &Field, number: usize) {
-        if matches!(field.kind, FieldKind::Text { .. }) && !field.no_index {
-            self.tags_of.insert(field.identifier.clone(), self.tags.len());
-            self.fields.insert(field.identifier.clone(), number);
+    /// Collects its text fields, and the terms of the query that are not negated.
+    pub fn prepare(&mut self, query: &Query, schema: &Schema) {
+        for (number, field) in schema.definition.fields.iter().enumerate() {
+            let is_text = matches!(field.kind, FieldKind::Text { .. }) && !field.no_index;
+            if is_text && self.tags_of[number].is_some() {
+                self.fields.insert(field.identifier.clone(), number);
+            }
         }
-    }
-
-    /// Collects the terms of the query that are not negated.
-    pub fn take_terms(&mut self, query: &Query) {
         // Backwards, an operator comes before its operands.
         let mut negations = vec![false];
         for (place, node) in query.nodes.iter().enumerate().rev() {
@@ -127,9 +125,10 @@ impl Highlight {
         bytes_max: usize,
         meter: &Meter,
     ) -> Vec<u8> {
-        let [opening, closing] = &self.tags[self.tags_of[hash_field]];
+        let number = self.fields[hash_field];
+        let [opening, closing] = &self.tags[self.tags_of[number].expect("it is covered")];
         let (definition, mut out, mut raw) = (&schema.definition, Vec::new(), Vec::new());
-        let field = &definition.fields[self.fields[hash_field]];
+        let field = &definition.fields[number];
         while !text.is_empty() && out.len() <= bytes_max {
             let (before, start) = (text, out.len());
             let len = take_word(&mut text, &mut raw);

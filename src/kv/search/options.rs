@@ -131,7 +131,7 @@ impl Plan {
             plan.query.restrict(filter);
         }
         if let Some(highlight) = &mut plan.highlight {
-            highlight.take_terms(&plan.query);
+            highlight.prepare(&plan.query, schema);
         }
         if let Some((name, is_descending)) = pending.sorted_by {
             let name = name.strip_prefix(b"@").unwrap_or(name);

@@ -44,7 +44,7 @@ async fn pass(
     Ok(Fate::Passed)
 }
 
-/// Fills `rows`, unless they have more than about `bytes_max`.
+/// Fills `rows`, unless they have more than `bytes_max`.
 pub(super) async fn run(
     pipeline: &Pipeline,
     hits: &Hits<'_>,

@@ -5,7 +5,7 @@ use super::row::{ROW_BYTES_MAX, Row, row_too_large};
 use super::value::Value;
 use crate::kv::json::Kind;
 use crate::kv::search::documents::Document;
-use crate::kv::search::index::Snapshot;
+use crate::kv::search::index::{Schema, Snapshot};
 use crate::kv::search::meter::Meter;
 use crate::kv::search::numbers::parse_number;
 use crate::kv::search::options::Plan;
@@ -13,6 +13,7 @@ use crate::kv::search::ranking::rank;
 use crate::kv::search::source::Content;
 use crate::kv::search::text::lowercase;
 use crate::kv::search::values::{FieldValue, Locator, decode};
+use std::rc::Rc;
 
 /// What becomes of the value of a field.
 #[derive(Clone, Copy, PartialEq)]
@@ -25,6 +26,13 @@ pub(super) enum Conversion {
 }
 
 #[derive(Clone)]
+pub(super) enum Place {
+    /// By its number in the schema.
+    Indexed(usize),
+    Unindexed(Rc<Locator>),
+}
+
+#[derive(Clone)]
 pub(super) enum Source {
     Key,
     Score,
@@ -32,15 +40,12 @@ pub(super) enum Source {
     PartialScore(usize),
     /// By its number in the query.
     Distance(usize),
-    Field {
-        locator: Locator,
-        conversion: Conversion,
-        is_sortable: bool,
-    },
+    Field(Place, Conversion),
 }
 
 pub(super) struct Hits<'a> {
     pub plan: &'a Plan,
+    pub schema: &'a Schema,
     /// Also counts those that the plan's limit has left out.
     pub total: usize,
     /// With their scores. The first hit comes last.
@@ -58,6 +63,7 @@ impl<'a> Hits<'a> {
         let ranked = Box::pin(rank(plan, snapshot, meter)).await?;
         Ok(Hits {
             plan,
+            schema: &snapshot.schema,
             total: ranked.total,
             reversed: ranked.reversed,
             partial_scores: Vec::new(),
@@ -86,7 +92,11 @@ impl<'a> Hits<'a> {
                 Source::Score => Value::Number(self.reversed[hit].1),
                 Source::PartialScore(part) => number(self.partial_scores[hit][*part]),
                 Source::Distance(at) => number(self.distance(hit, *at, meter).await),
-                Source::Field { locator, conversion, .. } => {
+                Source::Field(place, conversion) => {
+                    let locator = match place {
+                        Place::Indexed(number) => &self.schema.locators[*number],
+                        Place::Unindexed(locator) => &**locator,
+                    };
                     if content.is_none() {
                         content = meter.fetch(self.key(hit)).await;
                     }

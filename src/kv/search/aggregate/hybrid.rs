@@ -234,7 +234,7 @@ impl<'a> Parts<'a> {
         for clause in clauses.clone().filter(is_load).chain(clauses.filter(|it| !is_load(it))) {
             pipeline.add(schema, clause)?;
         }
-        pipeline.finish();
+        pipeline.finish(schema);
         Ok(pipeline)
     }
 }
@@ -316,8 +316,9 @@ impl Fusion {
             meter.spend(100).await;
         }
         by_score.sort(meter).await;
-        let (plan, total) = (lists[0].plan, merged.len());
-        let mut hits = Hits { plan, total, reversed: Vec::new(), partial_scores: Vec::new() };
+        let (plan, schema, total) = (lists[0].plan, lists[0].schema, merged.len());
+        let mut hits =
+            Hits { plan, schema, total, reversed: Vec::new(), partial_scores: Vec::new() };
         for at in (0..total).rev() {
             let (hit, scores) = merged[number_in(by_score.payload(at))];
             hits.reversed.push(hit);

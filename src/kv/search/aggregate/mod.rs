@@ -104,7 +104,7 @@ impl Aggregation {
             pipeline.add_column(SCORE_NAME, Some(Source::Score))?;
         }
         clauses.list.iter().try_for_each(|clause| pipeline.add(schema, clause))?;
-        pipeline.finish();
+        pipeline.finish(schema);
         (plan.count, plan.with_scores) =
             (pipeline.hits_needed().min(i64::MAX as usize), adds_scores);
         let order =
@@ -132,7 +132,7 @@ impl Aggregation {
         flow::run(&self.pipeline, &hits, &mut rows, bytes_max, seed, meter).await?;
         match self.cursor {
             Some(options) => Ok(Output::Cursor(rows, options)),
-            None => rows.reply(reply_bytes_max, meter).await.map(Output::Reply),
+            None => Ok(Output::Reply(rows.reply(meter).await)),
         }
     }
 }

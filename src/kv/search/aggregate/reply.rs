@@ -27,6 +27,8 @@ pub(super) struct Form {
 pub(crate) struct Rows {
     form: Form,
     table: Table,
+    /// The length of all rows in a reply.
+    reply_bytes: usize,
     pub(super) total: usize,
 }
 
@@ -60,7 +62,7 @@ impl Pairs {
 
 impl Rows {
     pub(super) fn new(form: Form) -> Self {
-        Rows { form, table: Table::default(), total: 0 }
+        Rows { form, table: Table::default(), reply_bytes: 0, total: 0 }
     }
 
     pub(super) async fn add(
@@ -119,13 +121,12 @@ impl Rows {
         }
         put_map(&mut head, self.form.version, pairs.count);
         self.table.push(&head, &pairs.bytes, meter);
+        self.reply_bytes += head.len() + pairs.bytes.len();
     }
 
-    /// Fails if the rows so far cannot be in one reply. The memory of a table is at most twice its
-    /// content, and the places of its entries.
+    /// Fails if the rows so far cannot be in one reply.
     pub(super) fn check_size(&self, bytes_max: usize) -> Result<(), String> {
-        let is_too_large =
-            self.table.bytes() / 2 > bytes_max.saturating_add(32 * self.len() + 1024);
+        let is_too_large = FRAME_BYTES_MAX + self.reply_bytes > bytes_max;
         if is_too_large { Err(too_large(bytes_max)) } else { Ok(()) }
     }
 
@@ -151,8 +152,10 @@ impl Rows {
     }
 
     /// The reply with all rows.
-    pub(super) async fn reply(&self, bytes_max: usize, meter: &Meter) -> Result<Vec<u8>, String> {
-        let (version, mut out) = (self.form.version, Vec::new());
+    pub(super) async fn reply(&self, meter: &Meter) -> Vec<u8> {
+        let (version, bytes) = (self.form.version, FRAME_BYTES_MAX + self.reply_bytes);
+        meter.hold(bytes);
+        let mut out = Vec::with_capacity(bytes);
         if self.form.is_hybrid {
             put_map(&mut out, version, 4);
             out.extend_from_slice(b"+total_results\r\n");
@@ -163,11 +166,7 @@ impl Rows {
             put_head(&mut out, version, self.total, self.len(), 1);
         }
         for at in 0..self.len() {
-            if out.len() + self.row_bytes(at) + FRAME_BYTES_MAX > bytes_max {
-                return Err(too_large(bytes_max));
-            }
             self.put_row(&mut out, at);
-            meter.hold(self.row_bytes(at));
             meter.spend(20 + self.row_bytes(at) / 4).await;
         }
         if self.form.is_hybrid {
@@ -176,7 +175,7 @@ impl Rows {
         } else {
             put_tail(&mut out, version, self.total);
         }
-        Ok(out)
+        out
     }
 
     /// The reply of a cursor with up to `count` rows from `start` on, and the row after them.

@@ -6,7 +6,7 @@
 use super::clauses::{Arrange, Clause, Reduce, Words};
 use super::expression::Expression;
 use super::grouping::Grouping;
-use super::hits::{Conversion, Source};
+use super::hits::{Conversion, Place, Source};
 use super::reducers::Reducer;
 use super::sorting::Sorting;
 use crate::kv::search::arguments::{Arguments, bad_argument, past_limit, quoted};
@@ -81,11 +81,7 @@ fn source_of_field(schema: &Schema, number: usize, is_implied: bool) -> Source {
         _ if is_implied && field.sortable && !field.unnormalized => Conversion::Lowercase,
         _ => Conversion::None,
     };
-    Source::Field {
-        locator: schema.locators[number].clone(),
-        conversion,
-        is_sortable: field.sortable,
-    }
+    Source::Field(Place::Indexed(number), conversion)
 }
 
 impl Pipeline {
@@ -181,7 +177,7 @@ impl Pipeline {
                 None if path == KEY_NAME => Some(Source::Key),
                 // What cannot be in a key is missing, like a field that the key lacks.
                 None => Locator::new(key_type, path).ok().filter(|_| is_path).map(|locator| {
-                    Source::Field { locator, conversion: Conversion::None, is_sortable: false }
+                    Source::Field(Place::Unindexed(locator.into()), Conversion::None)
                 }),
             };
             let Some(number) = self.column_named(name) else {
@@ -190,7 +186,7 @@ impl Pipeline {
             };
             let column = &mut self.columns[number];
             column.is_shown = true;
-            if let Some(Source::Field { conversion: Conversion::Lowercase, .. }) = column.source {
+            if let Some(Source::Field(_, Conversion::Lowercase)) = column.source {
                 (column.source, column.is_loaded) = (source, false);
             }
         }
@@ -242,18 +238,17 @@ impl Pipeline {
     }
 
     /// Loads what only the reply needs.
-    pub fn finish(&mut self) {
+    pub fn finish(&mut self, schema: &Schema) {
+        let is_sortable =
+            |it: &Place| matches!(it, Place::Indexed(at) if schema.definition.fields[*at].sortable);
         for number in 0..self.columns.len() {
-            match &self.columns[number] {
-                Column { is_shown: false, .. } | Column { source: None, .. } => {}
-                Column {
-                    source: Some(Source::Field { locator, is_sortable: false, .. }), ..
-                } if self.returns_arrays => {
-                    let (locator, conversion) = (locator.clone(), Conversion::Array);
-                    self.load(number, Source::Field { locator, conversion, is_sortable: false });
+            let column = &self.columns[number];
+            match column.source.clone().filter(|_| column.is_shown) {
+                Some(Source::Field(place, _)) if self.returns_arrays && !is_sortable(&place) => {
+                    self.load(number, Source::Field(place, Conversion::Array));
                 }
-                Column { is_loaded: true, .. } => {}
-                Column { source: Some(source), .. } => self.load(number, source.clone()),
+                Some(source) if !column.is_loaded => self.load(number, source),
+                _ => {}
             }
         }
         self.end_stage(Sink::Reply);
