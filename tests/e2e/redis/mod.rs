@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod admin;
+mod aggregations;
 mod all_nodes;
 mod bitmaps;
 mod blocking;

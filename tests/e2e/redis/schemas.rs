@@ -138,3 +138,20 @@ fn level_12_has_neither_aliases_nor_added_fields() {
         assert!(client.ask(line).contains("needs feature level 13"), "{line}");
     }
 }
+
+#[test]
+fn a_language_needs_level_13_and_outlasts_a_restart() {
+    const CREATE: &str = "FT.CREATE german LANGUAGE german PREFIX 1 de: SCHEMA t TEXT";
+    let (mut cluster, mut client) = with_alias(1);
+    client.expect(&[("FT.ALIASDEL books", "+OK"), (CREATE, "+OK"), ("HSET de:1 t Kinder", ":1")]);
+    client.expect(&[("SAVE", "+OK"), ("FT.ALTER german SCHEMA ADD u TAG", "+OK")]);
+    cluster.kill(0);
+    cluster.start_node(0);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("FT.SEARCH german Kindern NOCONTENT", "[:1 de:1]")]);
+    assert!(cltraft_exits(&cluster, &["member", "level", "12"], 3).contains("LANGUAGE"));
+    client.expect(&[("FT.DROPINDEX german", "+OK")]);
+    cltraft_exits(&cluster, &["member", "level", "12"], 0);
+    assert!(client.ask(CREATE).contains("feature level 13"));
+    client.expect(&[("FT.CREATE english LANGUAGE english SCHEMA t TEXT", "+OK")]);
+}
