@@ -149,7 +149,7 @@ impl Pipeline {
                 return Err("LOAD cannot be applied after projectors or reducers".to_owned());
             }
             Clause::Load(words) => self.declare(schema, Arguments(words))?,
-            Clause::LoadAll => self.loads_all = true,
+            Clause::LoadAll => self.declare_all(),
             Clause::Apply(text, name) => {
                 let expression = self.expression(schema, text)?;
                 let number =
@@ -191,6 +191,19 @@ impl Pipeline {
             }
         }
         Ok(())
+    }
+
+    /// A field that an earlier step has read in lower case gets the value that its key has.
+    fn declare_all(&mut self) {
+        self.loads_all = true;
+        for column in &mut self.columns {
+            if let Some(Source::Field { conversion, .. }) = &mut column.source
+                && *conversion == Conversion::Lowercase
+            {
+                *conversion = Conversion::None;
+                column.is_loaded = false;
+            }
+        }
     }
 
     fn arrange(&mut self, schema: &Schema, arrange: &Arrange) -> Result<(), String> {

@@ -38,6 +38,7 @@ fn clauses_load_filter_sort_and_limit() {
         ("* LOAD 1 @__key", "4 __key d __key c __key b __key a"),
         ("hat LOAD 4 brand AS b @none", "2 b ACE b Bo"),
         ("sock LOAD * APPLY 1 AS one", "1 one 1 title sock"),
+        ("red SORTBY 1 @brand LOAD * GROUPBY 1 @brand", "2 brand ACE brand Ace"),
         ("* SORTBY 2 @price DESC", "4 price 10 price 8 price 3"),
         ("* SORTBY 3 @brand @price ASC MAX 2", "4 brand ace price 3 brand ace price 10"),
         ("* LIMIT 1 2 SORTBY 1 @title", "4 title red hat title red shoes"),
