@@ -49,7 +49,7 @@ pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;
 pub(crate) use numbers::{add_floats, database};
-pub(crate) use plain::Ended;
+pub(crate) use plain::{Ended, PlainReads};
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use recording::Recording;

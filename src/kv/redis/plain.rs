@@ -1,7 +1,7 @@
 //! Commands whose work is short, as plain functions that use the store directly.
 //!
 //! Such a command never pauses, so it needs neither the future nor the mailbox of `run.rs`, which cost
-//! more than its work. Requests, transactions and scripts all call the same function.
+//! more than its work. Requests, runs of reads, transactions and scripts all call the same function.
 
 use super::args::Args;
 use super::context::{Done, ELEMENT_WORK, Replied, empty};
@@ -9,11 +9,12 @@ use super::plain_context::PlainContext;
 use super::row::Body;
 use super::run::Traces;
 use super::{Bounds, Db, Invocation, Keyspace, Row, WOULD_WRITE, WRONG_TYPE};
-use crate::kv::Blobs;
 use crate::kv::collections::{Collection, Type};
 use crate::kv::store::ShortEdit;
 use crate::kv::table::KeyRecord;
-use crate::util::resp::error_reply;
+use crate::kv::{Blobs, FeatureLevel, Store};
+use crate::raft::Index;
+use crate::util::resp::{Version, error_reply};
 
 /// A command with more arguments, or with more bytes, runs as a future if it has one.
 const ARGUMENTS_MAX: usize = 128;
@@ -240,5 +241,77 @@ impl Invocation<'_> {
         let reply = done.map_or_else(|error| error_reply(&error), |_| context.reply.into_inner());
         used.reply_bytes = used.reply_bytes.max(reply.len());
         Some(Ended { reply, used, work, edits, traces })
+    }
+}
+
+/// The applied state, for a read that no removal of due keys precedes.
+struct WithoutDueKeys<'a> {
+    store: &'a Store,
+    /// `None`: no key is due.
+    now_ms: Option<u64>,
+}
+
+impl Keyspace for WithoutDueKeys<'_> {
+    fn to_read(&mut self, _: Db, key: &[u8]) -> Result<Option<&Store>, String> {
+        let is_due = self.now_ms.is_some_and(|now_ms| self.store.is_due_here(key, now_ms));
+        if is_due { Err(WOULD_WRITE.to_owned()) } else { Ok(Some(self.store)) }
+    }
+
+    fn to_write(&mut self, _: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
+        Err(WOULD_WRITE.to_owned())
+    }
+
+    fn is_read_only(&self) -> bool {
+        true
+    }
+
+    fn agreed_level(&self) -> FeatureLevel {
+        self.store.agreed_level()
+    }
+
+    fn wants_events(&self) -> bool {
+        false
+    }
+}
+
+/// Collects the replies to consecutive reads in database 0, whose words are not encoded.
+pub(crate) struct PlainReads<'a> {
+    keyspace: WithoutDueKeys<'a>,
+    context: PlainContext,
+    row: &'static Row,
+}
+
+impl<'a> PlainReads<'a> {
+    /// The replies are appended to `replies`.
+    pub fn new(
+        row: &'static Row,
+        version: Version,
+        (store, now_ms): (&'a Store, u64),
+        replies: Vec<u8>,
+    ) -> Self {
+        let has_due = store.next_expiry().is_some_and(|at_ms| at_ms <= now_ms);
+        let keyspace = WithoutDueKeys { store, now_ms: has_due.then_some(now_ms) };
+        let invocation = Invocation { version, ..Invocation::new(row, &[], 0) };
+        let context = PlainContext::new((0, &invocation), (now_ms, 0), &keyspace);
+        context.reply.replace(replies);
+        PlainReads { keyspace, context, row }
+    }
+
+    /// Returns how many of its keys exist, and how many do not. `None`: nothing is appended, because the
+    /// read fails, is long, meets a due key, or would make the replies longer than `bytes_max`.
+    pub fn read(&mut self, args: &[&[u8]], bytes_max: usize) -> Option<(u64, u64)> {
+        let (context, traces) = (&self.context, &mut Traces::default());
+        let begin = context.reply.borrow().len();
+        let bounds = &Bounds { reply_bytes: bytes_max, ..Bounds::NONE };
+        let keys = Keys { keyspace: &mut self.keyspace, context, bounds, traces };
+        if let Some(Ok(Replied)) = call_with((self.row, args), keys) {
+            return Some(traces.lookups);
+        }
+        context.reply.borrow_mut().truncate(begin);
+        None
+    }
+
+    pub fn into_replies(self) -> Vec<u8> {
+        self.context.reply.into_inner()
     }
 }

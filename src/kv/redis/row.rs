@@ -273,6 +273,12 @@ impl Row {
         newer.map_or(self.signature.level, |(level, _)| level)
     }
 
+    /// Whether [`super::PlainReads`] can execute it.
+    #[inline]
+    pub fn is_plain_read(&self) -> bool {
+        self.signature.has(Flag::ReadOnly) && !matches!(self.body, Body::Long(_))
+    }
+
     pub fn may_search(&self) -> bool {
         self.search_condition.is_some()
     }

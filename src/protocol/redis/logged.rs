@@ -46,6 +46,12 @@ impl Row {
     pub const fn also_logged(self) -> Row {
         Row { logged: Some(redis::row_named(self.signature.name)), ..self }
     }
+
+    /// Its row in the state machine, if [`redis::PlainReads`] can do all that the command does.
+    #[inline]
+    pub(crate) fn plain_read(&self) -> Option<&'static redis::Row> {
+        self.logged.filter(|row| self.is_only_logged && row.is_plain_read())
+    }
 }
 
 impl Call<'_> {

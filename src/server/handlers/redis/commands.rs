@@ -205,7 +205,7 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
-        if self.take_writes(context, &call, words) || self.take_mgets(context, &call, words.bytes) {
+        if self.take_writes(context, &call, words) || self.take_reads(context, &call, words.bytes) {
             return Ok(());
         }
         self.take_call(context, words, call)

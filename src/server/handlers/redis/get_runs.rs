@@ -1,4 +1,4 @@
-//! Pipelined `GET`s, `HGET`s or `MGET`s at the leader as one read.
+//! Pipelined `GET`s at the leader as one read, or repetitions of another short read, such as `MGET`.
 //!
 //! The leader reads a value when its request arrives, and sends it once it has proved that it still led
 //! then. Consecutive `GET`s of a connection can share that proof, and one buffer for their replies. That
@@ -10,10 +10,11 @@ use super::ordinary::RunOf;
 use super::pending::{AnswerContext, Pending};
 use crate::host;
 use crate::kv::collections::Type;
+use crate::kv::redis::PlainReads;
 use crate::kv::{Answer, Failure, FailureCode, LOOK_AHEAD_KEYS, Request, Store};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{PlainGet, Version, leading_command, leading_gets};
-use crate::protocol::redis::resp::{put_array, put_bulk, put_null};
+use crate::protocol::redis::resp::{put_bulk, put_null};
 use crate::protocol::redis::{self, Call, Reply, Row};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
@@ -23,19 +24,20 @@ use std::time::Duration;
 /// A run ends after so many commands, or bytes of replies, so that other connections get their share.
 const RUN_GETS_MAX: usize = 64;
 const RUN_BYTES_MAX: usize = 16 * 1024;
-/// An `MGET` with more words ends a run.
+/// A command with more words ends a run.
 const RUN_WORDS_MAX: usize = 128;
 /// What a reply takes besides its value, at most.
 const BULK_BYTES: usize = 32;
 
 const GET: &Row = redis::find(b"get").expect("the table has it");
-const MGET: &Row = redis::find(b"mget").expect("the table has it");
 const HGET: &Row = redis::find(b"hget").expect("the table has it");
 
 /// The replies of a run, until the leader has proved that it may send them.
 #[derive(Debug)]
 pub struct GetRun {
     replies: Vec<u8>,
+    /// That of all commands.
+    row: &'static Row,
     /// As they were received, in case they have to be read again.
     commands: Box<[u8]>,
     /// The replies are those of the state after this entry.
@@ -67,6 +69,20 @@ impl GetRun {
         let changed =
             Answer::Failed(Failure { code: FailureCode::NotLeader, message, leader: None });
         let failed = if let Answer::Failed(_) = answer { answer } else { &changed };
+        if self.row.name != GET.name {
+            let (mut unread, mut places) = (&*self.commands, [&[][..]; RUN_WORDS_MAX]);
+            while let Some((args, bytes)) = leading_read(self.row, unread, &mut places) {
+                let bytes_max = replies.len() + RUN_BYTES_MAX;
+                let mut reads = begin_reads(self.row, form.version, node, replies);
+                let is_read = has_state && reads.read(args, bytes_max).is_some();
+                replies = reads.into_replies();
+                if !is_read {
+                    redis::answer_to_resp(failed, form, &mut replies);
+                }
+                unread = &unread[bytes..];
+            }
+            return replies;
+        }
         for (get, _) in leading_gets(&self.commands) {
             match plain_value(machine.store(), get, node.now_ms())
                 .map(|found| found.value)
@@ -79,63 +95,32 @@ impl GetRun {
                 _ => redis::answer_to_resp(failed, form, &mut replies),
             }
         }
-        let (mut unread, mut places) = (&*self.commands, [&[][..]; RUN_WORDS_MAX]);
-        while let Some((keys, bytes)) = leading_mget(unread, &mut places) {
-            let bytes_max = replies.len() + RUN_BYTES_MAX;
-            if !has_state || put_values(node, keys, form.version, bytes_max, &mut replies).is_none()
-            {
-                redis::answer_to_resp(failed, form, &mut replies);
-            }
-            unread = &unread[bytes..];
-        }
         replies
     }
 }
 
-/// The keys of the `MGET` at the front of `inbox`, and the length of that command.
+/// The arguments of the command at the front of `inbox`, and its length, if it has this row.
 #[inline]
-fn leading_mget<'a, 'p>(
+fn leading_read<'a, 'p>(
+    row: &Row,
     inbox: &'a [u8],
     places: &'p mut [&'a [u8]],
 ) -> Option<(&'p [&'a [u8]], usize)> {
-    let ([name, keys @ ..], bytes) = leading_command(inbox, RUN_BYTES_MAX, places)? else {
+    let ([name, args @ ..], bytes) = leading_command(inbox, usize::MAX, places)? else {
         return None;
     };
-    (name.eq_ignore_ascii_case(b"mget") && !keys.is_empty()).then_some((keys, bytes))
+    let is_same = name.eq_ignore_ascii_case(row.name.as_bytes()) && row.arity.allows(args.len());
+    is_same.then_some((args, bytes))
 }
 
-/// Appends the reply to an `MGET`, and returns how many of its keys exist. `None`: nothing is appended,
-/// because a key is due or too long, or because `out` would pass `bytes_max`.
-fn put_values(
-    node: &Node,
-    keys: &[&[u8]],
+fn begin_reads<'a>(
+    row: &Row,
     version: Version,
-    bytes_max: usize,
-    out: &mut Vec<u8>,
-) -> Option<u64> {
-    let (store, now_ms, begin) = (node.machine().store(), node.now_ms(), out.len());
-    let key_bytes_max = node.cluster_limits().limits.key_bytes_max as usize;
-    let mut unseen = keys.iter().copied();
-    while node.machine().look_ahead(&mut unseen) == LOOK_AHEAD_KEYS {}
-    put_array(out, keys.len());
-    let mut hits = 0;
-    for key in keys {
-        let record = store.record(key);
-        let string = record.filter(|it| it.key_type() == Type::String);
-        if key.len() > key_bytes_max
-            || record.is_some_and(|it| it.is_due(now_ms))
-            || out.len() + BULK_BYTES + string.map_or(0, |it| it.value_bytes()) > bytes_max
-        {
-            out.truncate(begin);
-            return None;
-        }
-        match string {
-            Some(string) => put_bulk(out, store.bytes_of(string)),
-            None => put_null(out, version),
-        }
-        hits += u64::from(record.is_some());
-    }
-    Some(hits)
+    node: &'a Node,
+    replies: Vec<u8>,
+) -> PlainReads<'a> {
+    let row = row.plain_read().expect("a run has no other commands");
+    PlainReads::new(row, version, (node.machine().store(), node.now_ms()), replies)
 }
 
 struct PlainValue<'a> {
@@ -234,32 +219,47 @@ impl RedisHandler {
         true
     }
 
-    /// Takes the `MGET`s at the front of the inbox, if there are several. Returns whether it has.
+    /// Takes this read and its repetitions at the front of the inbox, if there are any. Returns whether
+    /// it has.
     #[inline]
-    pub(super) fn take_mgets(
+    pub(super) fn take_reads(
         &mut self,
         context: &mut Context<'_>,
         call: &Call<'_>,
         bytes: usize,
     ) -> bool {
-        call.row.name == MGET.name
-            && leading_mget(&context.unread[bytes..], &mut [&[][..]; RUN_WORDS_MAX]).is_some()
+        context.unread.len() > bytes
+            && call.row.plain_read().is_some()
             && self.reads_plainly(context)
-            && self.take_mget_run(context, call)
+            && self.take_read_run(context, call, bytes)
     }
 
-    fn take_mget_run(&mut self, context: &mut Context<'_>, first: &Call<'_>) -> bool {
-        let (mut replies, mut places) = (Vec::with_capacity(1024), [&[][..]; RUN_WORDS_MAX]);
-        let (mut count, mut taken, version) = (0, 0, self.version());
+    #[inline(never)]
+    fn take_read_run(&mut self, context: &mut Context<'_>, first: &Call<'_>, bytes: usize) -> bool {
+        let (row, unread, mut places) = (first.row, context.unread, [&[][..]; RUN_WORDS_MAX]);
+        if leading_read(row, &unread[bytes..], &mut places).is_none() {
+            return false;
+        }
+        let node = &*context.node;
+        let key_bytes_max = node.cluster_limits().limits.key_bytes_max as usize;
+        let mut reads = begin_reads(row, self.version(), node, Vec::with_capacity(1024));
+        let (mut count, mut taken) = (0, 0);
         while count < RUN_GETS_MAX
-            && let Some((keys, bytes)) = leading_mget(&context.unread[taken..], &mut places)
-            && let Some(hits) = put_values(context.node, keys, version, RUN_BYTES_MAX, &mut replies)
+            && let Some((args, bytes)) = leading_read(row, &unread[taken..], &mut places)
+            && bytes <= RUN_BYTES_MAX
+            && args.iter().all(|arg| arg.len() <= key_bytes_max)
         {
-            context.shared.counts.looked_up((hits, keys.len() as u64 - hits));
-            if context.node.is_eviction_on() && !self.info.no_touch {
-                keys.iter().for_each(|key| context.node.touch(0, key));
-            }
+            let mut keys = Call { args, ..*first }.keys();
+            while args.len() > 1 && node.machine().look_ahead(&mut keys) == LOOK_AHEAD_KEYS {}
+            let Some(lookups) = reads.read(args, RUN_BYTES_MAX) else { break };
+            context.shared.counts.looked_up(lookups);
             (count, taken) = (count + 1, taken + bytes);
+        }
+        let replies = reads.into_replies();
+        let mut untouched = if node.is_eviction_on() { &unread[..taken] } else { &[] };
+        while let Some((args, bytes)) = leading_read(row, untouched, &mut places) {
+            self.touch_keys(context, &Call { args, ..*first });
+            untouched = &untouched[bytes..];
         }
         if count > 0 {
             self.submit_run(context, first, count, taken, replies);
@@ -281,7 +281,8 @@ impl RedisHandler {
         let (commands, index) = (context.unread[..bytes].into(), context.node.machine().applied());
         context.consume(bytes);
         self.info.note_command(CommandName::new(self.command, &[]), context.now);
-        let run = GetRun { replies, commands, index, further_commands: count as u32 - 1 };
+        let (row, further_commands) = (first.row, count as u32 - 1);
+        let run = GetRun { replies, row, commands, index, further_commands };
         let slot = self.slots.next_id();
         self.submit(context, Pending::Gets(Box::new(run)), RequestKind::Read, Request::barrier());
         // `SLOWLOG` shows a slow run as its first command.
