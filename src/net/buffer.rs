@@ -215,8 +215,13 @@ impl Outbox {
         Ok(Flushed::Everything)
     }
 
+    /// The bytes to send, in their order.
+    pub(super) fn parts(&self) -> [&[u8]; 2] {
+        [&self.draining[self.sent..], &self.filling]
+    }
+
     /// The socket took `n` bytes off the front.
-    fn taken(&mut self, n: usize) {
+    pub(super) fn taken(&mut self, n: usize) {
         if self.draining.is_empty() && n == self.filling.len() {
             // This is the usual case. The same vector is filled again while it is in the cache.
             return empty(&mut self.filling, self.kept);

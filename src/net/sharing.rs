@@ -1,13 +1,13 @@
-//! An outbox that also sends bytes that others hold, so that a long entry of the log is in memory once
-//! however many peers get it.
+//! An outbox that also sends bytes that others hold, so that a long entry of the log, or a long value,
+//! is in memory once however many connections get it.
 
 use super::buffer::{Flushed, Outbox};
 use std::collections::VecDeque;
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, IoSlice, Write};
 use std::ops::Deref;
 
-/// So much of the shared bytes is copied at a time.
-const PART_BYTES: usize = 256 * 1024;
+/// The most parts of one write.
+const PARTS_MAX: usize = 16;
 
 pub(crate) type SharedBytes = Box<dyn Deref<Target = [u8]>>;
 
@@ -21,7 +21,7 @@ pub(super) struct SharingOutbox {
 #[derive(Default)]
 struct Later {
     pieces: VecDeque<SharedBytes>,
-    /// How much of the first piece has been passed on, and how much of all has not.
+    /// How much of the first piece has been sent, and how much of all has not.
     passed: usize,
     left: usize,
     /// What was appended after the last piece.
@@ -63,25 +63,66 @@ impl SharingOutbox {
         self.next.held() + self.later.as_ref().map_or(0, |later| later.tail.capacity())
     }
 
+    /// The bytes of the pieces that are not sent yet.
+    #[inline]
+    pub fn shared(&self) -> usize {
+        self.later.as_ref().map_or(0, |later| later.left)
+    }
+
     /// Writes until everything is written or the writer would block.
     pub fn flush(&mut self, to: &mut impl Write) -> io::Result<Flushed> {
-        while self.next.flush(to)? == Flushed::Everything {
-            let Some(later) = &mut self.later else { return Ok(Flushed::Everything) };
-            let Some(piece) = later.pieces.front() else {
-                *self.next.filling() = std::mem::take(&mut later.tail);
-                self.later = None;
-                continue;
-            };
-            let part = &piece[later.passed..piece.len().min(later.passed + PART_BYTES)];
-            self.next.filling().extend_from_slice(part);
-            later.passed += part.len();
-            later.left -= part.len();
-            if later.passed == piece.len() {
-                later.passed = 0;
-                later.pieces.pop_front();
+        while let Some(later) = &self.later {
+            match later.write_after(&self.next, to) {
+                Ok(0) if !self.is_empty() => return Err(ErrorKind::WriteZero.into()),
+                Ok(bytes) => self.taken(bytes),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(Flushed::Part),
+                Err(error) => return Err(error),
             }
         }
-        Ok(Flushed::Part)
+        self.next.flush(to)
+    }
+
+    /// The socket took so many bytes off the front.
+    fn taken(&mut self, mut bytes: usize) {
+        let Some(later) = &mut self.later else { return };
+        let of_next = bytes.min(self.next.len());
+        if of_next > 0 {
+            self.next.taken(of_next);
+            bytes -= of_next;
+        }
+        if !self.next.is_empty() {
+            return;
+        }
+        while let Some(piece) = later.pieces.front() {
+            let of_piece = bytes.min(piece.len() - later.passed);
+            later.passed += of_piece;
+            later.left -= of_piece;
+            bytes -= of_piece;
+            if later.passed < piece.len() {
+                return;
+            }
+            later.passed = 0;
+            later.pieces.pop_front();
+        }
+        if bytes < later.tail.len() {
+            *self.next.filling() = std::mem::take(&mut later.tail);
+            self.next.taken(bytes);
+        }
+        self.later = None;
+    }
+}
+
+impl Later {
+    fn write_after(&self, next: &Outbox, to: &mut dyn Write) -> io::Result<usize> {
+        let mut passed = self.passed;
+        let pieces = self.pieces.iter().map(|piece| &piece[std::mem::take(&mut passed)..]);
+        let all = next.parts().into_iter().chain(pieces).chain([&self.tail[..]]);
+        let (mut parts, mut count) = ([IoSlice::new(&[]); PARTS_MAX], 0);
+        for (place, part) in parts.iter_mut().zip(all.filter(|part| !part.is_empty())) {
+            (*place, count) = (IoSlice::new(part), count + 1);
+        }
+        to.write_vectored(&parts[..count])
     }
 }
 
@@ -89,6 +130,8 @@ impl SharingOutbox {
 mod tests {
     use super::super::buffer::tests::Taker;
     use super::*;
+
+    const PART_BYTES: usize = 256 * 1024;
 
     #[test]
     fn shared_and_appended_bytes_keep_their_order_and_shared_ones_take_little_memory() {
@@ -107,7 +150,7 @@ mod tests {
             taker.appetite = if round == 99 { usize::MAX } else { rng.usize(..3 * PART_BYTES) };
             assert_eq!(outbox.flush(&mut taker).unwrap() == Flushed::Everything, outbox.is_empty());
             assert_eq!(outbox.len(), written.len() - taker.taken.len());
-            assert!(outbox.held() < 2 * PART_BYTES);
+            assert!(outbox.held() < 4096);
         }
         assert!(taker.taken == written);
     }

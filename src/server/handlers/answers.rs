@@ -143,11 +143,11 @@ impl Handlers {
         let Handlers { all, requests, redis, access, counts, .. } = self;
         let Some(Handler::Redis(client)) = all.get_mut(&conn) else { return };
         client.consumer.note_reply(conn, net);
-        if let Some(pieces) = client.value_in_pieces(slot, &answer, node)
+        if let Some(value) = client.long_value(slot, &answer)
             && !asked.recipient.is_silent
+            && redis.streamed.send_value(client, (slot, asked), value, node, net)
         {
-            client.begin_streamed_reply(slot, asked);
-            return redis.streamed.add(conn, slot, pieces);
+            return;
         }
         let Some(outbox) = net.outbox(conn) else { return };
         let mut discarded = Vec::new();

@@ -1,5 +1,7 @@
 //! Replies that are too long for the free memory. Each keeps its slot, and is written as fast as its
 //! client reads, once the replies before it are written.
+//!
+//! A long value for which there is memory is sent from the store, without a copy.
 
 use super::RedisHandler;
 use super::pending::Pending;
@@ -11,6 +13,7 @@ use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::redis::Shape;
 use crate::protocol::redis::resp::CRLF;
+use crate::server::handlers::requests::Asked;
 use crate::server::handlers::table::RedisClients;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,6 +22,8 @@ use std::time::{Duration, Instant};
 /// The next piece waits while a client has more than this to read.
 const UNREAD_BYTES: usize = 64 * 1024;
 const VALUE_PIECE_BYTES: usize = 128 * 1024;
+/// Copying a shorter value costs less than sharing it.
+const SHARED_BYTES_MIN: usize = 16 * 1024;
 /// For all replies together.
 const PIECES_PER_TURN: usize = 64;
 /// A reply keeps an old version of its keys, so its client has to take a piece within this time.
@@ -101,9 +106,9 @@ impl Pieces {
 }
 
 impl RedisHandler {
-    /// The reply to `GET` or `GETRANGE`, if it is too long to be copied at once.
+    /// The value that is the whole reply to `GET` or `GETRANGE`, if it is long.
     #[inline]
-    pub fn value_in_pieces(&self, slot: SlotId, answer: &Answer, node: &Node) -> Option<Pieces> {
+    pub fn long_value<'a>(&self, slot: SlotId, answer: &'a Answer) -> Option<&'a Value> {
         let value = match answer {
             Answer::Value { value, .. } => value,
             Answer::Found { found: Found::Values(values), .. } => values.first()?,
@@ -111,18 +116,42 @@ impl RedisHandler {
         };
         let value = value
             .as_ref()
-            .filter(|it| node.prefers_pieces(it.len()) && !self.consumer.is_cut_off)?;
-        let rest = match (self.slots.get(slot)?, answer) {
+            .filter(|it| it.len() >= SHARED_BYTES_MIN && !self.consumer.is_cut_off)?;
+        match (self.slots.get(slot)?, answer) {
             (Pending::Shape(Shape::Plain), Answer::Value { .. })
-            | (Pending::Shape(Shape::First), _) => 0..value.len(),
-            _ => return None,
-        };
-        let head = format!("${}\r\n", rest.len()).into_bytes();
-        Some(Pieces::Value { head, value: value.clone(), rest })
+            | (Pending::Shape(Shape::First), _) => Some(value),
+            _ => None,
+        }
     }
 }
 
 impl StreamedReplies {
+    /// Replies with a [`RedisHandler::long_value`]. Returns false if that has to be copied.
+    pub fn send_value(
+        &mut self,
+        client: &mut RedisHandler,
+        (slot, asked): (SlotId, &Asked),
+        value: &Value,
+        node: &Node,
+        net: &mut Net,
+    ) -> bool {
+        let (conn, is_streamed) = (asked.recipient.conn, node.prefers_pieces(value.len()));
+        if !is_streamed && (value.is_rope() || client.slots.first_id() != slot) {
+            return false;
+        }
+        client.begin_streamed_reply(slot, asked);
+        let (head, value) = (format!("${}\r\n", value.len()).into_bytes(), value.clone());
+        if is_streamed {
+            self.add(conn, slot, Pieces::Value { head, rest: 0..value.len(), value });
+        } else if let Some(outbox) = net.outbox(conn) {
+            outbox.extend_from_slice(&head);
+            net.share(conn, Box::new(value));
+            let outbox = net.outbox(conn).expect("it was just used");
+            client.complete(slot, outbox, |out| out.extend_from_slice(CRLF));
+        }
+        true
+    }
+
     pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Pieces) {
         let owes_removed = matches!(reply, Pieces::Transaction(_));
         self.running.push_back(Running {
