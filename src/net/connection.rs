@@ -372,7 +372,9 @@ impl Connection {
     /// Memory of its buffers, and how much of it is idle. A peer's memory never counts as idle, because
     /// the peer needs it again at once.
     pub(super) fn held(&self) -> (usize, usize) {
-        let buffers = self.inbox.held() + self.outbox.held();
+        // The log has a peer's shared bytes, but the store may drop those of a client at any time.
+        let shared = if self.peer.is_none() { self.outbox.shared() } else { 0 };
+        let buffers = self.inbox.held() + self.outbox.held() + shared;
         let is_idle =
             self.peer.is_none() && self.inbox.bytes().is_empty() && self.outbox.is_empty();
         let held = buffers + self.transport.as_ref().map_or(0, Transport::held);
@@ -384,6 +386,10 @@ impl Connection {
         match self.phase {
             Phase::Connecting => Interest::WRITABLE,
             _ if self.unsent() == 0 => Interest::READABLE,
+            // The bytes wait for a push, and not for the socket.
+            Phase::Open if self.dirty && !self.is_handshaking() => {
+                self.registered.unwrap_or(Interest::READABLE)
+            }
             _ => Interest::READABLE | Interest::WRITABLE,
         }
     }

@@ -425,15 +425,16 @@ impl Net {
     /// Sends everything that was appended since the last push, as far as the sockets accept it. The next
     /// waits send the rest.
     pub fn push(&mut self) {
-        self.push_except(&|_| false);
+        self.push_except(&|_, _| false);
     }
 
-    /// Like [`Net::push`], but leaves the bytes of these connections for the next push.
-    pub fn push_except(&mut self, is_deferred: &dyn Fn(ConnId) -> bool) {
+    /// Like [`Net::push`], but leaves the bytes of these connections for the next push. `is_deferred`
+    /// also gets their number.
+    pub fn push_except(&mut self, is_deferred: &dyn Fn(ConnId, usize) -> bool) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|conn| {
             let Some(connection) = self.get(*conn) else { return false };
-            connection.dirty = is_deferred(*conn);
+            connection.dirty = is_deferred(*conn, connection.unsent());
             if connection.dirty {
                 return true;
             }

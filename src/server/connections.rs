@@ -445,25 +445,27 @@ impl<D: Disk> Server<D> {
     }
 }
 
-/// Takes in one message, or a Redis client's commands up to the first that has its reply at once. With
-/// `takes_one`, the caller checks before each command whether the client has left, or has its grant.
+/// Takes in one message, or a Redis client's commands up to the first that has its reply at once and is
+/// not queued. With `takes_one`, the caller checks before each command whether the client has left, or
+/// has its grant.
 #[inline]
 fn receive_all(handler: &mut Handler, context: &mut Context<'_>, takes_one: bool) -> Step {
     let is_pipeline = matches!(handler, Handler::Redis(_)) && !takes_one;
     let work = |context: &Context<'_>| context.node.search_steps() + context.shared.work();
     loop {
-        let (consumed, worked) = (context.consumed, work(context));
+        let (consumed, replied, worked) = (context.consumed, context.out.len(), work(context));
         let awaited = context.shared.requests.awaited_bytes;
         handler.receive(context)?;
         let taken = context.consumed - consumed;
         let cost = Cost {
-            bytes: taken + context.out.len(),
+            bytes: taken + context.out.len().saturating_sub(replied),
             awaited: context.shared.requests.awaited_bytes.saturating_sub(awaited),
             search_steps: (work(context) - worked) as usize,
         };
         context.admission.served(taken, cost);
         let has_more = is_pipeline && !context.unread.is_empty() && context.admission.has_share();
-        if !has_more || !context.out.is_empty() {
+        let is_queueing = matches!(handler, Handler::Redis(it) if it.collected.is_queueing());
+        if !has_more || !(context.out.is_empty() || is_queueing) {
             return Ok(());
         }
         context.is_silent = false;

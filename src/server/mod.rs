@@ -465,6 +465,8 @@ impl<D: Disk> Server<D> {
     }
 
     fn tick(&mut self, now: Instant) {
+        // No reply waits longer for that to its `EXEC`.
+        self.net.push();
         self.replica.inputs().tick();
         self.peers.end_long_turns(&mut self.net, self.replica.node().raft().is_leader(), now);
         self.report_to_leader(now);
@@ -536,7 +538,7 @@ impl<D: Disk> Server<D> {
         let (peers, net, handlers) = (&mut self.peers, &mut self.net, &self.handlers.all);
         // This flush may bring a client's next answer, and one send then takes `QUEUED` and the reply to
         // `EXEC`. Other clients must not wait for a sync that blocks.
-        let awaits_answer = |conn: ConnId| handlers.get(&conn).is_some_and(Handler::owes_answers);
+        let awaits_answer = |conn, _| handlers.get(&conn).is_some_and(Handler::owes_answers);
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica
@@ -686,7 +688,10 @@ impl<D: Disk> Server<D> {
             self.peers.send_cache_report(&mut self.net, report, host::now());
         }
         self.share_subscribers();
-        self.peers.push(&mut self.net, &|_| false);
+        let handlers = &self.handlers.all;
+        self.peers.push(&mut self.net, &|conn, unsent| {
+            matches!(handlers.get(&conn), Some(Handler::Redis(it)) if it.only_awaits_exec(unsent))
+        });
         self.admission.pushed(self.net.clients_unsent());
     }
 

@@ -207,7 +207,7 @@ impl Peers {
     }
 
     /// Sends what the sockets take, then more of what waits for clients. See [`Net::push_except`].
-    pub fn push(&mut self, net: &mut Net, is_deferred: &dyn Fn(ConnId) -> bool) {
+    pub fn push(&mut self, net: &mut Net, is_deferred: &dyn Fn(ConnId, usize) -> bool) {
         net.push_except(is_deferred);
         if !std::mem::take(&mut self.has_queued) {
             return;

@@ -37,7 +37,7 @@ fn deferred_bytes_leave_with_the_next_push() {
     for conn in [deferred, other] {
         node.net.outbox(conn).unwrap().extend_from_slice(b"+QUEUED\r\n");
     }
-    node.net.push_except(&|conn| conn == deferred);
+    node.net.push_except(&|conn, bytes| conn == deferred && bytes == 9);
     assert_eq!([deferred, other].map(|conn| node.net.outbox_len(conn)), [9, 0]);
     node.net.push();
     let mut reply = [0; 9];

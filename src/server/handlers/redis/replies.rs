@@ -28,8 +28,18 @@ impl Context<'_> {
         Ok(())
     }
 
+    /// `reply` is in RESP, and no error.
+    #[inline]
+    pub fn say_status(&mut self, client: &mut RedisHandler, reply: &[u8]) -> Step {
+        if self.is_silent || client.aside.is_some() || client.slots.len() > 0 {
+            return self.said(client, reply.to_vec());
+        }
+        self.out.extend_from_slice(reply);
+        Ok(())
+    }
+
     pub fn say_ok(&mut self, client: &mut RedisHandler) -> Step {
-        self.say(client, |out, _| resp::put_simple(out, "OK"))
+        self.say_status(client, b"+OK\r\n")
     }
 
     pub fn say_number(&mut self, client: &mut RedisHandler, number: i64) -> Step {

@@ -23,7 +23,7 @@ use crate::kv::{
 };
 use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::redis::resp::{error_reply, put_array, put_integer, put_simple};
+use crate::protocol::redis::resp::{error_reply, put_array, put_integer};
 use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
@@ -165,7 +165,7 @@ impl RedisHandler {
         if queue.has_failed {
             self.collected.fail();
         }
-        context.say(self, |out, _| put_simple(out, "QUEUED"))
+        context.say_status(self, b"+QUEUED\r\n")
     }
 
     /// Whether `EXEC` would get as far as the commands that this node executes by itself.

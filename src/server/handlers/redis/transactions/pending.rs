@@ -7,7 +7,12 @@ use crate::kv::{Answer, CreationWatch, Found, Outcome};
 use crate::node::Node;
 use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::pending::Pending;
 use std::rc::Rc;
+
+/// More acknowledgements are worth a send of their own, and their client reads them meanwhile.
+const DEFERRED_BYTES_MAX: usize = 4096;
 
 /// A `WATCH` that waits for the versions of its keys.
 #[derive(Debug)]
@@ -110,5 +115,43 @@ impl PendingExec {
         }
         exec_to_resp(answer, &self.parts, form, &mut reply);
         reply
+    }
+}
+
+impl RedisHandler {
+    /// Whether the `unsent` bytes are only the `OK` and `QUEUED` before an `EXEC` that is under way. No
+    /// client waits for those alone, so one send can take them together with its reply.
+    #[inline]
+    pub fn only_awaits_exec(&self, unsent: usize) -> bool {
+        let exec = match self.slots.get(self.slots.first_id()) {
+            Some(Pending::Exec(exec)) => Some(&**exec),
+            Some(Pending::Script(script)) => script.exec(),
+            _ => None,
+        };
+        exec.is_some_and(|it| it.is_preceded_by_only(unsent))
+    }
+}
+
+impl PendingExec {
+    fn is_preceded_by_only(&self, bytes: usize) -> bool {
+        bytes
+            <= (b"+OK\r\n".len() + self.parts.len() * b"+QUEUED\r\n".len()).min(DEFERRED_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_acknowledgements_of_a_short_transaction_wait_for_its_reply() {
+        let waits = |commands: usize, unsent: &str| {
+            let parts = (0..commands).map(|_| ExecPart::Ready(Vec::new())).collect();
+            let exec = PendingExec { parts, ready_bytes: 0, published: Vec::new(), effects: None };
+            exec.is_preceded_by_only(unsent.len())
+        };
+        assert!(waits(2, "+OK\r\n+QUEUED\r\n+QUEUED\r\n") && waits(2, "+QUEUED\r\n"));
+        assert!(!waits(2, ":1\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n"));
+        assert!(!waits(1000, &"+QUEUED\r\n".repeat(1000)));
     }
 }
