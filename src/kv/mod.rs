@@ -122,6 +122,7 @@ pub(crate) use machine::functions::{
     Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,
     is_function_name, too_many_functions,
 };
+pub(crate) use machine::recordings::RecordedEntry;
 pub(crate) use machine::resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use machine::session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use machine::settings::{ClusterSetting, Override, SettingChange, Settings};
@@ -158,7 +159,9 @@ pub(crate) use store::Flush;
 pub use store::Store;
 pub(crate) use store::evacuation::STRIPES;
 pub(crate) use store::ordered::merged;
-pub(crate) use store::{CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored};
+pub(crate) use store::{
+    CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored, WrittenKey,
+};
 pub use strings::glob;
 pub use strings::integer::parse_integer;
 pub use strings::key::Key;

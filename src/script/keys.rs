@@ -1,15 +1,17 @@
-//! The keys that a script sees. A store of its own adopts each key on its first use, from the unapplied
-//! entries or else from the applied state. That copies nothing, because values and collections are
-//! shared until somebody changes them.
+//! The keys that a script sees. It reads a key in the applied state, unless that is out of date. A store
+//! of its own adopts the other keys from the unapplied entries, and the keys of its writes. That copies
+//! little, because long values and large collections are shared until somebody changes them.
 
 use super::Unapplied;
 use super::clock::Clock;
 use super::places::Places;
 use crate::kv::ScriptGrowth;
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Keyspace, Recording, Sees, WOULD_WRITE};
+use crate::kv::entry::op::Op;
+use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{
-    Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Stay, Store, Value, merged,
+    Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Stay, Store, Value,
+    WrittenKey, merged,
 };
 use crate::raft::Index;
 use std::cell::OnceCell;
@@ -59,7 +61,7 @@ pub(crate) struct Seen {
     pub is_due: bool,
     /// The whole key had, so its removal leaves nothing.
     pub has_expired: bool,
-    /// What it took in the store before the script, in bytes.
+    /// What it took in the store before the script, in bytes. 0 until it is adopted.
     stored_bytes: usize,
     /// The elements that it had then.
     elements: usize,
@@ -67,12 +69,9 @@ pub(crate) struct Seen {
     latest: Index,
     /// [`Checkpoint::saved`] has it.
     is_saved: bool,
-    /// It was only read, and has left the scratch until its next use.
-    is_released: bool,
+    /// It is unchanged, and the scratch has not adopted it, or has released it.
+    is_outside: bool,
 }
-
-/// A key, and what it holds after a script.
-pub(crate) type Written = (Db, Key, Held);
 
 /// What undoes the present script. Keys that it was the first to use are simply adopted again.
 #[derive(Default)]
@@ -102,7 +101,8 @@ pub(super) struct Keys<'a> {
     touched: Vec<usize>,
     /// The places of the copies that [`Keys::release_copies`] has not looked at yet.
     copies: Vec<usize>,
-    has_released: bool,
+    /// The scratch has had a key.
+    has_adopted: bool,
     /// The databases that were emptied. `None` stands for all.
     flushed: Vec<Option<Db>>,
     checkpoint: Checkpoint,
@@ -118,12 +118,14 @@ pub(super) struct Keys<'a> {
     pub needs_applied_log: bool,
     /// An entry that is not executed yet may change a key, so this run does not count.
     pub needs_replay: bool,
-    pub recording: Recording,
 }
 
 impl<'a> Keys<'a> {
     /// `store` is empty, and [`Keys::finish`] empties it again.
     pub fn new(known: KnownKeys<'a>, store: &'a mut Store, now_ms: u64, clock: Rc<Clock>) -> Self {
+        if let KnownKeys::All { store: target, .. } = known {
+            store.begin_recording(target);
+        }
         Keys {
             known,
             store,
@@ -137,7 +139,7 @@ impl<'a> Keys<'a> {
             adopted_bytes: 0,
             touched: Vec::new(),
             copies: Vec::new(),
-            has_released: false,
+            has_adopted: false,
             flushed: Vec::new(),
             checkpoint: Checkpoint::default(),
             missing: Vec::new(),
@@ -147,37 +149,38 @@ impl<'a> Keys<'a> {
             has_amended: false,
             needs_applied_log: false,
             needs_replay: false,
-            recording: match known {
-                KnownKeys::All { store, .. } => Recording::for_store(store),
-                KnownKeys::Only(_) => Recording::default(),
-            },
         }
     }
 
     /// What is dropped here was either made by the script, within its time, or has other owners.
     pub fn finish(
-        self,
+        &mut self,
         lists_written: bool,
         pulse: &dyn Fn(),
-    ) -> (Vec<Seen>, Vec<Written>, ScriptGrowth) {
+    ) -> (Vec<Seen>, Vec<WrittenKey>, ScriptGrowth) {
         let (mut written, mut growth) = (Vec::new(), ScriptGrowth::default());
-        for (place, Seen { db, key, version, latest, stored_bytes, elements, .. }) in
+        for (place, Seen { db, key, version, latest, stored_bytes, elements, is_outside, .. }) in
             (1_usize..).zip(&self.seen)
         {
             if place.is_multiple_of(KEYS_PER_PULSE) {
                 pulse();
+            }
+            if *is_outside {
+                continue;
             }
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
                 growth.add_key(*stored_bytes, bytes_of(key, &held));
                 growth.add_elements(*elements, elements_of(&held));
                 if lists_written {
-                    written.push((*db, key.clone(), held));
+                    written.push(written_key(*db, key.clone(), held));
                 }
             }
         }
-        self.store.tidy_scratch(self.seen.len());
-        (self.seen, written, growth)
+        if self.has_adopted || self.has_flushed() {
+            self.store.tidy_scratch(self.seen.len());
+        }
+        (std::mem::take(&mut self.seen), written, growth)
     }
 
     /// The store would grow by at least so much.
@@ -255,53 +258,112 @@ impl<'a> Keys<'a> {
         error
     }
 
-    /// Adopts a key before its first use. Returns its place.
-    pub fn see(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
-        if self.seen.get(self.recent).is_some_and(|seen| seen.db == db && *seen.key == *key) {
-            return self.adopt_again(self.recent);
+    /// The place of a key that was used before.
+    #[inline]
+    fn find(&mut self, db: Db, key: &[u8]) -> Option<usize> {
+        if !self.seen.get(self.recent).is_some_and(|seen| seen.db == db && *seen.key == *key) {
+            self.recent = self.place(db, key)?;
         }
-        if let Some(place) = self.place(db, key) {
-            self.recent = place;
-            return self.adopt_again(place);
-        }
+        Some(self.recent)
+    }
+
+    /// Returns the place of a key at its first use.
+    fn add(&mut self, seen: Seen) -> Result<usize, String> {
         let place = self.seen.len();
-        self.recent = place;
-        let (held, is_unapplied) = self.look_up(db, key)?;
-        let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
-        self.clock.take_memory(size_of::<Seen>() + key.len() + held.copied_bytes())?;
-        if place >= FEW_KEYS {
+        self.clock.take_memory(size_of::<Seen>() + seen.key.len())?;
+        if place == 0 {
+            self.seen.reserve(FEW_KEYS / 2);
+        } else if place >= FEW_KEYS {
             self.reserve_place()?;
-            self.places.insert(db, &key, place);
+            self.places.insert(seen.db, &seen.key, place);
         }
-        let stored_bytes = bytes_of(&key, &held);
-        self.adopted_bytes += stored_bytes;
-        self.seen.push(Seen {
-            stored_bytes,
-            elements: elements_of(&held),
-            db,
-            key,
-            version,
-            is_unapplied,
-            is_due,
-            has_expired: is_due && held.has_expired(self.now_ms),
-            latest: 0,
-            is_saved: false,
-            is_released: false,
-        });
-        if !self.is_flushed(db) {
-            self.put(place, held);
+        self.seen.push(seen);
+        self.recent = place;
+        Ok(place)
+    }
+
+    /// Makes sure that the scratch has the key. Returns its place.
+    fn adopt(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
+        if let Some(place) = self.find(db, key) {
+            return self.adopt_at(place).map(|()| place);
         }
+        let (held, is_unapplied) = self.look_up(db, key)?;
+        self.clock.take_memory(held.copied_bytes())?;
+        let is_due = held.is_due(self.now_ms);
+        let has_expired = is_due && held.has_expired(self.now_ms);
+        let seen =
+            Seen { is_unapplied, is_due, has_expired, ..Seen::new(db, key, held.modified()) };
+        let place = self.add(seen)?;
+        self.take_in(place, held);
         Ok(place)
     }
 
     #[inline]
-    fn adopt_again(&mut self, place: usize) -> Result<usize, String> {
-        if self.seen[place].is_released {
+    fn adopt_at(&mut self, place: usize) -> Result<(), String> {
+        if self.seen[place].is_outside {
             let (held, _) = self.look_up(self.seen[place].db, &self.seen[place].key.clone())?;
             self.clock.take_memory(held.copied_bytes())?;
-            self.put(place, held);
+            self.take_in(place, held);
         }
-        Ok(place)
+        Ok(())
+    }
+
+    /// `held` is what the key holds outside.
+    fn take_in(&mut self, place: usize, held: Held) {
+        let seen = &mut self.seen[place];
+        let stored_bytes = bytes_of(&seen.key, &held);
+        self.adopted_bytes +=
+            stored_bytes - std::mem::replace(&mut seen.stored_bytes, stored_bytes);
+        seen.elements = elements_of(&held);
+        let db = seen.db;
+        self.put(place, if self.is_flushed(db) { Held::NOTHING } else { held });
+    }
+
+    /// Prepares a read of this key. Returns the applied state if the key is read there, and not on the
+    /// scratch.
+    fn see(&mut self, db: Db, key: &[u8]) -> Result<Option<&'a Store>, String> {
+        let KnownKeys::All { store, unapplied } = self.known else {
+            return self.adopt(db, key).map(|_| None);
+        };
+        let is_named = |it: &Unapplied| it.unexecuted.may_use(key) || it.held(db, key).is_some();
+        match self.find(db, key) {
+            Some(place) if self.seen[place].is_outside && !self.seen[place].is_unapplied => {}
+            Some(place) => return self.adopt_at(place).map(|()| None),
+            None if unapplied.is_some_and(is_named) || self.is_flushed(db) => {
+                return self.adopt(db, key).map(|_| None);
+            }
+            None => {
+                let record = store.database(db).and_then(|it| it.record(key));
+                self.add(Seen {
+                    is_due: record.is_some_and(|it| it.is_due(self.now_ms)),
+                    has_expired: record.is_some_and(|it| it.stay().is_over(self.now_ms)),
+                    ..Seen::new(db, key, record.map_or(0, |it| it.modified()))
+                })?;
+            }
+        }
+        Ok(Some(store))
+    }
+
+    /// The store that has all keys of this typed read.
+    pub fn store_for(&mut self, db: Db, read: Op<'_>) -> Result<&Store, String> {
+        let (mut applied, mut needs_scratch) = (None, false);
+        read.try_for_each_key(|used| {
+            let store = self.see(db, used.key)?;
+            needs_scratch |= store.is_none();
+            applied = applied.or(store);
+            Ok::<(), String>(())
+        })?;
+        match applied {
+            Some(store) if !needs_scratch => return Ok(store),
+            Some(_) => read.try_for_each_key(|used| self.adopt(db, used.key).map(drop))?,
+            None => {}
+        }
+        Ok(self.store)
+    }
+
+    /// As [`Store::modified`].
+    pub fn modified(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
+        self.see(db, key).map(|_| self.seen[self.recent].latest)
     }
 
     /// Call this between two commands. A script may then read more keys than could be copied at once.
@@ -313,44 +375,36 @@ impl<'a> Keys<'a> {
         for place in self.copies.drain(..) {
             if let Some(seen) = self.seen.get_mut(place).filter(|it| it.latest == it.version) {
                 self.store.database_mut(seen.db).take_held(&seen.key);
-                seen.is_released = true;
-                self.has_released = true;
+                seen.is_outside = true;
             }
         }
-    }
-
-    fn adopt_all_again(&mut self) -> Result<(), String> {
-        if self.has_released {
-            (0..self.seen.len()).try_for_each(|place| self.adopt_again(place).map(drop))?;
-            self.has_released = false;
-        }
-        Ok(())
     }
 
     /// The key at this place is not in the store.
     fn put(&mut self, place: usize, held: Held) {
         let seen = &mut self.seen[place];
         seen.latest = held.modified();
-        seen.is_released = false;
+        (seen.is_outside, self.has_adopted) = (false, true);
         if held.copied_bytes() >= RELEASED_BYTES_MIN {
             self.copies.push(place);
         }
         self.store.database_mut(seen.db).adopt_held(&seen.key, held);
     }
 
-    /// [`Keys::see`] for a key that the present command may change.
+    /// Adopts a key that the present command may change.
     pub fn touch(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
-        self.see(db, key).map(|place| self.touch_at(place))
+        self.adopt(db, key).map(|place| self.touch_at(place))
     }
 
     /// Like `touch`, if the present command deletes the key without looking at it. One command may name
     /// more values than could be copied.
     pub fn touch_to_remove(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
-        let place = self.see(db, key)?;
+        let place = self.adopt(db, key)?;
         self.touch_at(place);
         if let modified @ 1.. = self.seen[place].latest
             && self.touched.len() > FEW_KEYS
         {
+            self.store.abandon_recording();
             let empty = Item::new(key, Value::from(&[][..]), modified, Stay::FOREVER);
             self.replace(place, Held::Item(Some(empty)));
         }
@@ -369,7 +423,8 @@ impl<'a> Keys<'a> {
 
     /// The present command empties this database, or all.
     pub fn touch_all(&mut self, db: Option<Db>) -> Result<(), String> {
-        self.adopt_all_again()?;
+        self.store.abandon_recording();
+        (0..self.seen.len()).try_for_each(|place| self.adopt_at(place))?;
         if !self.flushed.contains(&db) {
             self.flushed.push(db);
         }
@@ -420,7 +475,7 @@ impl<'a> Keys<'a> {
     /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
     pub fn roll_back(&mut self, pulse: &dyn Fn()) {
         self.touched.clear();
-        self.recording = Recording::default();
+        self.store.abandon_recording();
         self.flushed.truncate(self.checkpoint.flushed);
         for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
             self.seen[place].is_saved = false;
@@ -435,8 +490,7 @@ impl<'a> Keys<'a> {
             if !self.is_flushed(self.seen[place].db) {
                 let seen = &mut self.seen[place];
                 seen.latest = seen.version;
-                seen.is_released = true;
-                self.has_released = true;
+                seen.is_outside = true;
             }
         }
     }
@@ -463,8 +517,36 @@ impl<'a> Keys<'a> {
     }
 }
 
+impl Seen {
+    /// An applied key that is not adopted, and not due.
+    fn new(db: Db, key: &[u8], version: Index) -> Self {
+        Seen {
+            db,
+            key: key.into(),
+            version,
+            is_unapplied: false,
+            is_due: false,
+            has_expired: false,
+            stored_bytes: 0,
+            elements: 0,
+            latest: version,
+            is_saved: false,
+            is_outside: true,
+        }
+    }
+}
+
+/// The scratch no longer has what the key holds.
+pub(crate) fn written_key(db: Db, key: Key, held: Held) -> WrittenKey {
+    let own_bytes = match &held {
+        Held::Slot(slot) if slot.collection.is_tree() => slot.collection.unshared_bytes(),
+        _ => bytes_of(&key, &held),
+    };
+    WrittenKey { db, key, held, own_bytes }
+}
+
 /// What a key with this content takes in the store.
-pub(super) fn bytes_of(key: &[u8], held: &Held) -> usize {
+fn bytes_of(key: &[u8], held: &Held) -> usize {
     match held {
         Held::Item(item) => {
             item.as_ref().map_or(0, |item| ITEM_BYTES + key.len() + item.value.len())
@@ -479,8 +561,11 @@ fn elements_of(held: &Held) -> usize {
 
 impl Keyspace for Keys<'_> {
     fn to_read(&mut self, db: Db, key: &[u8]) -> Result<Option<&Store>, String> {
-        self.see(db, key).inspect_err(|error| self.refusal = Some(error.clone()))?;
-        Ok(self.store.database(db))
+        // What a write finds belongs to the recording, so the scratch adopts it.
+        let applied =
+            if self.is_read { self.see(db, key) } else { self.adopt(db, key).map(|_| None) };
+        let applied = applied.inspect_err(|error| self.refusal = Some(error.clone()))?;
+        Ok(applied.unwrap_or(self.store).database(db))
     }
 
     fn to_write(&mut self, db: Db, key: &[u8]) -> Result<(&mut Store, Index), String> {
@@ -496,11 +581,7 @@ impl Keyspace for Keys<'_> {
     }
 
     fn wants_events(&self) -> bool {
-        self.is_read || self.recording.has_events()
-    }
-
-    fn recording(&mut self) -> Option<&mut Recording> {
-        Some(&mut self.recording)
+        self.is_read || self.store.keeps_events()
     }
 
     /// On the scratch, versions tell what a command has changed.
@@ -529,7 +610,7 @@ impl Search<'_> {
             .keys
             .seen
             .iter()
-            .filter(|seen| seen.db == self.db && seen.version > 0 && !seen.is_released);
+            .filter(|seen| seen.db == self.db && seen.version > 0 && !seen.is_outside);
         count(self.keys.store) + self.applied.map_or(0, |store| count(store) - adopted.count())
     }
 
@@ -548,7 +629,7 @@ impl Search<'_> {
     }
 
     fn is_hidden(&self, key: &[u8]) -> bool {
-        self.keys.place(self.db, key).is_some_and(|place| !self.keys.seen[place].is_released)
+        self.keys.place(self.db, key).is_some_and(|place| !self.keys.seen[place].is_outside)
     }
 
     /// The keys of the script, and those of the applied state.

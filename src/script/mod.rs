@@ -13,7 +13,7 @@
 //!    share one Lua state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
 //! 2. `redis.call` parses its words as those of any client (`commands.rs`). A logged command needs no
 //!    request.
-//! 3. The operation is executed on a *scratch*: a small store that adopts each key on its first use
+//! 3. The operation is executed on a *scratch*: a small store that adopts each key before a write
 //!    (`scratch.rs`, `keys.rs`). It runs the state machine's own code, so a command does in a script
 //!    what it does elsewhere.
 //! 4. The scratch collects the operations that have changed something, and the versions of the keys that
@@ -21,6 +21,8 @@
 //! 5. Until that entry is applied, [`Unapplied`] has what it writes. So the next script on the same keys
 //!    need not wait for a commit. Entries of other commands get there when a script needs them
 //!    (`unapplied.rs`, `replay.rs`).
+//! 6. Followers execute the steps. The leader installs what the scratch has recorded of them
+//!    (`kv/store/recording.rs`).
 //!
 //! `FCALL` takes the same way, with a callback from a library in place of step 1 (`functions.rs`).
 //!
@@ -66,7 +68,7 @@ pub use commands::CallHost;
 pub(crate) use commands::UNKNOWN_COMMAND;
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
-pub(crate) use keys::Seen;
+pub(crate) use keys::{Seen, written_key};
 pub(crate) use memory::ProcessMemory;
 pub(crate) use replay::CERTAIN_BYTES;
 pub use replies::convert_reply;
@@ -341,9 +343,10 @@ impl Scripts {
             return Ok(Ran::Needs(missing));
         }
         let seen = seen.iter().filter(|seen| seen.db == 0).map(|it| (it.key.share(), it.version));
-        let written = written.into_iter().filter(|(db, ..)| *db == 0).map(|(_, key, held)| {
-            (key.share(), if let Held::Item(item) = held { item } else { None })
-        });
+        let written = written
+            .into_iter()
+            .filter(|it| it.db == 0)
+            .map(|it| (it.key.share(), if let Held::Item(item) = it.held { item } else { None }));
         let (seen, written) = (seen.collect(), written.collect());
         Ok(Ran::Done(Done { reply, seen, steps, written, published }))
     }

@@ -8,7 +8,7 @@ use super::scratch::{Effects, Scratch};
 use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Bounds, Reading};
-use crate::kv::{EntryMoment, StepOutcome, moment_of};
+use crate::kv::{EntryMoment, Found, StepOutcome, moment_of};
 
 /// What an entry may build, and what it may reply, with no doubt that apply allows it.
 pub(crate) const CERTAIN_BYTES: usize = Bounds::ALLOWANCE_BYTES_MIN / 4;
@@ -18,16 +18,30 @@ impl Scratch<'_> {
     /// the entry can tell them.
     pub(crate) fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Effects {
         let replayed = match ops {
-            Ops::One(step) => self.replay_step(step, moment_of(at, 0)).map(drop),
-            Ops::Transaction(transaction) => self.replay_transaction(transaction, at),
+            Ops::One(step) => {
+                self.replay_step(step, moment_of(at, 0)).map(|mut it| it.take_reply())
+            }
+            Ops::Transaction(transaction) => {
+                self.replay_transaction(transaction, at).map(|()| None)
+            }
         };
-        let effects = self.finish();
-        let is_exact = replayed.is_ok()
-            && effects.is_predictable
-            && effects.is_certain
+        // Such a command has no bounds but those that it checks itself, and it has kept lower ones.
+        let lone = match ops {
+            Ops::One(Step { op: Op::Command(it), .. }) if !it.may_be_given_up() => Some(it),
+            _ => None,
+        };
+        let mut effects = self.take_effects();
+        effects.is_predictable &= replayed.is_ok()
+            && (effects.is_certain || lone.is_some())
             && !effects.has_searched
             && !effects.seen.iter().any(|seen| seen.is_due);
-        Effects { is_predictable: is_exact, ..effects }
+        if let Ok(reply) = replayed
+            && lone.is_some_and(|it| it.builds_from_keys())
+        {
+            effects.recorded = self.record(&effects, 1, reply, self.setting.entry_bounds);
+        }
+        self.keys.store.abandon_recording();
+        effects
     }
 
     fn replay_transaction(
@@ -50,7 +64,7 @@ impl Scratch<'_> {
                 continue;
             }
             has_begun = true;
-            reply_bytes += self.replay_step(&step, moment_of(at, number))?;
+            reply_bytes += self.replay_step(&step, moment_of(at, number))?.bytes();
             if reply_bytes > CERTAIN_BYTES.min(transaction.answer_bytes_max as usize / 2) {
                 return Err(String::new());
             }
@@ -58,25 +72,23 @@ impl Scratch<'_> {
         Ok(())
     }
 
-    /// Returns the length of the step's outcome, in bytes.
-    fn replay_step(&mut self, step: &Step<'_>, moment: (u64, u64)) -> Result<usize, String> {
+    fn replay_step(&mut self, step: &Step<'_>, moment: (u64, u64)) -> Result<StepOutcome, String> {
         self.begin_step(0)?;
-        let outcome = match step.op {
+        let reply = match step.op {
             Op::Command(it) if it.row.signature.has(Flag::WholeStore) => return Err(String::new()),
             Op::Command(invocation) => {
                 self.keys.refusal = None;
                 let reply = self.run((step.db, invocation), moment, false)?;
                 self.keys.settle();
-                return self.keys.refusal.take().map_or(Ok(reply.len()), Err);
+                reply
             }
             Op::ReadCommand(encoded) => {
-                let reply = self.run((step.db, Reading::invocation(encoded)), moment, true)?;
-                return self.keys.refusal.take().map_or(Ok(reply.len()), Err);
+                self.run((step.db, Reading::invocation(encoded)), moment, true)?
             }
-            Op::Read(op, sees) => StepOutcome::Found(self.read(op, (step.db, sees))?),
+            Op::Read(op, sees) => return self.read(op, (step.db, sees)).map(StepOutcome::Found),
             Op::Watch { .. } => return Err(String::new()),
-            _ => self.write(&Ops::One(*step), 0)?.0.into_step(),
+            _ => return Ok(self.write(&Ops::One(*step), 0)?.0.into_step()),
         };
-        Ok(outcome.bytes())
+        self.keys.refusal.take().map_or(Ok(StepOutcome::Found(Found::reply(reply))), Err)
     }
 }

@@ -3,16 +3,15 @@
 //! changed yet.
 
 use super::clock::{Clock, Pulse};
-use super::keys::{Keys, KnownKeys, Seen, Written};
+use super::keys::{Keys, KnownKeys, Seen};
 use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
 use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::{
-    Bounds, Db, Invocation, Keyspace, Reading, Recording, RedisOp, Run, Sees, Writing,
-};
+use crate::kv::redis::{Bounds, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing};
 use crate::kv::{
     Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
-    ReadOp, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    ReadOp, RecordedEntry, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep,
+    WriteOp, WrittenKey,
 };
 use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
 use crate::protocol::redis::Published;
@@ -29,6 +28,8 @@ const WORK_PER_BYTE: u64 = 8;
 const STEP_HEAD_BYTES: usize = 36;
 /// A removal that finds nothing becomes a step only while the entry has no more bytes than this.
 const MISSED_BYTES_MAX: usize = 16 * 1024;
+/// A recording keeps no longer reply of a script's command. An entry with only that step is executed.
+const RECORDED_REPLY_BYTES_MAX: usize = 1024;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 /// Libraries know the first sentence from Redis.
@@ -74,9 +75,10 @@ impl Setting {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub seen: Vec<Seen>,
-    pub written: Vec<Written>,
+    pub written: Vec<WrittenKey>,
     pub steps: StepBuffer,
-    pub recording: Recording,
+    /// What the leader can install in place of executing their entry.
+    pub recorded: Option<Box<RecordedEntry>>,
     pub published: Vec<Published>,
     /// What their entry adds to the store, without what it frees.
     pub built_bytes: usize,
@@ -101,6 +103,13 @@ pub(crate) struct Effects {
     pub(super) missing: Vec<Rc<[u8]>>,
 }
 
+impl Effects {
+    /// Whether the reply depends on the state.
+    pub fn has_read(&self) -> bool {
+        !self.seen.is_empty() || self.has_searched || self.has_read_functions
+    }
+}
+
 /// What counts towards the limits, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Used {
@@ -108,6 +117,8 @@ struct Used {
     written: usize,
     /// The work of the commands that write, which includes their searches.
     worked: usize,
+    /// The same as the store counts it, and not in bytes.
+    work: u64,
     /// What they have added to keys, as far as it is not in their steps.
     built: usize,
     /// The part of that which is in collections.
@@ -116,6 +127,17 @@ struct Used {
     replied: usize,
     /// The steps that change nothing ([`Scratch::keeps_miss`]).
     missed_steps: usize,
+}
+
+impl Used {
+    fn add_write(&mut self, used: Bounds, work: u64, result_bytes: usize, reply_bytes: usize) {
+        let built_bytes = used.built_bytes.max(result_bytes);
+        self.work += work;
+        self.worked += (used.work / WORK_PER_BYTE) as usize;
+        self.built += built_bytes;
+        self.results += result_bytes;
+        self.replied += reply_bytes + built_bytes;
+    }
 }
 
 /// The state at the beginning of a script.
@@ -133,6 +155,8 @@ pub(crate) struct Scratch<'a> {
     steps: StepBuffer,
     published: Vec<Published>,
     used: Used,
+    /// The reply of the first step, if that is a command.
+    first_reply: Option<Vec<u8>>,
     /// A command was stopped half way, so its script must fail even if it catches the error.
     failure: Option<String>,
     pub(super) has_read_functions: bool,
@@ -163,6 +187,7 @@ impl<'a> Scratch<'a> {
             steps,
             published,
             used,
+            first_reply: None,
             failure: None,
             has_read_functions: false,
             lacks_space: false,
@@ -188,10 +213,43 @@ impl<'a> Scratch<'a> {
     }
 
     pub fn finish(mut self) -> Effects {
+        let mut effects = self.take_effects();
+        // Executing a typed write costs no more than installing it.
+        if effects.steps.steps().needs_collections() {
+            let (steps, reply) = (effects.steps.steps().count(), self.first_reply.take());
+            effects.recorded = self.record(&effects, steps, reply, Bounds::NONE);
+        }
+        self.keys.store.abandon_recording();
+        effects
+    }
+
+    /// For an entry with so many `steps`, whose commands have stayed within these `bounds`.
+    pub(super) fn record(
+        &self,
+        effects: &Effects,
+        steps: usize,
+        reply: Option<Vec<u8>>,
+        bounds: Bounds,
+    ) -> Option<Box<RecordedEntry>> {
+        if !effects.is_predictable {
+            return None;
+        }
+        let recording = self.keys.store.end_recording(&effects.written, self.used.work)?;
+        Some(Box::new(RecordedEntry {
+            recording,
+            now_ms: self.setting.now_ms,
+            bounds,
+            steps,
+            reply,
+        }))
+    }
+
+    /// Empties the scratch.
+    pub(super) fn take_effects(&mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
-        let recording = std::mem::take(&mut self.keys.recording);
         let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
-        let Used { written: step_bytes, built, results, worked, replied, missed_steps } = self.used;
+        let Used { written: step_bytes, built, results, worked, replied, missed_steps, .. } =
+            self.used;
         if missed_steps > 0 && missed_steps == self.steps.steps().count() {
             self.steps = StepBuffer::default();
         }
@@ -206,9 +264,9 @@ impl<'a> Scratch<'a> {
         Effects {
             seen,
             written,
-            steps: self.steps,
-            recording,
-            published: self.published,
+            steps: std::mem::take(&mut self.steps),
+            recorded: None,
+            published: std::mem::take(&mut self.published),
             built_bytes: step_bytes + built.min(peak_bytes).max(loaded_bytes),
             is_certain: step_bytes + worked + replied <= CERTAIN_BYTES,
             needs_replay,
@@ -242,8 +300,7 @@ impl<'a> Scratch<'a> {
 
     /// As [`Store::watched_version`].
     pub fn version(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
-        self.keys.see(db, key)?;
-        let modified = self.keys.store.database_mut(db).modified(key);
+        let modified = self.keys.modified(db, key)?;
         Ok(if modified == 0 { 0 } else { modified.max(self.keys.exchanged_at()) })
     }
 
@@ -313,12 +370,7 @@ impl<'a> Scratch<'a> {
         self.begin_step(invocation.level)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         if writes {
-            let changes = |it: &Self| it.steps.steps().count() - it.used.missed_steps;
-            let before = changes(self);
-            self.keys.recording.begin_command(self.moment().1);
-            let reply = self.write_command(db, invocation);
-            self.keys.recording.end_command(changes(self) > before);
-            reply
+            self.write_command(db, invocation)
         } else {
             self.run((db, invocation), self.moment(), true)
         }
@@ -348,17 +400,27 @@ impl<'a> Scratch<'a> {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
             bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);
         }
-        let mut run = Run::new((command.0, &command.1), moment, &self.keys, bounds);
+        if let Some(ended) = command.1.execute_plainly(command.0, moment, &mut self.keys, &bounds) {
+            if let Some(excess) = bounds.exceeded_by(ended.used) {
+                return Err(self.fail(self.keys.exhaust(excess)));
+            }
+            if !is_read {
+                self.used.add_write(ended.used, ended.work, 0, ended.reply.len());
+            }
+            return Ok(ended.reply);
+        }
+        let mut run = Run::long((command.0, &command.1), moment, &self.keys, bounds);
         let failure = loop {
             let reply = run.resume(&mut self.keys, SLICE_WORK);
             match (reply, run.excess()) {
                 (Some(reply), None) => {
                     if !is_read {
-                        self.used.worked += (run.used().work / WORK_PER_BYTE) as usize;
-                        let built_bytes = run.used().built_bytes.max(run.result_bytes());
-                        self.used.built += built_bytes;
-                        self.used.results += run.result_bytes();
-                        self.used.replied += reply.len() + built_bytes;
+                        self.used.add_write(
+                            run.used(),
+                            run.work(),
+                            run.result_bytes(),
+                            reply.len(),
+                        );
                     }
                     return Ok(reply);
                 }
@@ -402,6 +464,9 @@ impl<'a> Scratch<'a> {
                 && reply == b":0\r\n"
         };
         if is_changed || (removes() && self.keeps_miss(bytes)) {
+            if self.steps.steps().count() == 0 && reply.len() <= RECORDED_REPLY_BYTES_MAX {
+                self.first_reply = Some(reply.clone());
+            }
             self.used.written += bytes;
             self.steps.push(&RedisOp::to_write(db, Writing::Command(invocation)).into());
         }
@@ -419,16 +484,12 @@ impl<'a> Scratch<'a> {
         let budget = &mut Budget::of(self.setting.reply_bytes_max());
         let found = match op {
             ReadOp::Values(_) | ReadOp::Lengths(_) | ReadOp::Versions(_) | ReadOp::Expiry(_) => {
-                Op::Read(op, sees)
-                    .try_for_each_key(|used| self.keys.see(db, used.key).map(drop))?;
+                let size = CollectionSize::at(self.keys.agreed_level());
+                let store = self.keys.store_for(db, Op::Read(op, sees))?;
                 if let (ReadOp::Lengths(keys), Sees::Keys(_)) = (op, sees) {
-                    return Ok(self.keys.store.lengths(
-                        db,
-                        keys,
-                        CollectionSize::at(self.keys.agreed_level()),
-                    ));
+                    return Ok(store.lengths(db, keys, size));
                 }
-                op.execute_in(self.keys.store, (db, sees), budget, (seed, now_ms))
+                op.execute_in(store, (db, sees), budget, (seed, now_ms))
             }
             ReadOp::Range(range) => {
                 let time_check = || check_time(&self.clock, self.pulse);
@@ -474,7 +535,11 @@ impl<'a> Scratch<'a> {
                 keys.iter().try_for_each(|key| self.keys.touch_to_remove(*db, key))?
             }
             Ops::One(step) => self.touch_keys(step)?,
-            Ops::Transaction(all) => all.try_for_each_step(|step| self.touch_keys(step))?,
+            Ops::Transaction(all) => {
+                // It may be undone, which no note expresses.
+                self.keys.store.abandon_recording();
+                all.try_for_each_step(|step| self.touch_keys(step))?;
+            }
         }
         let outcome = self.apply(ops);
         // Only the leases of its keys are known here.
@@ -494,7 +559,13 @@ impl<'a> Scratch<'a> {
             Op::Command(_) | Op::RemoveExpired { .. } => return Err(NOT_ALLOWED.to_owned()),
             Op::Watch { .. } if step.names_db => return Err(NOT_ALLOWED.to_owned()),
             Op::Read(..) => {}
-            op => op.try_for_each_key(|used| self.keys.touch(step.db, used.key))?,
+            op => op.try_for_each_key(|used| {
+                // Only the store knows whether a lease takes the key.
+                if used.lease.is_some() {
+                    self.keys.store.abandon_recording();
+                }
+                self.keys.touch(step.db, used.key)
+            })?,
         }
         Ok(())
     }

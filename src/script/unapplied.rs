@@ -10,10 +10,10 @@
 //! of the same leader, so it is committed only behind the earlier one (Log Matching, section 5.3). If
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
-use super::keys::{Written, bytes_of};
+use super::keys::written_key;
 use crate::kv::collections::{Collection, Slot};
 use crate::kv::redis::{ByDb, Db};
-use crate::kv::{Held, Item, Key, UnappliedKeys};
+use crate::kv::{Held, Item, Key, UnappliedKeys, WrittenKey};
 use crate::raft::{Entry as LogEntry, Index, Term};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -30,8 +30,8 @@ pub type WrittenItem = (Rc<[u8]>, Option<Item>);
 struct Version {
     index: Index,
     held: Held,
-    /// The most that it does not share with the store. Apply edits the store's own tree, so two trees
-    /// drift apart for as long as the key is here.
+    /// The most that it does not share with the store. An entry without a recording edits the store's
+    /// tree, so two trees may drift apart for as long as the key is here.
     copied_bytes: usize,
 }
 
@@ -142,34 +142,29 @@ impl Unapplied {
 
     /// The entry at `index` will write these strings of database 0.
     pub fn add(&mut self, index: Index, written: Vec<WrittenItem>) {
-        let written =
-            written.into_iter().map(|(key, item)| (0, Key::from(&*key), Held::Item(item)));
+        let written = written
+            .into_iter()
+            .map(|(key, item)| written_key(0, Key::from(&*key), Held::Item(item)));
         self.add_written(index, written.collect());
     }
 
     /// The same for keys of any type and database.
-    pub(crate) fn add_written(&mut self, index: Index, written: Vec<Written>) {
+    pub(crate) fn add_written(&mut self, index: Index, written: Vec<WrittenKey>) {
         self.newest = self.newest.max(index);
-        for (db, key, mut held) in written {
+        for WrittenKey { db, key, mut held, own_bytes } in written {
             match &mut held {
                 Held::Item(None) => {}
                 Held::Item(Some(item)) => item.modified = index + self.revision_offset,
                 Held::Slot(slot) => slot.modified = index + self.revision_offset,
             }
             self.order.push_back((index, db, key.clone()));
-            let flat_bytes = bytes_of(&key, &held);
             let nothing = Version { index, held: Held::NOTHING, copied_bytes: 0 };
             let version = self.databases.of(db).entry(key).or_insert(nothing);
             let copied_bytes = match &held {
                 Held::Slot(Slot { collection, .. }) if collection.is_tree() => {
-                    let (before, whole) = (version.copied_bytes, collection.heap_bytes());
-                    if before < whole {
-                        whole.min(before + collection.unshared_bytes())
-                    } else {
-                        whole
-                    }
+                    collection.heap_bytes().min(version.copied_bytes + own_bytes)
                 }
-                _ => flat_bytes,
+                _ => own_bytes,
             };
             self.copied_bytes += copied_bytes;
             let old = std::mem::replace(version, Version { index, held, copied_bytes });
@@ -196,7 +191,7 @@ mod tests {
             };
             collection.remove_at(index as usize * 19);
             let slot = Slot { key: b"a"[..].into(), collection, modified: 0, expires_at: 0 };
-            unapplied.add_written(index, vec![(0, slot.key.clone(), Held::Slot(slot))]);
+            unapplied.add_written(index, vec![written_key(0, slot.key.clone(), Held::Slot(slot))]);
             unapplied.look(0, index - 1);
             sizes.push(unapplied.copied_bytes());
         }

@@ -3,6 +3,7 @@
 
 pub(super) mod execute;
 pub(super) mod functions;
+pub(super) mod recordings;
 pub(super) mod resumed;
 pub(super) mod session;
 pub(super) mod settings;
@@ -18,10 +19,11 @@ use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::indexes::Indexes;
 use super::lifetime::shift::{Setback, TimeShift};
+use super::machine::recordings::RecordedEntry;
 use super::machine::resumed::{AwaitedReply, Resumable, Resumer};
 use super::machine::session::{Executed, Seen, Sessions};
 use super::machine::steps::Execution;
-use super::redis::{Recording, Run};
+use super::redis::Run;
 use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
@@ -110,7 +112,8 @@ impl Machine {
         self.store.note_events_of(entry.index);
         if !self.is_applying() {
             self.store.history_mut().begin(revision);
-            self.resumer.begin_entry(Position { index: entry.index, term: entry.term });
+            let position = Position { index: entry.index, term: entry.term };
+            self.resumer.recordings.begin_entry(position, &mut self.store);
         }
         let bytes = Envelope::command_in(&entry.payload);
         let executed = match (&entry.payload, EntryKind::of(bytes)) {
@@ -275,8 +278,8 @@ impl Machine {
     }
 
     /// Saves work when the entry at this position is applied, and changes no result.
-    pub(crate) fn add_recording(&mut self, entry: Position, recording: Recording) {
-        self.resumer.recordings.add(entry, recording);
+    pub(crate) fn add_recording(&mut self, at: Position, it: Box<RecordedEntry>, bytes_max: usize) {
+        self.resumer.recordings.add(at, it, bytes_max);
     }
 
     /// Sets how much work a turn spends on one large entry.
@@ -537,6 +540,12 @@ impl Machine {
         self.clock_ms = self.clock_ms.max(stamp.now_ms);
         let ops = op.ops();
         let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
+        if let Some(recorded) = self.resumer.recordings.take() {
+            let execution = Execution::of_entry(stamp, &self.store, is_remembered);
+            if let outcome @ Some(_) = execution.install(recorded, &mut self.store, (&ops, at)) {
+                return outcome;
+            }
+        }
         if let Ops::One(Step { db, op: Op::Command(invocation), .. }) = &ops
             && !self.is_applying()
             && let Some(reply) = self.store.write_plainly((*db, invocation), at)
@@ -549,7 +558,7 @@ impl Machine {
                 return self.resume(index, Resumable::Redis(&ops, stamp, is_remembered), true);
             }
             Ops::Transaction(_) if self.store.agreed_level() >= COUNTED_TRANSACTIONS => {
-                let mut execution = Execution::of_entry(stamp, &self.store, is_remembered, None);
+                let mut execution = Execution::of_entry(stamp, &self.store, is_remembered);
                 return execution.resume(&mut self.store, (&ops, at), u64::MAX);
             }
             // A new leader may have proposed it before it had applied the beginning of the load.

@@ -6,16 +6,16 @@
 //! those of the entry before. Nothing of this is durable: after a crash, the entry is applied again from
 //! its beginning.
 
+use super::recordings::Recordings;
 use super::steps::Execution;
 use crate::kv::entry::op::{Op, Ops};
 use crate::kv::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
 use crate::kv::lifetime::shift::{ShiftCursor, TimeShift};
-use crate::kv::redis::{Recording, Recordings};
 use crate::kv::store::Revisions;
 use crate::kv::{
     EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Stamp, Store,
 };
-use crate::raft::{Index, Position};
+use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -73,8 +73,6 @@ pub(in crate::kv) struct Resumer {
     /// By the tag of their transaction. Tags rise.
     awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,
     pub recordings: Recordings,
-    /// That of the present entry, until its execution takes it.
-    recording: Option<Box<Recording>>,
     pub work_per_turn: u64,
     /// The work for which the node has memory in this turn.
     pub affordable_work: u64,
@@ -86,7 +84,6 @@ impl Default for Resumer {
             unfinished: None,
             awaited: BTreeMap::new(),
             recordings: Recordings::default(),
-            recording: None,
             work_per_turn: ENTRY_WORK_PER_TURN,
             affordable_work: u64::MAX,
         }
@@ -94,11 +91,6 @@ impl Default for Resumer {
 }
 
 impl Resumer {
-    #[inline]
-    pub fn begin_entry(&mut self, entry: Position) {
-        self.recording = self.recordings.take(entry);
-    }
-
     /// While an entry is partly applied: the digest of the machine before it.
     pub fn digest_before(&self) -> Option<u64> {
         self.unfinished.as_ref().map(|unfinished| unfinished.digest_before)
@@ -153,7 +145,7 @@ impl Resumer {
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
             (None, Resumable::Redis(_, stamp, is_remembered)) => {
-                Task::Redis(Execution::of_entry(stamp, store, is_remembered, self.recording.take()))
+                Task::Redis(Execution::of_entry(stamp, store, is_remembered))
             }
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
             (None, Resumable::ShiftTime(_)) => Task::ShiftTime(ShiftCursor::default()),

@@ -24,7 +24,6 @@ pub(crate) mod parts;
 mod plain;
 mod plain_context;
 mod read;
-mod recording;
 mod results;
 mod row;
 mod run;
@@ -52,8 +51,6 @@ pub(crate) use numbers::{add_floats, database};
 pub(crate) use plain::{Ended, PlainReads};
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
-pub(crate) use recording::Recording;
-pub(super) use recording::Recordings;
 pub(crate) use results::{result_bytes_max, share_of_allowance};
 pub(crate) use row::Row;
 pub(crate) use run::{

@@ -5,7 +5,7 @@ use super::plain;
 use super::plain_context::PlainContext;
 use super::results::result_bytes_max;
 use super::{
-    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Recording, Row, commands,
+    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Row, commands,
     level_not_agreed,
 };
 use crate::kv::collections::{Collection, Type};
@@ -58,11 +58,6 @@ pub(crate) trait Keyspace {
 
     /// False if an event has no effect, unless it is that of a stream.
     fn wants_events(&self) -> bool;
-
-    /// Where to note what the command finds and changes.
-    fn recording(&mut self) -> Option<&mut Recording> {
-        None
-    }
 
     /// These bytes, if they are a part of the entry that is being applied.
     fn share(&self, _: &[u8]) -> Option<Bytes> {
@@ -496,9 +491,6 @@ impl Run {
             };
             self.context.add_work(ELEMENT_WORK);
             let given = self.fetch(keyspace, &wanted)?;
-            if let Some(recording) = keyspace.recording() {
-                recording.note_found(wanted.db, &wanted.key, given.as_ref());
-            }
             self.context.mailbox.borrow_mut().given = Some(given);
         }
     }
@@ -554,9 +546,6 @@ impl Run {
     ) -> Result<(), String> {
         if keyspace.is_read_only() && matches!(change, Change::Return(_)) {
             return Ok(());
-        }
-        if let Some(recording) = keyspace.recording() {
-            recording.note_change(db, &key, &change);
         }
         let keeps_version = matches!(change, Change::Amend(_)) && keyspace.may_keep_version();
         let (store, at) = keyspace.to_write(db, &key)?;

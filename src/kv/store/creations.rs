@@ -1,7 +1,7 @@
 //! Tells whether a key that a client watches has been created, even if it is gone again. The store keeps
 //! nothing of a removed key, so its version cannot tell. This is no part of the state.
 
-use super::Store;
+use super::{Note, Store};
 use crate::kv::redis::Db;
 use crate::raft::Index;
 use std::cell::RefCell;
@@ -66,6 +66,7 @@ impl Store {
 
     #[inline]
     pub(super) fn note_creation(&self, key: &[u8], at: Index) {
+        self.add_note(key, Note::Created);
         let mut watched = self.events.creations.0.borrow_mut();
         if !watched.is_empty() {
             watched.entry(hash_of(self.events.db, key)).and_modify(|key| key.created = at);

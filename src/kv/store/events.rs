@@ -3,7 +3,8 @@
 //! listens.
 
 use super::creations::Creations;
-use super::{Key, Store};
+use super::recording::SharedRecorder;
+use super::{Key, Note, Store};
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
 use crate::raft::Index;
@@ -79,6 +80,8 @@ pub(super) struct EventsMark {
 pub(super) struct Events {
     pub db: Db,
     pub creations: Creations,
+    /// Only of a scratch.
+    pub recorder: SharedRecorder,
     /// All databases share it, which keeps their events in order. `None`: nobody listens.
     kept: Option<Rc<RefCell<Kept>>>,
     /// Only the first database has them.
@@ -137,6 +140,7 @@ impl Events {
         Events {
             db,
             creations: self.creations.clone(),
+            recorder: self.recorder.clone(),
             kept: self.kept.clone(),
             published: Published::default(),
         }
@@ -169,7 +173,11 @@ impl Events {
 impl Store {
     #[inline]
     pub(in crate::kv) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
-        self.events.published.has_news |= class == EventClass::Of(Type::Stream);
+        let is_news = class == EventClass::Of(Type::Stream);
+        self.events.published.has_news |= is_news;
+        if self.is_recording() && (is_news || self.keeps_events()) {
+            self.add_note(key, Note::Event(class, name));
+        }
         if let Some(kept) = &self.events.kept {
             let mut kept = kept.borrow_mut();
             let index = kept.index;
@@ -178,6 +186,7 @@ impl Store {
     }
 
     pub(in crate::kv) fn note_message(&mut self, channel: &[u8], message: &[u8]) {
+        self.add_note_with(channel, message, Note::Message);
         let Events { kept, published, .. } = &mut self.events;
         published.has_news = true;
         if let Some(messages) = &mut published.messages {
@@ -249,9 +258,11 @@ impl Store {
         kept.is_complete()
     }
 
-    /// Whether somebody listens.
+    /// Whether somebody listens, or will when the recording of this scratch is installed.
+    #[inline]
     pub(crate) fn keeps_events(&self) -> bool {
-        self.events.kept.is_some()
+        let Events { kept, recorder, .. } = &self.events;
+        kept.is_some() || recorder.as_ref().is_some_and(|it| it.borrow().has_events)
     }
 
     /// Returns the events since the last call, in order, and says whether to keep further ones. `None`:

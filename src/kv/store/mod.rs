@@ -12,6 +12,7 @@ mod events;
 mod exchange;
 mod memory;
 pub(super) mod ordered;
+mod recording;
 mod reserve;
 mod rewrites;
 mod saving;
@@ -27,6 +28,7 @@ pub(crate) use creations::CreationWatch;
 #[cfg(feature = "server")]
 pub(crate) use events::Flush;
 pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
+pub(crate) use recording::{Recording, WrittenKey};
 pub(in crate::kv) use reserve::{Certainty, Reserve};
 pub(crate) use scan::Scanned;
 pub(crate) use scratch::Held;
@@ -46,6 +48,7 @@ use changes::ChangeCount;
 use databases::Others;
 use events::Events;
 use memory::Reclaimed;
+use recording::Note;
 use saving::Saving;
 use std::fmt;
 use undo::Undo;
@@ -352,12 +355,18 @@ impl Store {
     // The five ways in which anything ever changes.
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], stay: Stay, at: Index) {
+        if self.put_bytes(key, value, stay, at) {
+            self.note_event(EventClass::New, "new", key);
+        }
+    }
+
+    /// Returns whether the key is new.
+    #[inline]
+    fn put_bytes(&mut self, key: &[u8], value: &[u8], stay: Stay, at: Index) -> bool {
         // The history shares a long value.
         let shared = (value.len() >= self.history.shared_bytes_min()).then(|| Value::from(value));
         let kept = shared.as_ref().map_or(KeptValue::Copied(value), KeptValue::of);
-        if self.put_kept(key, kept, stay, at, Written::Replaced) {
-            self.note_event(EventClass::New, "new", key);
-        }
+        self.put_kept(key, kept, stay, at, Written::Replaced)
     }
 
     fn put_value(&mut self, key: &[u8], value: &Value, stay: Stay, at: Index, written: Written) {
@@ -375,6 +384,9 @@ impl Store {
         at: Index,
         written: Written,
     ) -> bool {
+        if self.is_recording() {
+            self.record_put(key, value, stay, written);
+        }
         self.forbid_rewrite(key);
         self.note_change(at);
         let lookup = self.strings.look_up(key);
@@ -422,6 +434,7 @@ impl Store {
 
     /// Changes only the lifetime of an existing key.
     pub(super) fn reschedule(&mut self, key: &[u8], stay: Stay, at: Index) {
+        self.add_note(key, Note::Rescheduled(stay));
         self.forbid_rewrite(key);
         self.note_change(at);
         let lookup = self.strings.look_up(key);
@@ -439,6 +452,7 @@ impl Store {
         let before = Some(KeptItem::of(record, self.counted_since));
         self.history.record(KeptChange { key, before, effect: Effect::Deleted });
         self.garbage.add(self.strings.remove_at(lookup, key));
+        self.add_note(key, Note::Deleted);
         self.forbid_rewrite(key);
         self.note_change(at);
         true

@@ -1,6 +1,6 @@
 //! A small state to try out operations on, for scripts.
 
-use super::{Item, Store};
+use super::{Item, Note, Store};
 use crate::kv::collections::Slot;
 use crate::kv::{BUFFER_BYTES_MIN, Lease};
 use crate::raft::Index;
@@ -61,6 +61,9 @@ impl Store {
             Held::Item(None) => {}
             Held::Item(Some(item)) => self.adopt(key, item),
             Held::Slot(slot) => self.put_slot(slot),
+        }
+        if self.is_recording() {
+            self.add_note(key, Note::Found(self.fingerprint(key)));
         }
     }
 

@@ -1,6 +1,6 @@
 //! The keys of one database whatever their type: each is a string or a collection, never both.
 
-use super::{Data, EventClass, KeyRecord, Meta, Store, Table, Written};
+use super::{Data, EventClass, KeyRecord, Meta, Note, Store, Table, Written};
 use crate::kv::collections::{Collection, Slot, Type};
 use crate::kv::history::CollectionEffect;
 use crate::kv::redis::Db;
@@ -249,8 +249,13 @@ impl Store {
 
     fn note_changed_collection(&mut self, key: &[u8]) {
         self.count_work(key.len());
+        self.note_collection(CollectionEffect::Changed, key);
+    }
+
+    fn note_collection(&mut self, effect: CollectionEffect, key: &[u8]) {
         self.count_changes(1);
-        self.history.record_collection(CollectionEffect::Changed, key);
+        self.history.record_collection(effect, key);
+        self.add_note(key, Note::Collection(effect));
         self.note_event(EventClass::Unnamed, "changed", key);
     }
 
@@ -263,9 +268,7 @@ impl Store {
     pub(super) fn remove_collection(&mut self, key: &[u8]) -> bool {
         let existed = self.drop_collection(key);
         if existed {
-            self.count_changes(1);
-            self.history.record_collection(CollectionEffect::Deleted, key);
-            self.note_event(EventClass::Unnamed, "changed", key);
+            self.note_collection(CollectionEffect::Deleted, key);
         }
         existed
     }

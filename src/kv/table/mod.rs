@@ -384,7 +384,7 @@ impl Table {
 
     /// What a key adds to the digest from feature level 9 on.
     pub(crate) fn digest_of(&self, key: &[u8]) -> Option<u64> {
-        self.get(key).map(|record| record.digests(xxh3_64(key)).new)
+        self.get(key).map(|record| record.digest())
     }
 
     /// The digests with all deferred hashes.

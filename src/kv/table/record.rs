@@ -451,6 +451,11 @@ impl<'a> KeyRecord<'a> {
             }
     }
 
+    /// What the key adds to the digest from feature level 9 on.
+    pub fn digest(&self) -> u64 {
+        self.digests(xxh3_64(self.key)).new
+    }
+
     #[inline(always)]
     pub(super) fn digests(&self, key_hash: u64) -> Digests {
         if self.is_collection() {

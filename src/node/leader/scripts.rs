@@ -8,12 +8,16 @@
 
 use super::queue::{RequestSource, source_of};
 use crate::kv::collections::Collection;
-use crate::kv::redis::Recording;
-use crate::kv::{Answer, Outcome, Request, STEP_ANSWER_BYTES, ScriptGrowth};
+use crate::kv::{Answer, Outcome, RecordedEntry, Request, STEP_ANSWER_BYTES, ScriptGrowth};
 use crate::node::checks::Writer;
 use crate::node::leader::proposals::Caller;
 use crate::node::{Node, Origin, Routing, Submission, Submitted, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Position, Term};
+
+/// The recordings of unapplied entries may take this part of the free memory, within these bounds.
+const RECORDINGS_PART: usize = 16;
+const RECORDINGS_BYTES_MIN: usize = 1024 * 1024;
+const RECORDINGS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A call of a script. Its owner must give it back to [`Node::answer_script`] or
 /// [`Node::reroute_queue`].
@@ -107,9 +111,11 @@ impl Node {
         self.machine.discard_collection(collection);
     }
 
-    /// The entry at this position has the steps of the recorded script.
-    pub(crate) fn add_recording(&mut self, entry: Position, recording: Recording) {
-        self.machine.add_recording(entry, recording);
+    /// This leader has just proposed the recorded entry at this index.
+    pub(crate) fn add_recording(&mut self, index: Index, recorded: Box<RecordedEntry>) {
+        let bytes_max = (self.free_memory_bytes() / RECORDINGS_PART)
+            .clamp(RECORDINGS_BYTES_MIN, RECORDINGS_BYTES_MAX);
+        self.machine.add_recording(Position { index, term: self.raft.term() }, recorded, bytes_max);
     }
 
     /// The scripts that have arrived since the last call, in order.

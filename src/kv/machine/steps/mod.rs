@@ -1,5 +1,6 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
+mod install;
 mod modest;
 mod needs;
 mod undo_budget;
@@ -9,7 +10,7 @@ use crate::kv::entry::op::{Op, Ops, Step};
 use crate::kv::entry::transaction::STEP_ANSWER_BYTES;
 use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{
-    Bounds, Db, Ended, Invocation, Listing, Reading, Recording, Run, Sees, Traces, Writable,
+    Bounds, Db, Ended, Invocation, Listing, Reading, Run, Sees, Traces, Writable,
 };
 use crate::kv::request::read::Budget;
 use crate::kv::rules::{COUNTED_TRANSACTIONS, IN_PLACE_EDITS, WHOLE_SCRIPTS};
@@ -83,7 +84,6 @@ pub(in crate::kv) struct Execution {
     given_up: Option<Outcome>,
     /// Whether a step has elements for a collection in its request. `None` until the first pause.
     pub adds_elements: Option<bool>,
-    recording: Option<Box<Recording>>,
 }
 
 struct StepsDone {
@@ -99,8 +99,6 @@ struct StepsDone {
     can_undo: bool,
     /// From feature level 10 on, unless the transaction has never needed an undo.
     undo_budget: Option<UndoBudget>,
-    /// Only if nothing needs the outcomes of the steps.
-    recording: Option<Box<Recording>>,
     /// As in [`Execution`].
     is_measured: bool,
     is_remembered: bool,
@@ -133,20 +131,14 @@ impl Execution {
             steps: None,
             given_up: None,
             adds_elements: None,
-            recording: None,
         }
     }
 
     #[inline]
-    pub fn of_entry(
-        stamp: Stamp,
-        store: &Store,
-        is_remembered: bool,
-        recording: Option<Box<Recording>>,
-    ) -> Self {
+    pub fn of_entry(stamp: Stamp, store: &Store, is_remembered: bool) -> Self {
         let is_measured = stamp.is_measured(store.agreed_level());
         let bounds = if is_measured { Bounds::NONE } else { stamp.bounds() };
-        Execution { is_measured, is_remembered, recording, ..Execution::within(bounds) }
+        Execution { is_measured, is_remembered, ..Execution::within(bounds) }
     }
 
     /// Whether a transaction keeps no old versions, so that the history need not keep them either.
@@ -264,12 +256,8 @@ impl Execution {
         let outcome = match done.resume(&mut self.present, store, (&transaction, at), until) {
             Ok(()) => {
                 store.commit();
-                return Some(Outcome::Transaction(Some(match transaction.reply {
-                    Some(reply) => {
-                        vec![StepOutcome::Found(Found::Values(vec![Some(reply.into())]))]
-                    }
-                    None => std::mem::take(&mut done.outcomes),
-                })));
+                let outcomes = std::mem::take(&mut done.outcomes);
+                return Some(outcome_of_transaction(&transaction, outcomes));
             }
             Err(Stop::Paused) => return None,
             Err(Stop::Conflict) => Outcome::Transaction(None),
@@ -278,6 +266,13 @@ impl Execution {
         self.give_up(store, outcome);
         None
     }
+}
+
+fn outcome_of_transaction(transaction: &Transaction<'_>, of_steps: Vec<StepOutcome>) -> Outcome {
+    Outcome::Transaction(Some(match transaction.reply {
+        Some(reply) => vec![StepOutcome::Found(Found::Values(vec![Some(reply.into())]))],
+        None => of_steps,
+    }))
 }
 
 #[cold]
@@ -360,7 +355,7 @@ fn drops_outcomes(is_measured: bool, transaction: &Transaction<'_>) -> bool {
 }
 
 impl StepsDone {
-    fn begin(store: &mut Store, transaction: &Transaction<'_>, execution: &mut Execution) -> Self {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>, execution: &Execution) -> Self {
         let Execution { mut bounds, is_measured, is_remembered, .. } = *execution;
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
@@ -393,10 +388,6 @@ impl StepsDone {
             bounds,
             can_undo,
             undo_budget,
-            recording: execution
-                .recording
-                .take()
-                .filter(|_| drops_outcomes(is_measured, transaction)),
             is_measured,
             is_remembered,
         }
@@ -453,9 +444,6 @@ impl StepsDone {
     ) -> Result<(), Stop> {
         if self.undo_budget.is_some() {
             return self.counted_command(command, store, invocation, place);
-        }
-        if self.recording.as_mut().is_some_and(|it| it.install(store, invocation, place.at.index)) {
-            return Ok(());
         }
         // What can be undone is judged here, for all commands together.
         let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };

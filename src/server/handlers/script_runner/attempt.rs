@@ -305,6 +305,7 @@ impl Attempt {
     /// It has no effect.
     fn fail(&mut self, call: &Call<'_>, error: &str) {
         (self.effects.steps, self.effects.written, self.end.published) = Default::default();
+        self.effects.recorded = None;
         self.end.reply = ReplyForm::of(call).of_resp(error_reply(error));
     }
 
@@ -318,7 +319,7 @@ impl Attempt {
             self.fail(call, &format!("OOM {}", failure.message));
         }
         if built_bytes.max(peak_bytes) > UNAPPLIED_BYTES_MAX {
-            self.effects.written = Vec::new();
+            (self.effects.written, self.effects.recorded) = Default::default();
             self.effects.is_predictable = false;
         }
         // The forms of an entry replace each other within one turn, and the freed ones must not add up.
@@ -382,7 +383,7 @@ impl Attempt {
         let denied = notes.denials.iter().map(|denial| denial.object().len());
         let read = notes.reads.iter().map(|read| size_of_val(read) + read.key.len());
         let seen = self.effects.seen.iter().map(|seen| size_of::<Seen>() + seen.key.len());
-        let written = self.effects.written.iter().map(|(.., held)| match held {
+        let written = self.effects.written.iter().map(|it| match &it.held {
             // A long value is shared with the store, or counted with the step that has made it.
             Held::Item(item) => item.as_ref().map_or(0, |it| it.value.len().min(BUFFER_BYTES_MIN)),
             Held::Slot(slot) => slot.snapshot_bytes().min(COLLECTION_BYTES),

@@ -1,5 +1,6 @@
 //! Tries a command that makes a value out of whole keys, before the leader proposes it
 //! (`node/leader/gate.rs`). It runs on the overlay of the scripts, within the small bounds of a replay.
+//! If it ends within them, the leader keeps its result, and installs that when it applies the entry.
 
 use super::ScriptRunner;
 use crate::kv::{Command, EntryMoment};
@@ -20,6 +21,9 @@ impl ScriptRunner {
         // So the next builder or script need not execute this one again.
         if let Some((index, effects)) = entry.filter(|index| is_foreseen(*index)).zip(effects) {
             self.unapplied.add_written(index, effects.written);
+            if let Some(recorded) = effects.recorded {
+                node.add_recording(index, recorded);
+            }
         }
     }
 

@@ -37,7 +37,7 @@ use crate::node::{
 use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::DisabledCommands;
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
-use crate::raft::{Index, NodeId, Position, Term, number};
+use crate::raft::{Index, NodeId, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
@@ -147,7 +147,7 @@ impl ScriptRunner {
             in_flight_bytes: 0,
             last_ticket: FIRST_TICKET,
             unapplied: Unapplied::default(),
-            scratch: Store::scratch(),
+            scratch: Store::recording_scratch(),
             reads: BTreeMap::new(),
             barrier: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
@@ -478,10 +478,11 @@ impl ScriptRunner {
             let Effects { growth, is_predictable, ref mut written, .. } = attempt.effects;
             node.propose_for_script((ticket, &job.request), command, growth, reply);
             if node.raft().log().last() != last {
-                let entry = Position { index: last.index + 1, term };
-                node.add_recording(entry, attempt.effects.recording);
+                if let Some(recorded) = attempt.effects.recorded {
+                    node.add_recording(last.index + 1, recorded);
+                }
                 match is_predictable {
-                    true => self.unapplied.add_written(entry.index, std::mem::take(written)),
+                    true => self.unapplied.add_written(last.index + 1, std::mem::take(written)),
                     false => self.unapplied.invalidate(),
                 }
             }

@@ -6,7 +6,7 @@ use crate::kv::redis::Bounds;
 use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
 use crate::node::Node;
 use crate::raft::Index;
-use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting};
+use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting, written_key};
 
 /// The overlay's copies may take this part of the free memory, and at least so many bytes.
 const COPIES_PART: usize = 8;
@@ -106,7 +106,7 @@ impl ScriptRunner {
     pub(super) fn note_removals(&mut self, seen: &[Seen], node: &Node) {
         let due = || seen.iter().filter(|seen| seen.is_due);
         if self.follow_log(node) && due().all(|seen| seen.has_expired) {
-            let gone = due().map(|seen| (seen.db, seen.key.clone(), Held::NOTHING));
+            let gone = due().map(|seen| written_key(seen.db, seen.key.clone(), Held::NOTHING));
             self.unapplied.add_written(node.raft().log().last().index, gone.collect());
         } else {
             self.unapplied.invalidate();
