@@ -86,6 +86,24 @@ impl Node {
         self.queue.scripts.push(ScriptRequest { id, origin, routing, call, unplaced_in });
     }
 
+    /// Whether the next script of this node's own client would be the next to run, and could run now.
+    /// `users` is as in [`Node::request_as`].
+    pub(crate) fn takes_script_at_once(&mut self, client: u64, users: Index) -> bool {
+        self.is_ready_for(client, users)
+            && !(self.is_gate_taken() || self.is_store_full() || self.has_much_index_debt())
+    }
+
+    /// Whether the applied state may answer a read that has just arrived, and that has to follow the
+    /// entry `after`, without a further proof that this node leads. If so, the read is counted.
+    #[inline]
+    pub(crate) fn admit_read_at_once(&mut self, after: Index) -> bool {
+        let has_lease = self.raft.has_read_lease() && self.divergence.is_none();
+        let is_admitted = (has_lease || self.leads_alone()) && self.reads_at_once(after);
+        self.tally.reads += u64::from(is_admitted);
+        self.tally.lease_reads += u64::from(is_admitted && has_lease);
+        is_admitted
+    }
+
     /// The script has its entry, or will never have one. Later requests of its source may go on.
     pub(crate) fn place_script(&mut self, script: &mut ScriptRequest) {
         if let Some(term) = script.unplaced_in.take() {

@@ -42,10 +42,10 @@ impl RunWrite {
 }
 
 impl Node {
-    /// `users` is as in [`Node::request_as`]. `None`: this client's writes need all checks now.
+    /// Whether nothing about this node but the gate would delay or refuse a write of its own client.
     #[inline]
-    pub(crate) fn begin_write_run(&mut self, client: u64, users: Index) -> Option<WriteRun> {
-        let is_ready = self.raft.is_leader()
+    pub(super) fn is_ready_for(&mut self, client: u64, users: Index) -> bool {
+        self.raft.is_leader()
             && self.executes_at_once_for(client)
             && self.queue.is_empty()
             && !self.queue.defers_writes
@@ -54,8 +54,13 @@ impl Node {
             && !self.machine.has_one_writer()
             && !self.is_short_of_memory()
             && !self.capacity.is_disk_low()
-            && Grant::decode(users).is_some_and(|grant| self.machine.users().honour(grant));
-        if !is_ready {
+            && Grant::decode(users).is_some_and(|grant| self.machine.users().honour(grant))
+    }
+
+    /// `users` is as in [`Node::request_as`]. `None`: this client's writes need all checks now.
+    #[inline]
+    pub(crate) fn begin_write_run(&mut self, client: u64, users: Index) -> Option<WriteRun> {
+        if !self.is_ready_for(client, users) {
             return None;
         }
         let limits = self.limits.smallest().limits;

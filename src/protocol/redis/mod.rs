@@ -53,6 +53,7 @@ pub use commands::pubsub::{
     CHANNEL_BYTES_MAX, PUBSUB_HELP, PubSubQuery, Published, SENTINEL_CHANNELS, Subscribe,
 };
 pub(crate) use commands::queues::put_queues;
+pub(crate) use commands::scripting::ScriptWords;
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
 pub(crate) use commands::search::{IndexCommand, IndexEdit};
 pub use commands::server::ConfigQuery;

@@ -100,16 +100,23 @@ fn query(query: FunctionQuery) -> Parsed {
     local(Local::Functions(FunctionCommand::Query(query)))
 }
 
+fn function_name(word: &[u8]) -> String {
+    String::from_utf8_lossy(&word[..word.len().min(FUNCTION_NAME_BYTES_MAX + 1)])
+        .to_ascii_lowercase()
+}
+
+pub(super) fn by_function_name(word: &[u8]) -> ScriptName {
+    ScriptName::Hash([FUNCTION_PREFIX, &function_name(word)].concat())
+}
+
 fn fcall(args: &mut Args<'_>, may_write: bool) -> Parsed {
     let [name, count] = args.take()?;
-    let name = String::from_utf8_lossy(&name[..name.len().min(FUNCTION_NAME_BYTES_MAX + 1)]);
-    let name = name.to_ascii_lowercase();
-    let script = ScriptName::Hash([FUNCTION_PREFIX, &name].concat());
     let call = match parse_integer(count) {
-        Some(count) => call_with_keys(args, script, count, may_write),
+        Some(count) => call_with_keys(args, by_function_name(name), count, may_write),
         None => Err("ERR Bad number of keys provided".to_owned()),
     };
-    call.or_else(|error| local(Local::Functions(FunctionCommand::BadCall { name, error })))
+    let bad = |error| FunctionCommand::BadCall { name: function_name(name), error };
+    call.or_else(|error| local(Local::Functions(bad(error))))
 }
 
 /// Redis has this error, and not the usual one, if these subcommands get more than `count` arguments.

@@ -1,6 +1,6 @@
 //! `EVAL` and its relatives.
 
-use super::functions::FUNCTION_PREFIX;
+use super::functions::{FUNCTION_PREFIX, by_function_name};
 use super::prelude::*;
 use super::server::accept_flush_mode;
 use crate::kv::RequestId;
@@ -68,6 +68,43 @@ pub enum ScriptName {
     Text(Vec<u8>),
     /// Its SHA-1.
     Hash(String),
+}
+
+/// The words of a valid [`ScriptCall`], for a caller that needs no copy of them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ScriptWords<'a> {
+    script: &'a [u8],
+    /// `None`: the word is the text of the script.
+    to_name: Option<fn(&[u8]) -> ScriptName>,
+    pub keys: &'a [&'a [u8]],
+    pub arguments: &'a [&'a [u8]],
+    pub may_write: bool,
+}
+
+impl<'a> ScriptWords<'a> {
+    /// `None`: the command calls no script, or its reply is an error.
+    #[inline]
+    pub fn of(call: &crate::protocol::redis::Call<'a>) -> Option<Self> {
+        let to_name: Option<fn(&[u8]) -> ScriptName> = match call.row.name {
+            "eval" | "eval_ro" => None,
+            "evalsha" | "evalsha_ro" => Some(by_hash),
+            "fcall" | "fcall_ro" => Some(by_function_name),
+            _ => return None,
+        };
+        let [script, count, rest @ ..] = call.args else { return None };
+        let count = usize::try_from(crate::kv::parse_integer(count)?).ok()?;
+        let ((keys, arguments), may_write) =
+            (rest.split_at_checked(count)?, !call.row.name.ends_with("_ro"));
+        Some(ScriptWords { script, to_name, keys, arguments, may_write })
+    }
+
+    pub fn name(&self) -> ScriptName {
+        self.to_name.unwrap_or(by_text)(self.script)
+    }
+
+    pub fn has_text(&self) -> bool {
+        self.to_name.is_none()
+    }
 }
 
 /// `SCRIPT`

@@ -205,7 +205,10 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
-        if self.take_writes(context, &call, words) || self.take_reads(context, &call, words.bytes) {
+        if self.take_writes(context, &call, words)
+            || self.take_reads(context, &call, words.bytes)
+            || self.take_scripts(context, &call, words)
+        {
             return Ok(());
         }
         self.take_call(context, words, call)

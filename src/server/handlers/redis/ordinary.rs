@@ -1,5 +1,5 @@
-//! Whether a connection may take the short ways of `get_runs.rs` and `write_runs.rs`, which leave out
-//! every step that only some connections need.
+//! Whether a connection may take the short ways of `get_runs.rs`, `write_runs.rs` and `scripts/runs.rs`,
+//! which leave out every step that only some connections need.
 //!
 //! The patterns here name every field. So new state of a connection does not compile until somebody has
 //! decided whether a run may ignore it. A flag that features clear could be forgotten.

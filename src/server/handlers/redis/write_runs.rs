@@ -43,7 +43,7 @@ fn may_join_run(row: &Row) -> bool {
 
 impl RedisHandler {
     /// Whether a write of this connection is only a proposal, and a reply.
-    fn writes_plainly(&mut self, context: &Context<'_>) -> bool {
+    pub(super) fn writes_plainly(&mut self, context: &Context<'_>) -> bool {
         let (node, redis) = (&*context.node, &context.shared.redis);
         self.is_ordinary(RunOf::Writes)
             && self.info.login.is_unrestricted(node.users())

@@ -69,6 +69,8 @@ pub struct Attempt {
     pub effects: Effects,
     /// It has to run again with the answer to this.
     pub question: Option<Box<NodeQuestion>>,
+    /// It has used up its time or its memory.
+    pub is_over: bool,
 }
 
 /// What an attempt runs on.
@@ -76,6 +78,8 @@ pub struct Site<'a> {
     pub node: &'a Node,
     pub unapplied: &'a Unapplied,
     pub scripts: &'a mut Scripts,
+    /// The only script of the call, if the caller has found it.
+    pub script: Option<&'a Rc<Script>>,
     pub pubsub: &'a PubSub,
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
@@ -193,7 +197,7 @@ impl CallHost for NodeHost<'_> {
 /// `None`: the call has no text, and this node does not know the script.
 pub fn find_script(eval: &Eval<'_>, scripts: &Scripts) -> Option<Rc<Script>> {
     let of_text = || eval.text.map(|text| Rc::new(Script::new(text.to_vec())));
-    scripts.find(eval.hash).or_else(of_text).or_else(|| Script::of_function(eval.hash))
+    Script::of_function(eval.hash).or_else(|| scripts.find(eval.hash)).or_else(of_text)
 }
 
 /// Returns the reply, which may be an error.
@@ -266,7 +270,7 @@ impl Attempt {
         let mut scratch = Scratch::new(setting, known, scratch, pulse);
         let reply = match &call.body {
             Body::Script(eval) => {
-                let script = find_script(eval, scripts)?;
+                let script = site.script.cloned().or_else(|| find_script(eval, scripts))?;
                 let hold = eval.keys.first().copied().zip(call.holder.as_ref());
                 scratch.hold = hold.filter(|(key, _)| {
                     node.machine().queues().rule_of(key).is_some()
@@ -285,10 +289,10 @@ impl Attempt {
                 run.execute(watched, parts, &mut scratch, &mut host).map(|it| encoded(&it))
             }
         };
-        let mut effects = scratch.finish();
+        let (is_over, mut effects) = (scratch.is_over(), scratch.finish());
         let published = std::mem::take(&mut effects.published);
         let end = ScriptEnd { published, notes: host.notes, ..ScriptEnd::default() };
-        let mut attempt = Attempt { end, effects, question: host.question };
+        let mut attempt = Attempt { end, effects, question: host.question, is_over };
         match reply {
             Ok(reply) => attempt.end.reply = reply,
             Err(error) => attempt.fail(call, &error),

@@ -16,6 +16,7 @@
 //! A script that has met a due key has no effect. It runs again after the removal of that key, at the
 //! time of the removal, so that no further key becomes due meanwhile.
 
+mod at_once;
 mod attempt;
 mod backlog;
 mod builders;
@@ -38,7 +39,7 @@ use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::DisabledCommands;
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
-use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
+use crate::script::{Effects, PULSE_EVERY, Pulse, Script, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
@@ -47,6 +48,7 @@ use backlog::Backlog;
 use notes::{NodeAnswers, NodeQuestion};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Replies, messages and values of the scripts that wait for their entries. Beyond it, no script begins.
@@ -129,6 +131,8 @@ pub struct ScriptRunner {
     site: ScriptSite,
     /// No batch begins before this time.
     paused_until: Option<Instant>,
+    /// No script runs at once before this time (`at_once.rs`).
+    queues_until: Option<Instant>,
     tick: Duration,
     heartbeat: Duration,
     /// The time that long scripts have taken.
@@ -152,6 +156,7 @@ impl ScriptRunner {
             barrier: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
             paused_until: None,
+            queues_until: None,
             tick: config.tick(),
             heartbeat: config.heartbeat,
             excused: Duration::ZERO,
@@ -363,7 +368,11 @@ impl ScriptRunner {
         let at =
             self.queue.iter().position(|job| !job.request.peer().is_some_and(is_backlogged))?;
         let is_pipelined = Call::is_pipelined(&self.queue[at].request.call);
-        (!is_pipelined || !self.in_flight.contains_key(&self.barrier)).then_some(at)
+        (!is_pipelined || !self.is_behind_barrier()).then_some(at)
+    }
+
+    fn is_behind_barrier(&self) -> bool {
+        self.in_flight.contains_key(&self.barrier)
     }
 
     /// Returns whether the turn has time left.
@@ -392,26 +401,35 @@ impl ScriptRunner {
     }
 
     /// Whether an entry that is not executed yet may use a key that the script declares.
-    fn declares_unexecuted_key(&self, call: &[u8]) -> bool {
+    fn declares_unexecuted_key(&self, call: &Call<'_>) -> bool {
         let unexecuted = &self.unapplied.unexecuted;
         !unexecuted.is_empty()
-            && matches!(Call::decode(call), Ok(Call { body: Body::Script(eval), .. })
+            && matches!(&call.body, Body::Script(eval)
                 if eval.keys.iter().any(|key| unexecuted.may_use(key)))
     }
 
     fn run_at_leader(&mut self, job: Job, term: Term, context: &mut RunnerContext<'_>) -> Messages {
         let bytes = job.request.call.clone();
-        if self.declares_unexecuted_key(&bytes) {
+        let call = match Call::decode(&bytes) {
+            Ok(call) => call,
+            Err(malformed) => {
+                let answer =
+                    failed(FailureCode::Malformed, format!("{malformed}; nothing was done"));
+                context.node.answer_script(job.request, answer);
+                return Vec::new();
+            }
+        };
+        if self.declares_unexecuted_key(&call) {
             self.replay_entries(context.node, context.pulse);
             self.queue.push_front(job);
             return Vec::new();
         }
-        let Some((mut job, call, mut attempt)) = self.begin(job, &bytes, context) else {
+        let Some((mut job, mut attempt)) = self.begin(job, &call, context) else {
             return Vec::new();
         };
         self.question = attempt.question.take();
         let (node, needs_entry) = (&mut *context.node, attempt.needs_entry(&call));
-        let Effects { seen, has_searched, has_read_functions, needs_replay, .. } = &attempt.effects;
+        let Effects { seen, has_searched, needs_replay, .. } = &attempt.effects;
         if self.question.is_some() {
             job.runs -= 1;
         } else if *needs_replay {
@@ -431,15 +449,26 @@ impl ScriptRunner {
         } else if must_see_applied_log(&attempt, needs_entry) {
             job.met_due_key_at = None;
             self.unapplied.invalidate();
-        } else if seen.is_empty()
-            && !(*has_searched || *has_read_functions || needs_entry || call.is_pipelined)
-        {
-            return finish(node, job, attempt.end, None);
         } else {
-            self.submit(job, &call, attempt, term, node);
-            return Vec::new();
+            return self.conclude(job, &call, attempt, term, node);
         }
         self.queue.push_front(job);
+        Vec::new()
+    }
+
+    /// The attempt counts. Returns the messages of a script that has ended with it.
+    fn conclude(
+        &mut self,
+        job: Job,
+        call: &Call<'_>,
+        attempt: Attempt,
+        term: Term,
+        node: &mut Node,
+    ) -> Messages {
+        if !(attempt.effects.has_read() || attempt.needs_entry(call) || call.is_pipelined) {
+            return finish(node, job, attempt.end, None);
+        }
+        self.submit(job, call, attempt, term, node);
         Vec::new()
     }
 
@@ -461,8 +490,7 @@ impl ScriptRunner {
         let is_in_doubt = call.request.is_some()
             || (needs_entry && !attempt.effects.is_certain)
             || (!needs_entry && !attempt.end.published.is_empty())
-            || (self.in_flight.contains_key(&self.barrier)
-                && attempt.effects.seen.iter().any(is_unapplied));
+            || (self.is_behind_barrier() && attempt.effects.seen.iter().any(is_unapplied));
         if is_in_doubt {
             self.barrier = ticket;
         }
@@ -587,13 +615,13 @@ impl ScriptRunner {
         finish(node, job, end, entry)
     }
 
-    /// Runs the script of a job, whose call has these bytes. `None`: it has not run, and is answered.
-    fn begin<'a>(
+    /// Runs the script of a job. `None`: it has not run, and is answered.
+    fn begin(
         &mut self,
         mut job: Job,
-        bytes: &'a [u8],
+        call: &Call<'_>,
         context: &mut RunnerContext<'_>,
-    ) -> Option<(Job, Call<'a>, Attempt)> {
+    ) -> Option<(Job, Attempt)> {
         let node = &mut *context.node;
         if node.is_abandoned(&job.request) {
             refuse(node, job, "the connection to the node that forwarded the script was lost");
@@ -604,42 +632,47 @@ impl ScriptRunner {
             return None;
         }
         job.runs += 1;
-        let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
-        let time_max = self.time_max(node);
-        let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
-        let (time, pulse, monitors) = (time_max, context.pulse, &mut *context.monitors);
-        let logs_messages = context.logs_messages;
+        let time = self.time_max(node);
+        let Some(attempt) = self.attempt(call, None, &job.answers, time, context) else {
+            let answer = written(context.node, UNKNOWN_SCRIPT);
+            context.node.answer_script(job.request, answer);
+            return None;
+        };
+        Some((job, attempt))
+    }
+
+    /// See [`Attempt::run`].
+    #[inline]
+    fn attempt(
+        &mut self,
+        call: &Call<'_>,
+        script: Option<&Rc<Script>>,
+        answers: &NodeAnswers,
+        time: Duration,
+        context: &mut RunnerContext<'_>,
+    ) -> Option<Attempt> {
+        let node = &mut *context.node;
         let site = Site {
+            seed: self.next_ticket().rotate_left(32) ^ node.now_ms(),
             node,
             unapplied: &self.unapplied,
-            scripts,
-            pubsub,
-            logs_messages,
-            monitors,
+            scripts: context.scripts,
+            script,
+            pubsub: context.pubsub,
+            logs_messages: context.logs_messages,
+            monitors: context.monitors,
             disabled_commands: context.disabled_commands,
             databases: context.databases,
-            answers: &job.answers,
-            scratch,
-            seed,
+            answers,
+            scratch: &mut self.scratch,
             time,
-            pulse,
+            pulse: context.pulse,
         };
-        let answer = match Call::decode(bytes) {
-            Ok(call) => match Attempt::run(&call, site) {
-                Some(attempt) => {
-                    if node.is_eviction_on() {
-                        attempt.effects.seen.iter().for_each(|seen| node.touch(seen.db, &seen.key));
-                    }
-                    return Some((job, call, attempt));
-                }
-                None => written(node, UNKNOWN_SCRIPT),
-            },
-            Err(malformed) => {
-                failed(FailureCode::Malformed, format!("{malformed}; nothing was done"))
-            }
-        };
-        node.answer_script(job.request, answer);
-        None
+        let attempt = Attempt::run(call, site);
+        if let Some(attempt) = attempt.as_ref().filter(|_| node.is_eviction_on()) {
+            attempt.effects.seen.iter().for_each(|seen| node.touch(seen.db, &seen.key));
+        }
+        attempt
     }
 }
 

@@ -6,7 +6,9 @@ use crate::kv::redis::Bounds;
 use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
 use crate::node::Node;
 use crate::raft::Index;
-use crate::script::{CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting, written_key};
+use crate::script::{
+    CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting, written_key,
+};
 
 /// The overlay's copies may take this part of the free memory, and at least so many bytes.
 const COPIES_PART: usize = 8;
@@ -54,7 +56,7 @@ impl ScriptRunner {
     /// A write on top of a doubtful result gets the expected version in any case, so no watch of a later
     /// script would notice the difference.
     pub(super) fn may_replay(&self, node: &Node) -> bool {
-        !self.in_flight.contains_key(&self.barrier) && !node.machine().has_one_writer()
+        !self.is_behind_barrier() && !node.machine().has_one_writer()
     }
 
     fn replay(&mut self, index: Index, node: &Node, pulse: Pulse<'_>) -> Option<()> {

@@ -1,13 +1,16 @@
 //! Gives the runner what it needs of the handlers, and passes on what scripts publish.
 
-use super::RunnerContext;
+use super::at_once::EarlyRun;
+use super::{RunnerContext, ScriptRunner};
 use crate::kv::Answer;
 use crate::node::{Node, Ticket};
+use crate::protocol::binary::scripts::Call;
 use crate::raft::NodeId;
-use crate::script::Pulse;
+use crate::script::{Pulse, Script};
 use crate::server::admission::Admission;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::redis::RedisState;
+use std::rc::Rc;
 use std::time::Instant;
 
 impl Handlers {
@@ -20,26 +23,63 @@ impl Handlers {
         until: Instant,
         admission: &mut Admission,
     ) {
+        let (runner, mut context) = self.runner(node, is_backlogged, pulse, until);
+        let (excused, published) = (runner.excused(), runner.run(&mut context));
+        if runner.excused() > excused {
+            admission.excuse_delay();
+        }
+        self.redis.publish_for_scripts(published, admission);
+    }
+
+    /// See [`ScriptRunner::run_at_once`]. No script begins after `until`.
+    #[inline]
+    pub(crate) fn run_script_at_once(
+        &mut self,
+        script: &Rc<Script>,
+        call: &Call<'_>,
+        node: &mut Node,
+        until: Instant,
+    ) -> Option<EarlyRun> {
+        let (runner, mut context) = self.runner(node, &|_| false, &|_| {}, until);
+        runner.run_at_once(script, call, &mut context)
+    }
+
+    /// See [`ScriptRunner::continue_from`].
+    pub(crate) fn continue_script(
+        &mut self,
+        run: EarlyRun,
+        call: &Call<'_>,
+        node: &mut Node,
+        admission: &mut Admission,
+    ) {
+        let published = self.script_runner.continue_from(run, call, node);
+        self.redis.publish_for_scripts(published, admission);
+    }
+
+    #[inline]
+    fn runner<'a>(
+        &'a mut self,
+        node: &'a mut Node,
+        is_backlogged: &'a dyn Fn(NodeId) -> bool,
+        pulse: Pulse<'a>,
+        until: Instant,
+    ) -> (&'a mut ScriptRunner, RunnerContext<'a>) {
         let Handlers { script_runner, redis, .. } = self;
         let logs_messages = redis.logs_messages();
         let RedisState { scripts, pubsub, oversight, node_settings, .. } = redis;
-        let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
-        let published = script_runner.run(&mut RunnerContext {
+        let context = RunnerContext {
             databases: node_settings.databases.reachable(node),
             node,
             scripts,
             pubsub,
             logs_messages,
-            monitors,
+            monitors: &mut oversight.monitors,
             disabled_commands: &node_settings.disabled_commands,
             is_backlogged,
             pulse,
             until,
-        });
-        if script_runner.excused() > excused {
-            admission.excuse_delay();
-        }
-        redis.publish_for_scripts(published, admission);
+        };
+        (script_runner, context)
     }
 
     /// The node has answered a request of the runner.

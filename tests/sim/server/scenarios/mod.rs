@@ -23,6 +23,7 @@ mod replica_reads;
 mod restarts;
 mod round_trips;
 mod runs;
+mod script_runs;
 mod service;
 mod settings;
 mod slow_disks;

@@ -1,5 +1,6 @@
 //! `EVAL` and `SCRIPT` at the client's node. It finds or compiles the script, and passes the call to the
-//! node like a write ([`pipeline`]). The leader runs it (`handlers/script_runner/`).
+//! node like a write ([`pipeline`]). The leader runs it (`handlers/script_runner/`). The leader's own
+//! clients have a short way ([`runs`]).
 //!
 //! Members send each other the scripts of `SCRIPT LOAD`. A follower answers that command after a round
 //! trip to the leader, and makes one before it says that it lacks a script. Scripts and requests share a
@@ -9,6 +10,7 @@
 
 mod functions;
 pub mod pipeline;
+mod runs;
 
 use super::RedisHandler;
 use super::pending::Pending;
@@ -50,10 +52,11 @@ pub fn resolve_script(context: &mut Context<'_>, name: ScriptName) -> Result<Rc<
             load_script(context, &script).map(|()| script)
         }
         ScriptName::Hash(hash) => {
-            let Some(script) = scripts.find(&hash) else {
-                // Only the leader looks a function up: this node may not have applied its library yet.
-                return Script::of_function(&hash).ok_or_else(|| NO_SCRIPT.to_owned());
-            };
+            // Only the leader looks a function up: this node may not have applied its library yet.
+            if let Some(function) = Script::of_function(&hash) {
+                return Ok(function);
+            }
+            let script = scripts.find(&hash).ok_or(NO_SCRIPT)?;
             context.shared.redis.scripts.load(&script).map(|()| script)
         }
     }
@@ -81,16 +84,28 @@ impl RedisHandler {
         };
         let text = sends_text.then(|| script.text());
         let body = Body::Script(Eval { text, ..eval_of(self.info.db, &script, &call) });
-        let bytes = self.encode_call(context, call.request, body, holder);
+        let call = self.call_of(context, call.request, body, holder);
+        self.submit_call(context, &call, &script)
+    }
+
+    /// For the call of this one script.
+    fn submit_call(
+        &mut self,
+        context: &mut Context<'_>,
+        call: &Call<'_>,
+        script: &Rc<Script>,
+    ) -> Step {
+        let Body::Script(eval) = &call.body else { unreachable!("it has one script") };
+        let (bytes, sends_text) = (Bytes::from(call.to_bytes()), eval.text.is_some());
         // A command always fits, but the text of `EVALSHA` comes on top.
         if !sends_text && bytes.len() + script.text().len() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
         }
         let pending = PendingScript {
-            without_text: (!sends_text).then(|| (bytes.clone(), vec![script])),
+            without_text: (!sends_text).then(|| (bytes.clone(), Rc::clone(script))),
             taught_in: None,
             is_tracked: self.info.is_tracked(),
-            may_have_effect: call.may_write || call.request.is_some(),
+            may_have_effect: eval.may_write || call.request.is_some(),
             exec: None,
         };
         self.submit_script(context, bytes, pending, call.request);
@@ -107,7 +122,7 @@ impl RedisHandler {
     ) -> Step {
         sorting::sort_by(&mut scripts, |one, other| one.hash.cmp(&other.hash));
         scripts.dedup_by(|one, other| one.hash == other.hash);
-        let bytes = self.encode_call(context, request, body, None);
+        let bytes = self.call_of(context, request, body, None).to_bytes();
         let texts = scripts.iter().map(|script| size_of::<u32>() + script.text().len());
         if bytes.len() + texts.sum::<usize>() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
@@ -125,13 +140,14 @@ impl RedisHandler {
         Ok(())
     }
 
-    fn encode_call(
+    #[inline]
+    fn call_of<'a>(
         &self,
         context: &Context<'_>,
         request: Option<RequestId>,
-        body: Body<'_>,
+        body: Body<'a>,
         holder: Option<[u8; 32]>,
-    ) -> Bytes {
+    ) -> Call<'a> {
         let (version, caller, node) = (self.version(), self.info.login.caller(), &*context.node);
         let is_monitored = !context.shared.redis.oversight.monitors.is_empty();
         let wanted = WantedNotes {
@@ -139,7 +155,7 @@ impl RedisHandler {
             commands: is_monitored && follows_leader(node),
         };
         let is_pipelined = !self.sequence.is_empty();
-        Call { is_pipelined, version, wanted, request, caller, body, holder }.to_bytes().into()
+        Call { is_pipelined, version, wanted, request, caller, body, holder }
     }
 
     /// Whether the script or function has declared that it does not write.

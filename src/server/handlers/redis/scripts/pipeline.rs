@@ -68,6 +68,10 @@ impl ScriptPipeline {
 
     fn note_reply(&mut self, bytes: usize) {
         self.unanswered -= 1;
+        self.note_length(bytes);
+    }
+
+    pub(super) fn note_length(&mut self, bytes: usize) {
         self.reply_bytes = (self.reply_bytes / 16 * 15).max(bytes).max(COUNTED_REPLY_BYTES_MIN);
     }
 }
@@ -75,9 +79,9 @@ impl ScriptPipeline {
 /// A script, or a transaction with scripts, that has no answer yet.
 #[derive(Debug)]
 pub struct PendingScript {
-    /// The call without the texts of its scripts, and those scripts.
-    pub(super) without_text: Option<(Bytes, Vec<Rc<Script>>)>,
-    /// The call has brought their texts to the leader of this term.
+    /// The call without the text of its script, and that script.
+    pub(super) without_text: Option<(Bytes, Rc<Script>)>,
+    /// The call has brought that text to the leader of this term.
     pub(super) taught_in: Option<Term>,
     /// Its client caches what it reads.
     pub(super) is_tracked: bool,
@@ -121,10 +125,11 @@ impl RedisHandler {
     ) {
         let (node, known) = (&*context.node, &context.shared.redis.scripts);
         let term = node.script_leader_term().filter(|_| !node.raft().is_leader());
-        if let (Some(term), Some((call, scripts))) = (term, &script.without_text)
-            && !scripts.iter().all(|it| it.function_name().is_some() || known.is_known_in(it, term))
+        if let (Some(term), Some((call, called))) = (term, &script.without_text)
+            && called.function_name().is_none()
+            && !known.is_known_in(called, term)
         {
-            command = with_texts(call, scripts);
+            command = with_texts(call, std::slice::from_ref(called));
             script.taught_in = Some(term);
         }
         let (kind, slot) = (self.scripts.kind_of_next(session), self.slots.next_id());
@@ -146,10 +151,10 @@ impl RedisHandler {
         let is_unknown = outcome == Some(&UNKNOWN_SCRIPT);
         if is_unknown
             && self.scripts.repeatable.take() == Some(context.slot)
-            && let Some((call, scripts)) = script.without_text.take()
+            && let Some((call, called)) = script.without_text.take()
         {
             self.sequence.close();
-            return Progress::Ask(Submission::Script(with_texts(&call, &scripts)));
+            return Progress::Ask(Submission::Script(with_texts(&call, &[called])));
         }
         let ended = outcome.and_then(from_outcome);
         let reply = match (&mut script.exec, &ended) {
@@ -167,8 +172,8 @@ impl RedisHandler {
         let known = &mut context.redis.scripts;
         let known_in =
             if is_unknown { Some(0) } else { script.taught_in.filter(|_| ended.is_some()) };
-        if let (Some(term), Some((_, all))) = (known_in, &script.without_text) {
-            all.iter().for_each(|it| known.set_known_in(it, term));
+        if let (Some(term), Some((_, called))) = (known_in, &script.without_text) {
+            known.set_known_in(called, term);
         }
         self.scripts.note_reply(reply.len());
         Progress::Reply(reply)

@@ -1,0 +1,93 @@
+//! The leader runs the scripts of its own clients when it reads them. They act like queued scripts.
+
+use crate::support::processes::{Cluster, await_condition};
+use crate::support::resp::Resp;
+
+const GET: &str = "EVAL return(redis.call('get',KEYS[1])) 1 a";
+const INCR: &str = "EVAL return(redis.call('incr',KEYS[1])) 1 a";
+const MOVE: &str =
+    "EVAL redis.call('rpush','l',ARGV[1],'z')return(redis.call('lmove','l','m','left','left')) 0 x";
+const FAIL: &str =
+    "EVAL redis.call('del','a','m')return(redis.error_reply(redis.call('incr','l'))) 0";
+const LIBRARY: &str =
+    "#!lua name=lib\nredis.register_function('echo',function(_,a)return(a[1])end)";
+
+#[test]
+fn a_pipeline_of_scripts_has_the_same_replies_at_every_node() {
+    let pipeline = [
+        (GET, "(nil2)"),
+        (GET, "(nil2)"),
+        ("FCALL echo 0 one", "one"),
+        ("FCALL echo 0 two", "two"),
+        ("FCALL echo 1", "-ERR Number of keys can't be greater than number of args"),
+        ("FCALL none 0", "-ERR Function not found"),
+        ("EVAL_RO return(redis.pcall('del','a').err) 0", "ERR Write commands are not allowed"),
+        (INCR, ":1"),
+        (INCR, ":2"),
+        (GET, "2"),
+        ("SET a 7", "+OK"),
+        (GET, "7"),
+        (MOVE, "x"),
+        (MOVE, "z"),
+        (FAIL, "-WRONGTYPE"),
+        ("EVAL return(redis.call('mget','a','none','m')) 0", "[7 (nil2) (nil2)]"),
+        ("LRANGE m 0 -1", "[z x]"),
+        ("SUNIONSTORE s none", ":0"),
+        ("COPY m n", ":1"),
+        ("EVAL return(redis.call('lrange','n',0,-1)) 0", "[z x]"),
+        ("SELECT 1", "+OK"),
+        (GET, "(nil2)"),
+        ("SELECT 0", "+OK"),
+        ("DEL a l m n", ":4"),
+    ];
+    for (size, flags) in [(1, &[][..]), (3, &[]), (3, &["--lease-reads", "on"])] {
+        let cluster = Cluster::start(size, flags);
+        let mut client = Resp::connect(&cluster, cluster.await_leader());
+        client.send(&["FUNCTION", "LOAD", LIBRARY]);
+        assert_eq!(client.hear(), "lib");
+        for node in 0..size {
+            let mut client = Resp::connect(&cluster, node);
+            let together = client.pipeline(&pipeline.map(|(line, _)| line));
+            for ((line, expected), reply) in pipeline.into_iter().zip(together) {
+                assert!(reply.starts_with(expected), "{line} at {node} of {size}: {reply}");
+                assert_eq!(client.ask(line), reply, "{line} alone at {node} of {size}");
+            }
+        }
+    }
+}
+
+#[test]
+fn each_script_of_a_run_is_counted_and_shown() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("SET a 1", "+OK"), ("CONFIG SET slowlog-log-slower-than 0", "+OK")]);
+    assert_eq!(client.pipeline(&[GET; 100]), ["1"; 100]);
+    client.pipeline(&["EVAL error() 0", INCR]);
+    let (info, slow) = (client.ask("INFO commandstats"), client.ask("SLOWLOG GET"));
+    let line = info.lines().find(|it| it.starts_with("cmdstat_eval:")).expect("it was called");
+    assert!(line.contains("calls=102,") && line.ends_with("failed_calls=1"), "{line}");
+    assert!([GET, INCR].iter().all(|it| slow.contains(it)), "{slow}");
+}
+
+/// Promise: a script that only reads sees every acknowledged write, also at a deposed leader.
+#[test]
+fn a_leader_that_was_replaced_meanwhile_gives_a_script_no_old_value() {
+    for flags in [&[][..], &["--lease-reads", "on"]] {
+        let cluster = Cluster::start(3, flags);
+        cluster.await_voters(&[0, 1, 2]);
+        let old = cluster.await_leader();
+        let mut reader = Resp::connect(&cluster, old);
+        reader.expect(&[("SET a old", "+OK"), (GET, "old")]);
+        cluster.pause(old);
+        reader.send_at_once(&[GET, GET]);
+        let mut writer = Resp::connect(&cluster, (old + 1) % 3);
+        await_condition("another node leads", || writer.ask("SET a new") == "+OK");
+        reader.send_at_once(&[GET]);
+        // The old leader reads its client before it hears of the others.
+        for other in [1, 2] {
+            cluster.delay_link((old + other) % 3, old, std::time::Duration::from_millis(50));
+        }
+        cluster.resume(old);
+        assert_eq!([(); 3].map(|()| reader.hear()), ["new"; 3]);
+    }
+}
