@@ -446,6 +446,7 @@ impl<'a> Keys<'a> {
             let latest = store.modified(&seen.key);
             is_changed |= std::mem::replace(&mut seen.latest, latest) != latest;
         }
+        self.store.settle_recording(is_changed);
         self.forget_missing();
         is_changed
     }

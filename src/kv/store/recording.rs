@@ -81,6 +81,10 @@ pub(super) struct Recorder {
     /// [`Store::changes`] and [`Store::work`] of the scratch when the recording began.
     changes_before: u64,
     work_before: u64,
+    /// The present command has a note about a key that is no [`Note::Found`].
+    has_unsettled: bool,
+    /// [`Store::changes`] before that command.
+    settled_changes: u64,
 }
 
 pub(super) type SharedRecorder = Option<Rc<RefCell<Recorder>>>;
@@ -98,6 +102,7 @@ impl Recorder {
         if all.len() == NOTES_MAX || end > COPIED_BYTES_MAX || *shared_bytes > SHARED_BYTES_MAX {
             return self.clear();
         }
+        self.has_unsettled |= !matches!(note, Note::Found(_) | Note::Message);
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value);
         all.push((db, start as u32..(start + key.len()) as u32, end as u32, note));
@@ -151,6 +156,19 @@ impl Store {
             recorder.is_complete = true;
             (recorder.has_events, recorder.level) = (target.keeps_events(), target.agreed_level);
             (recorder.changes_before, recorder.work_before) = (self.changes(), self.work());
+            (recorder.has_unsettled, recorder.settled_changes) = (false, recorder.changes_before);
+        }
+    }
+
+    /// Ends a command. One that has changed no key is no step of its entry, so no follower would have
+    /// its events.
+    pub(crate) fn settle_recording(&self, has_changed_key: bool) {
+        if let Some(recorder) = &self.events.recorder {
+            let (recorder, changes) = (&mut *recorder.borrow_mut(), self.changes());
+            let has_counted = std::mem::replace(&mut recorder.settled_changes, changes) != changes;
+            if (std::mem::take(&mut recorder.has_unsettled) || has_counted) && !has_changed_key {
+                recorder.clear();
+            }
         }
     }
 

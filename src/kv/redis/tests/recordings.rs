@@ -177,6 +177,20 @@ fn an_entry_is_executed_if_a_listener_has_come_or_its_time_is_another() {
 }
 
 #[test]
+fn an_event_of_a_command_that_is_no_step_ends_the_recording() {
+    let mut target = Store::default();
+    target.take_events(true);
+    let is_kept = [true, false].map(|has_changed_key| {
+        let mut scratch = Store::recording_scratch();
+        scratch.begin_recording(&target);
+        scratch.note_event(crate::kv::EventClass::Generic, "del", b"a");
+        scratch.settle_recording(has_changed_key);
+        scratch.end_recording(&[], 0).is_some()
+    });
+    assert_eq!(is_kept, [true, false]);
+}
+
+#[test]
 fn the_entry_of_another_leader_gets_no_recording() {
     let (mut recordings, mut store) = (Recordings::default(), Store::default());
     let entry = script_entry(&[(0, "rpush l a".to_owned())], 2);
