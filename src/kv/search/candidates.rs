@@ -1,79 +1,75 @@
-//! Finds the documents that may match a query: a superset, from the postings of its most selective part.
+//! Plans a search. It finds the *candidates*: a superset of the hits, from the postings of the query's
+//! most selective part. And it chooses for each lookup the [`Source`] that is cheapest for so many.
 
+use super::gathering::{Gathered, Gatherer, Purpose};
 use super::index::Snapshot;
 use super::meter::Meter;
 use super::options::Plan;
-use super::postings::{POSTED_BYTES_MAX, POSTING_WORK, Postings, posted};
-use super::query::{Filter, Labels, Lookup, Operator};
-use super::record::is_up_to;
+use super::postings::{Cursor, POSTING_WORK};
+use super::query::{Labels, Lookup, Operator};
+use super::scoring::Scoring;
+use super::sets::{DocumentSet, Mask};
 use std::ops::Range;
 
-/// Up to so many candidates are sorted in a list. More get a bit for each slot of the index.
-const LISTED_MAX: usize = 1024;
-const POSTING_READ_WORK: usize = 2;
-const GROUP_WORK: usize = 20;
+/// Each cursor costs something in each window, so a longer list of labels is gathered.
+const CURSORS_MAX: usize = 16;
 
-/// Some postings of a lookup.
-struct Span<'a> {
-    ranks: Range<usize>,
-    lookup: &'a Lookup,
+/// Where a search learns which candidates a lookup matches.
+pub(super) enum Source<'a> {
+    /// One for each label that has postings, with the label's rarity.
+    Cursors(Vec<(Cursor<'a>, f64)>),
+    Gathered(Box<Gathered>),
+    Records,
 }
 
-/// Postings that every match of an operand is among.
+pub(super) struct Candidates {
+    /// `None` stands for all documents.
+    set: Option<DocumentSet>,
+    pub len: usize,
+}
+
+/// Lookups whose postings have every match of an operand.
 #[derive(Default)]
-struct Cover<'a> {
+struct Cover {
     postings: usize,
-    spans: Vec<Span<'a>>,
+    nodes: Vec<usize>,
 }
 
-impl<'a> Cover<'a> {
-    fn add(&mut self, ranks: Range<usize>, lookup: &'a Lookup) {
-        if !ranks.is_empty() {
-            self.postings += ranks.len();
-            self.spans.push(Span { ranks, lookup });
-        }
-    }
-
+impl Cover {
     fn unite(mut self, mut other: Self) -> Self {
-        if self.spans.len() < other.spans.len() {
+        if self.nodes.len() < other.nodes.len() {
             std::mem::swap(&mut self, &mut other);
         }
         self.postings += other.postings;
-        self.spans.append(&mut other.spans);
+        self.nodes.append(&mut other.nodes);
         self
     }
 }
 
-impl Lookup {
-    /// Whether a label in the lookup's range passes its filter.
-    pub async fn accepts(&self, label: &[u8], meter: &Meter) -> bool {
-        let value = &label[self.class.prefix().1..];
-        match &self.labels {
-            Labels::Between { filter: Some(Filter::Pattern(pattern)), .. } => {
-                pattern.matches(value, meter).await
+/// The ranks of each listed label, or of the whole range.
+async fn spans_of(lookup: &Lookup, snapshot: &Snapshot, meter: &Meter) -> Vec<Range<usize>> {
+    let mut spans = Vec::new();
+    match &lookup.labels {
+        Labels::Listed(labels) => {
+            for label in labels {
+                spans.push(snapshot.postings.ranks_of(label));
+                meter.spend(POSTING_WORK).await;
             }
-            Labels::Between { filter: Some(Filter::Circle(circle)), .. } => {
-                meter.spend(100).await;
-                circle.contains(value)
-            }
-            _ => true,
         }
+        Labels::Between { low, high, .. } => spans.push(snapshot.postings.ranks_between(low, high)),
     }
+    spans
 }
 
-/// For each node of a query, how many documents have each of its listed labels.
-pub(super) type LabelCounts = Vec<Vec<usize>>;
-
-/// `None` if any document may match.
-async fn cover<'a>(
-    plan: &'a Plan,
-    postings: &Postings,
-    counts: &mut LabelCounts,
+/// The cover of the query, unless any document may match, and the spans of each node.
+async fn survey(
+    plan: &Plan,
+    snapshot: &Snapshot,
     meter: &Meter,
-) -> Option<Cover<'a>> {
-    let mut stack: Vec<Option<Cover>> = Vec::new();
-    for node in &plan.query.nodes {
-        let mut own_counts = Vec::new();
+) -> (Option<Cover>, Vec<Vec<Range<usize>>>) {
+    let (mut stack, mut all_spans) = (Vec::<Option<Cover>>::new(), Vec::new());
+    for (at, node) in plan.query.nodes.iter().enumerate() {
+        let mut spans = Vec::new();
         let cover = match &node.operator {
             Operator::All | Operator::Within(_) => None,
             Operator::Nothing => Some(Cover::default()),
@@ -85,113 +81,98 @@ async fn cover<'a>(
                 .drain(stack.len() - operands..)
                 .try_fold(Cover::default(), |all, one| Some(all.unite(one?))),
             Operator::Lookup(lookup) => {
-                let mut cover = Cover::default();
-                match &lookup.labels {
-                    Labels::Listed(labels) => {
-                        for label in labels {
-                            let ranks = postings.ranks_of(label);
-                            own_counts.push(ranks.len());
-                            cover.add(ranks, lookup);
-                            meter.spend(POSTING_WORK).await;
-                        }
-                    }
-                    Labels::Between { low, high, .. } => {
-                        let start = postings.rank(|it| it < posted(low));
-                        cover.add(start..postings.rank(|it| is_up_to(it, posted(high))), lookup);
-                    }
-                }
-                Some(cover)
+                spans = spans_of(lookup, snapshot, meter).await;
+                Some(Cover { postings: spans.iter().map(Range::len).sum(), nodes: vec![at] })
             }
         };
         stack.push(cover);
-        counts.push(own_counts);
+        all_spans.push(spans);
         meter.spend(POSTING_WORK).await;
     }
-    stack.pop().flatten()
+    (stack.pop().flatten(), all_spans)
 }
 
-/// The numbers of documents, each once. A slot among them may be free.
-pub(super) enum Candidates {
-    All(Range<u32>),
-    Listed(Vec<u32>),
-    /// No word before `at` has a bit left.
-    Marked {
-        words: Vec<u64>,
-        at: usize,
-    },
+/// Its labels, if they are few enough for cursors.
+fn few_labels(lookup: &Lookup) -> Option<&[Vec<u8>]> {
+    match &lookup.labels {
+        Labels::Listed(labels) if labels.len() <= CURSORS_MAX => Some(labels),
+        _ => None,
+    }
 }
 
 impl Candidates {
-    pub async fn find(
-        plan: &Plan,
-        snapshot: &Snapshot,
-        meter: &Meter,
-    ) -> (Candidates, LabelCounts) {
-        let (mut counts, slots) = (Vec::new(), snapshot.documents.slots());
-        let cover = cover(plan, &snapshot.postings, &mut counts, meter).await;
-        let mut found = Candidates::Listed(Vec::new());
-        match (&plan.only_keys, cover) {
-            (Some(keys), _) => {
-                for key in keys {
-                    found.add(snapshot.number_of(key).as_slice(), slots, meter);
-                    meter.spend(POSTING_WORK + key.len()).await;
-                }
-            }
-            (None, Some(cover)) => {
-                for Span { ranks, lookup } in cover.spans {
-                    for (label, numbers) in snapshot.postings.groups(ranks) {
-                        // The filter cannot judge a label that may have been cut.
-                        if label.len() == POSTED_BYTES_MAX || lookup.accepts(label, meter).await {
-                            found.add(numbers, slots, meter);
-                        }
-                        meter.spend(GROUP_WORK + numbers.len() * POSTING_READ_WORK).await;
-                    }
-                }
-            }
-            (None, None) => found = Candidates::All(0..slots as u32),
+    /// Also returns a source for each node. `is_scored` tells whether a node's score is needed.
+    pub async fn find<'a>(
+        plan: &'a Plan,
+        snapshot: &'a Snapshot,
+        scoring: Scoring,
+        is_scored: &dyn Fn(usize) -> bool,
+        meter: &'a Meter,
+    ) -> (Candidates, Vec<Source<'a>>) {
+        let (documents, postings) = (&snapshot.documents, &snapshot.postings);
+        let lookup_at = |at: usize| plan.query.nodes[at].operator.lookup();
+        let (cover, spans) = survey(plan, snapshot, meter).await;
+        // Marking the documents of common words would take longer than it can save.
+        let cover = cover.filter(|cover| {
+            let listed =
+                cover.nodes.iter().filter(|at| lookup_at(**at).and_then(few_labels).is_some());
+            listed.flat_map(|at| &spans[*at]).map(Range::len).sum::<usize>() < documents.len()
+        });
+        let mut sources = Vec::from_iter(spans.iter().map(|_| None));
+        let mut gatherer = Gatherer::new(snapshot, scoring, meter);
+        let mut set = DocumentSet::new(documents.windows());
+        let is_bounded = plan.only_keys.is_some() || cover.is_some();
+        for key in plan.only_keys.iter().flatten() {
+            snapshot.number_of(key).into_iter().for_each(|number| set.add(number, meter));
+            meter.spend(POSTING_WORK + key.len()).await;
         }
-        if let Candidates::Listed(numbers) = &mut found {
-            numbers.sort_unstable();
-            numbers.dedup();
+        for at in cover.filter(|_| plan.only_keys.is_none()).map_or(Vec::new(), |it| it.nodes) {
+            let lookup = lookup_at(at).expect("a cover has only lookups");
+            if few_labels(lookup).is_none() {
+                let found = gatherer
+                    .gather(lookup, &spans[at], is_scored(at), Purpose::Cover(&mut set))
+                    .await;
+                sources[at] = Some(found.map_or(Source::Records, Source::Gathered));
+                continue;
+            }
+            for run in spans[at].iter().flat_map(|ranks| postings.runs(ranks.clone())) {
+                run.postings().for_each(|(number, _)| set.add(number, meter));
+                meter.spend(20 + run.len()).await;
+            }
         }
-        (found, counts)
+        let len = if is_bounded { set.finish(meter).await } else { documents.len() };
+        for (at, spans) in spans.iter().enumerate() {
+            let Some(lookup) = lookup_at(at).filter(|_| sources[at].is_none()) else { continue };
+            sources[at] = if let Some(labels) = few_labels(lookup) {
+                let present = labels.iter().zip(spans).filter(|(_, ranks)| !ranks.is_empty());
+                let cursors = present.map(|(label, ranks)| {
+                    (Cursor::new(postings, label, ranks.clone()), scoring.rarity(ranks.len()))
+                });
+                meter.spend(50 * labels.len()).await;
+                Some(Source::Cursors(cursors.collect()))
+            } else {
+                gatherer
+                    .gather(lookup, spans, is_scored(at), Purpose::Check(len))
+                    .await
+                    .map(Source::Gathered)
+            };
+        }
+        let sources = sources.into_iter().map(|it| it.unwrap_or(Source::Records)).collect();
+        (Candidates { set: is_bounded.then_some(set), len }, sources)
     }
 
-    fn add(&mut self, numbers: &[u32], slots: usize, meter: &Meter) {
-        match self {
-            Candidates::Listed(listed) => {
-                listed.extend_from_slice(numbers);
-                if listed.len() > LISTED_MAX {
-                    let (listed, words) = (std::mem::take(listed), vec![0; slots.div_ceil(64)]);
-                    meter.hold(size_of_val(&words[..]));
-                    *self = Candidates::Marked { words, at: 0 };
-                    self.add(&listed, slots, meter);
-                }
-            }
-            Candidates::Marked { words, .. } => {
-                for number in numbers {
-                    words[*number as usize / 64] |= 1 << (number % 64);
-                }
-            }
-            Candidates::All(_) => {}
+    /// The first window from this one on that may have candidates, with their places.
+    pub fn window_from(&self, window: usize, snapshot: &Snapshot) -> Option<(usize, Mask)> {
+        let documents = &snapshot.documents;
+        match &self.set {
+            Some(set) => set.window_from(window),
+            None => (window < documents.windows()).then(|| (window, documents.places_in(window))),
         }
     }
 }
 
-impl Iterator for Candidates {
-    type Item = u32;
-
-    #[inline]
-    fn next(&mut self) -> Option<u32> {
-        match self {
-            Candidates::All(numbers) => numbers.next(),
-            Candidates::Listed(numbers) => numbers.pop(),
-            Candidates::Marked { words, at } => {
-                *at += words[*at..].iter().position(|word| *word != 0)?;
-                let bit = words[*at].trailing_zeros();
-                words[*at] &= words[*at] - 1;
-                Some(*at as u32 * 64 + bit)
-            }
-        }
+impl Operator {
+    pub fn lookup(&self) -> Option<&Lookup> {
+        if let Operator::Lookup(lookup) = self { Some(lookup) } else { None }
     }
 }

@@ -1,8 +1,8 @@
 //! The most memory that indexing a value takes, judged by one pass over its bytes.
 //!
 //! The judgement takes every word for a new one with a stem of its own, so ordinary text takes a
-//! fraction of it. The figures follow the layouts in `record.rs` and `postings.rs`, and what
-//! `extraction.rs` holds.
+//! fraction of it. The figures follow the layouts in `record.rs`, `postings/` and `sketches.rs`, and
+//! what `extraction.rs` holds.
 
 use super::definition::{Definition, Field, FieldKind, KeyType};
 use super::extraction::{INDEXED_BYTES_MAX, INDEXED_TERMS_MAX};
@@ -13,14 +13,14 @@ use crate::kv::json::{Kind, Unpaced, Value, finish};
 
 /// A key's slot, the head of its record, and the posting of its name.
 const KEY_BYTES: usize = 128;
-/// The entry and the posting of a number, a point or a missing field.
+/// The entry and the posting of a number, a point or a missing field, or a sketch's head and slot.
 const FIELD_BYTES: usize = 64;
 /// The same for a word or a tag, without its text.
-const TERM_BYTES: usize = 24;
+const TERM_BYTES: usize = 26;
 /// What the extraction holds for a word or a tag, without its text.
 const TERM_SCRATCH_BYTES: usize = 41;
-/// The widest element of a vector.
-const ELEMENT_BYTES: usize = 8;
+/// The widest element of a vector, with its byte in the sketch.
+const ELEMENT_BYTES: usize = 9;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Cost {
@@ -94,13 +94,19 @@ pub(crate) struct Rates {
     number_bytes: usize,
     /// The copies of a value that are not posted: vectors, and what `SORTBY` compares.
     copies: usize,
+    /// The same for sketches, in eighths.
+    sketch_eighths: usize,
 }
 
 impl Rates {
     pub fn of_field(field: &Field, key_type: KeyType) -> Rates {
         let mut rates = Rates { copies: field.sortable.into(), ..Rates::default() };
         match (&field.kind, key_type) {
-            (FieldKind::Vector(_), KeyType::Hash) => rates.copies = 1,
+            (FieldKind::Vector(shape), KeyType::Hash) => {
+                rates.copies = 1;
+                rates.sketch_eighths =
+                    8 * usize::from(shape.has_sketches()) / shape.element.bytes();
+            }
             (FieldKind::Vector(_), KeyType::Json) => rates.number_bytes = ELEMENT_BYTES,
             (FieldKind::Numeric, _) => {
                 rates = Rates { number_bytes: FIELD_BYTES, ..Rates::default() };
@@ -136,6 +142,7 @@ impl Rates {
             tags: combine(self.tags, other.tags),
             number_bytes: combine(self.number_bytes, other.number_bytes),
             copies: combine(self.copies, other.copies),
+            sketch_eighths: combine(self.sketch_eighths, other.sketch_eighths),
         }
     }
 
@@ -196,7 +203,8 @@ impl Rates {
         let (terms, text_bytes, further_bytes) = parts(self);
         let posted_bytes = text_bytes.min(terms * POSTED_BYTES_MAX) * 3 / 2;
         // The allocator rounds a record up by as much as a quarter.
-        let kept_bytes = terms * TERM_BYTES + posted_bytes + (text_bytes + further_bytes) * 5 / 4;
+        let allocated_bytes = text_bytes + further_bytes + counts.bytes * self.sketch_eighths / 8;
+        let kept_bytes = terms * TERM_BYTES + posted_bytes + allocated_bytes * 5 / 4;
         let of_one_index =
             Rates { words: 2, tags: 1, number_bytes: FIELD_BYTES, copies: 1, ..self };
         let (terms, text_bytes, further_bytes) = parts(self.with(of_one_index, usize::min));

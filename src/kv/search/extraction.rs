@@ -8,6 +8,7 @@ use super::index::Schema;
 use super::meter::Meter;
 use super::numbers::{parse_number, put_varint, sortable};
 use super::record::{Class, RecordWriter, is_text_label};
+use super::sketches::{SketchWriter, Sketches};
 use super::source::{Content, KeyState};
 use super::text::{STEMMED_BYTES_MIN, is_stop_word, lowercase, put_lowercase, stem, take_word};
 use super::values::{FieldValue, decode};
@@ -58,6 +59,9 @@ struct Extraction<'a> {
     terms: Vec<Term>,
     /// The labels and payloads of sort values and vectors.
     unposted: Vec<(Vec<u8>, Vec<u8>)>,
+    sketches: SketchWriter,
+    /// The most positions that a field has taken, and its number.
+    main_field: (u32, u16),
     has_sort_value: bool,
     read_bytes: usize,
     position: u32,
@@ -69,7 +73,7 @@ pub(super) async fn extract(
     key: &[u8],
     state: &KeyState,
     meter: &Meter,
-) -> Result<Document, Unfit> {
+) -> Result<(Document, Option<Sketches>), Unfit> {
     let mut extraction = Extraction {
         definition: &schema.definition,
         meter,
@@ -77,6 +81,8 @@ pub(super) async fn extract(
         labels: Vec::new(),
         terms: Vec::new(),
         unposted: Vec::new(),
+        sketches: SketchWriter::default(),
+        main_field: (0, 0),
         has_sort_value: false,
         read_bytes: 0,
         position: 0,
@@ -85,22 +91,19 @@ pub(super) async fn extract(
     for (field, locator) in schema.locators.iter().enumerate() {
         let unfit = |reason| Unfit { field, reason };
         let values = locator.find(&*state.content, meter).await.map_err(unfit)?;
+        let before = extraction.position;
         extraction.add_field(field, &values).await.map_err(unfit)?;
+        let taken = (extraction.position - before, field as u16);
+        extraction.main_field = extraction.main_field.max(taken);
     }
-    let length = extraction.length;
+    let (length, sketches) = (extraction.length, std::mem::take(&mut extraction.sketches).finish());
     let (writer, top_frequency) = extraction.write().await;
     let record = writer.finish(key);
     meter.spend(record.bytes() / 2).await;
     let score = own_score(schema, &*state.content, meter).await;
     let score = score.unwrap_or(schema.definition.default_score) as f32;
-    Ok(Document {
-        record,
-        modified: state.modified,
-        digest: state.digest,
-        score,
-        length,
-        top_frequency,
-    })
+    let KeyState { modified, digest, .. } = *state;
+    Ok((Document { record, modified, digest, score, length, top_frequency }, sketches))
 }
 
 async fn own_score(schema: &Schema, content: &dyn Content, meter: &Meter) -> Option<f64> {
@@ -285,6 +288,8 @@ impl<'a> Extraction<'a> {
             self.store_vector(shape, &numbers, &mut stored).await?;
         }
         if !stored.is_empty() {
+            self.sketches.add(self.field, shape, &stored);
+            self.meter.spend(2 * shape.dimensions).await;
             self.unposted.push((Class::Vectors(self.field).label(&[]), stored));
         }
         Ok(())
@@ -330,27 +335,32 @@ impl<'a> Extraction<'a> {
     async fn write(mut self) -> (RecordWriter, u32) {
         let label = |term: &Term| &self.labels[term.start as usize..term.end as usize];
         self.meter.sort(&mut self.terms, |one, other| label(one).cmp(label(other))).await;
-        let (mut writer, mut top_frequency, mut rest) =
-            (RecordWriter::default(), 1, &self.terms[..]);
+        let (mut writer, mut payload) = (RecordWriter::new(self.main_field.1), Vec::new());
+        let (mut top_frequency, mut rest) = (1, &self.terms[..]);
         while let Some(first) = rest.first() {
-            let payload = writer.begin(label(first));
-            let (mut position, mut frequency) = (0, 0u32);
+            let (mut position, mut frequency, mut count) = (0, 0u32, 0);
+            payload.clear();
             while let Some(term) = rest.first().filter(|it| label(it) == label(first)) {
                 if is_text_label(label(term)) {
-                    put_varint(payload, term.field.into());
-                    put_varint(payload, (term.position - position) as usize);
-                    position = term.position;
+                    put_varint(&mut payload, term.field.into());
+                    put_varint(&mut payload, (term.position - position) as usize);
+                    (position, count) = (term.position, count + 1);
                     let field = &self.definition.fields[usize::from(term.field)];
                     frequency = frequency.saturating_add(frequency_of(field, term.is_stem));
                 }
                 rest = &rest[1..];
                 self.meter.spend(30 + label(term).len() / 4).await;
             }
+            if count == 1 && first.field == self.main_field.1 {
+                writer.put_single(label(first), position);
+            } else {
+                self.meter.append(writer.begin(label(first), payload.len()), &payload).await;
+            }
             top_frequency = top_frequency.max(frequency);
         }
         self.unposted.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         for (label, payload) in &self.unposted {
-            self.meter.append(writer.begin(label), payload).await;
+            self.meter.append(writer.begin(label, payload.len()), payload).await;
         }
         (writer, top_frequency)
     }

@@ -1,12 +1,14 @@
 //! An index, and how it follows the change of a key.
 
 use super::definition::Definition;
-use super::documents::{Document, Documents, PAGE_SLOTS, Page};
+use super::documents::{Document, Documents, Page};
 use super::extraction::{Unfit, extract};
 use super::meter::Task;
-use super::postings::{POSTING_WORK, Postings, posted};
-use super::record::{Class, Entries, Record, is_text_label};
+use super::postings::{POSTING_WORK, Postings, Run};
+use super::record::{Class, Record, is_text_label};
+use super::sketches::Sketches;
 use super::source::KeyState;
+use super::summary::{FieldBits, Summary};
 use super::values::Locator;
 use crate::kv::collections::allocation_bytes;
 use std::cmp::Ordering;
@@ -24,6 +26,7 @@ pub(super) struct Schema {
     /// One for each field.
     pub locators: Vec<Locator>,
     pub score_locator: Option<Locator>,
+    pub field_bits: FieldBits,
     field_numbers: BTreeMap<Vec<u8>, usize>,
 }
 
@@ -61,7 +64,7 @@ enum Update {
     Reading {
         key: Rc<[u8]>,
         number: Option<u32>,
-        task: Task<Result<Document, Unfit>>,
+        task: Task<Result<(Document, Option<Sketches>), Unfit>>,
     },
     Posting(Reposting),
 }
@@ -71,52 +74,57 @@ struct Reposting {
     number: u32,
     old: Option<Record>,
     new: Option<Record>,
-    old_at: usize,
-    new_at: usize,
-}
-
-/// An entry's label as it is posted, and whether the entry before has the same. That happens because
-/// long labels are cut.
-fn posted_at<'a>(entries: &Entries<'a>, at: usize) -> Option<(&'a [u8], bool)> {
-    let label = posted(entries.posted_label(at)?);
-    let before = at.checked_sub(1).and_then(|before| entries.posted_label(before));
-    Some((label, before.is_some_and(|it| posted(it) == label)))
+    bookmarks: [usize; 2],
 }
 
 impl Reposting {
     /// Returns whether it has ended.
-    fn resume(&mut self, postings: &mut Postings, words: &mut usize, work: &mut u64) -> bool {
+    fn resume(&mut self, index: &mut Snapshot, words: &mut usize, work: &mut u64) -> bool {
+        let Snapshot { postings, schema, .. } = index;
         let [old, new] = [&self.old, &self.new].map(|it| it.as_ref().map(Record::entries));
-        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        let mut old = old.unwrap_or_default().read_at(self.bookmarks[0]);
+        let mut new = new.unwrap_or_default().read_at(self.bookmarks[1]);
         loop {
-            let (old, new) = (posted_at(&old, self.old_at), posted_at(&new, self.new_at));
-            let order = match (old, new) {
+            let mut spent = POSTING_WORK;
+            let order = match (old.posted_label(), new.posted_label()) {
                 (None, None) => return true,
-                (Some((_, true)), _) | (_, None) => Ordering::Less,
-                (_, Some((_, true))) | (None, _) => Ordering::Greater,
-                (Some((old, _)), Some((new, _))) => old.cmp(new),
-            };
-            match (order, old, new) {
-                (Ordering::Less, Some((label, false)), _) => {
-                    let has_left_leaf = postings.remove(label, self.number);
-                    if has_left_leaf && is_text_label(label) && postings.ranks_of(label).is_empty()
-                    {
+                (Some(_), _) if old.is_repeated => Ordering::Less,
+                (_, Some(_)) if new.is_repeated => Ordering::Greater,
+                (Some(label), other) if other == Some(label) => {
+                    let summary = Summary::of(label, new.payload, schema);
+                    if summary == Summary::of(label, old.payload, schema) {
+                        spent = 30;
+                    } else {
+                        postings.insert(label, self.number, summary);
+                    }
+                    Ordering::Equal
+                }
+                (Some(label), other) if other.is_none_or(|other| label < other) => {
+                    let may_be_last = postings.remove(label, self.number);
+                    if may_be_last && is_text_label(label) && postings.ranks_of(label).is_empty() {
                         *words -= 1;
                     }
+                    Ordering::Less
                 }
-                (Ordering::Greater, _, Some((label, false))) => {
-                    let is_new_in_leaf = postings.insert(label, self.number);
-                    if is_new_in_leaf && is_text_label(label) && postings.ranks_of(label).len() == 1
-                    {
+                (_, label) => {
+                    let label = label.expect("otherwise the old label comes first");
+                    let summary = Summary::of(label, new.payload, schema);
+                    let may_be_first = postings.insert(label, self.number, summary);
+                    if may_be_first && is_text_label(label) && postings.ranks_of(label).len() == 1 {
                         *words += 1;
                     }
+                    Ordering::Greater
                 }
-                _ => {}
+            };
+            if order.is_le() {
+                old.advance();
             }
-            self.old_at += usize::from(order.is_le());
-            self.new_at += usize::from(order.is_ge());
-            *work = work.saturating_sub(if order.is_eq() { 30 } else { POSTING_WORK as u64 });
+            if order.is_ge() {
+                new.advance();
+            }
+            *work = work.saturating_sub(spent as u64);
             if *work == 0 {
+                self.bookmarks = [old.bookmark(), new.bookmark()];
                 return false;
             }
         }
@@ -152,10 +160,9 @@ fn key_label(key: &[u8]) -> Vec<u8> {
 
 impl Snapshot {
     pub fn number_of(&self, key: &[u8]) -> Option<u32> {
-        let groups = self.postings.groups(self.postings.ranks_of(&key_label(key)));
-        let has_key =
-            |number: &u32| self.documents.get(*number).is_some_and(|it| it.record.key() == key);
-        groups.flat_map(|(_, numbers)| numbers).copied().find(has_key)
+        let runs = self.postings.runs(self.postings.ranks_of(&key_label(key)));
+        let mut numbers = runs.flat_map(Run::postings).map(|(number, _)| number);
+        numbers.find(|number| self.documents.at(*number).record.key() == key)
     }
 
     fn heap_bytes(&self) -> usize {
@@ -177,7 +184,9 @@ impl SearchIndex {
         let score_locator = definition.score_field.as_ref().map(locator);
         let field_failures = vec![Failures::default(); definition.fields.len()];
         let field_numbers = definition.fields.iter().map(|it| it.name.clone()).zip(0..).collect();
-        let schema = Rc::new(Schema { definition, locators, score_locator, field_numbers });
+        let field_bits = FieldBits::of(&definition);
+        let schema =
+            Rc::new(Schema { definition, locators, score_locator, field_bits, field_numbers });
         SearchIndex {
             current: Snapshot {
                 schema,
@@ -215,7 +224,7 @@ impl SearchIndex {
         let (postings, label) = (&mut self.current.postings, key_label(key));
         let others = postings.len() - self.left_out_keys;
         if is_left_out {
-            postings.insert(&label, LEFT_OUT);
+            postings.insert(&label, LEFT_OUT, Summary::PLAIN);
         } else {
             postings.remove(&label, LEFT_OUT);
         }
@@ -247,12 +256,9 @@ impl SearchIndex {
             return self.replace(key, number, None);
         };
         if let Some(number) = number
-            && let Some(old) = self.current.documents.get(number)
-            && old.digest == state.digest
+            && self.current.documents.at(number).digest == state.digest
         {
-            let document = Document { modified: state.modified, ..old.clone() };
-            self.current.documents.replace(number, Some(document));
-            return;
+            return self.current.documents.set_modified(number, state.modified);
         }
         let (key, schema) = (Rc::<[u8]>::from(key), self.current.schema.clone());
         let name = key.clone();
@@ -277,14 +283,20 @@ impl SearchIndex {
             *work = work.saturating_sub(POSTING_WORK as u64);
         }
         if let Some(Update::Posting(reposting)) = &mut self.update
-            && reposting.resume(&mut self.current.postings, &mut self.words, work)
+            && reposting.resume(&mut self.current, &mut self.words, work)
         {
             self.update = None;
         }
         self.is_idle()
     }
 
-    fn replace(&mut self, key: &[u8], number: Option<u32>, document: Option<Document>) {
+    fn replace(
+        &mut self,
+        key: &[u8],
+        number: Option<u32>,
+        read: Option<(Document, Option<Sketches>)>,
+    ) {
+        let (document, sketches) = read.map_or((None, None), |it| (Some(it.0), it.1));
         let postings = &mut self.current.postings;
         let number = match (number, &document) {
             (None, None) => return,
@@ -297,15 +309,16 @@ impl SearchIndex {
             (None, Some(_)) => {
                 let number = self.free_numbers.pop().unwrap_or(self.next_number);
                 self.next_number = self.next_number.max(number + 1);
-                postings.insert(&key_label(key), number);
+                postings.insert(&key_label(key), number, Summary::PLAIN);
                 number
             }
         };
         let new = document.as_ref().map(|it| it.record.clone());
-        let old = self.current.documents.replace(number, document).map(|it| it.record);
+        let old = self.current.documents.replace(number, document, sketches).map(|it| it.record);
         self.vector_bytes += new.as_ref().map_or(0, Record::vector_bytes);
         self.vector_bytes -= old.as_ref().map_or(0, Record::vector_bytes);
-        self.update = Some(Update::Posting(Reposting { number, old, new, old_at: 0, new_at: 0 }));
+        let bookmarks = [usize::MAX; 2];
+        self.update = Some(Update::Posting(Reposting { number, old, new, bookmarks }));
         if self.len() == 0 {
             self.current.documents = Documents::default();
             self.free_numbers = Vec::new();
@@ -335,11 +348,7 @@ impl Remains {
     pub fn free(&mut self, work: &mut u64) -> bool {
         loop {
             let allocations = if let Some(page) = self.pages.pop() {
-                if page.is_some_and(|it| Rc::strong_count(&it) == 1) {
-                    PAGE_SLOTS as u64
-                } else {
-                    1
-                }
+                page.filter(|it| Rc::strong_count(it) == 1).map_or(1, |it| it.allocations() as u64)
             } else if let Some(tree) = self.trees.pop() {
                 tree.free_top(&mut self.trees);
                 5

@@ -160,6 +160,7 @@ impl SearchIndex {
         let (documents, postings) = (&self.current.documents, &self.current.postings);
         // Each key has one more posting, by which its number is found.
         let records = postings.len() - documents.len() - self.left_out_keys();
+        let vector_bytes = self.vector_bytes + documents.sketch_bytes();
         let average = |sum: usize, count: usize| Item::Double(sum as f64 / count.max(1) as f64);
         vec![
             ("num_docs", Item::Integer(documents.len() as u64)),
@@ -167,9 +168,9 @@ impl SearchIndex {
             ("num_terms", Item::Integer(self.words as u64)),
             ("num_records", Item::Integer(records as u64)),
             ("inverted_sz_mb", megabytes(postings.heap_bytes())),
-            ("vector_index_sz_mb", megabytes(self.vector_bytes)),
+            ("vector_index_sz_mb", megabytes(vector_bytes)),
             ("offset_vectors_sz_mb", megabytes(0)),
-            ("doc_table_size_mb", megabytes(documents.heap_bytes() - self.vector_bytes)),
+            ("doc_table_size_mb", megabytes(documents.heap_bytes() - vector_bytes)),
             ("sortable_values_size_mb", megabytes(0)),
             ("key_table_size_mb", megabytes(0)),
             ("total_index_memory_sz_mb", megabytes(self.memory_bytes())),

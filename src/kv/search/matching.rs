@@ -1,34 +1,64 @@
-//! Decides a query on one document's record, and scores the document.
+//! Decides a query on its candidates, and scores them, a window at a time.
+//!
+//! Each node of the query is visited once for a window. A lookup reads its postings there, and an
+//! operator combines masks. So the work follows the postings, and not candidates times nodes. Scores are
+//! added in the order of the query, so they do not depend on the documents' numbers or on the sources.
 
-use super::arguments::past_limit;
-use super::candidates::LabelCounts;
+use super::candidates::{Candidates, Source};
 use super::documents::Document;
-use super::extraction::{INDEXED_TERMS_MAX, frequency_of};
 use super::index::Snapshot;
 use super::meter::Meter;
-use super::numbers::take_varint;
+use super::operand::{Operand, PLACE_WORK, Tally, Window};
 use super::options::Plan;
-use super::postings::POSTING_WORK;
-use super::query::{Distance, Labels, Lookup, Operator, Proximity};
-use super::record::{Class, Entries};
-use super::scoring::{Scorer, Scoring};
-use std::collections::BTreeMap;
+use super::positions::Positions;
+use super::query::{Lookup, Node, Operator, Proximity};
+use super::records::{Need, RecordReader};
+use super::scoring::Scoring;
+use super::sets::{Mask, WINDOW_SLOTS, number_at};
 
-/// The most positions of words that a query may hold for one document.
-const POSITIONS_MAX: usize = 2 * INDEXED_TERMS_MAX;
-/// A search remembers the rarity of so many terms that its patterns have matched.
-const REMEMBERED_RARITIES_MAX: usize = 4096;
 const NODE_WORK: usize = 60;
-const ENTRY_WORK: usize = 20;
-const POSITION_WORK: usize = 5;
+const CURSOR_WORK: usize = 20;
+const NOTES_PER_STEP: usize = 2048;
+/// So many records are brought into the CPU's cache together.
+const WARMED_RECORDS: usize = 16;
 
-/// What an operand has given for a document.
-#[derive(Clone, Copy)]
-struct Operand {
-    /// `None` if it does not match.
-    score: Option<f64>,
-    /// Where its positions begin. They end where those of the next operand begin.
+/// A node's place in the tree of its query.
+#[derive(Clone, Copy, Default)]
+struct Link {
+    /// The first node of its subtree.
     start: usize,
+    /// The node whose operand it is, unless it is the first operand there.
+    joins: Option<usize>,
+    /// Its score is needed.
+    is_scored: bool,
+}
+
+fn operand_count(node: &Node) -> usize {
+    match node.operator {
+        Operator::And { operands, .. } | Operator::Or { operands } => operands,
+        Operator::Not | Operator::Optional => 1,
+        _ => 0,
+    }
+}
+
+fn links_of(nodes: &[Node], needs_scores: bool) -> Vec<Link> {
+    let (mut links, mut stack) = (Vec::<Link>::new(), Vec::<usize>::new());
+    for (at, node) in nodes.iter().enumerate() {
+        let first = stack.len() - operand_count(node);
+        let start = stack.get(first).map_or(at, |it| links[*it].start);
+        stack.drain(first..).skip(1).for_each(|operand| links[operand].joins = Some(at));
+        stack.push(at);
+        links.push(Link { start, ..Link::default() });
+    }
+    // The nodes from this one on are below a negation.
+    let mut negated = nodes.len();
+    for (at, node) in nodes.iter().enumerate().rev() {
+        links[at].is_scored = needs_scores && at < negated;
+        if matches!(node.operator, Operator::Not) {
+            negated = negated.min(links[at].start);
+        }
+    }
+    links
 }
 
 pub(super) struct Matcher<'a> {
@@ -36,274 +66,292 @@ pub(super) struct Matcher<'a> {
     snapshot: &'a Snapshot,
     meter: &'a Meter,
     scoring: Scoring,
-    /// For each node, the rarity of each of its listed labels.
-    rarities: Vec<Vec<f64>>,
-    pattern_rarities: BTreeMap<&'a [u8], f64>,
     /// Otherwise every score is 0.
     needs_scores: bool,
-    needs_positions: bool,
+    /// Scores fall with the distance between the root's operands.
+    minds_distance: bool,
+    candidates: Candidates,
+    /// For each node.
+    links: Vec<Link>,
+    sources: Vec<Source<'a>>,
+    /// The matches of each node, if the query needs positions.
+    node_matches: Vec<Mask>,
+    next_window: usize,
+    window: Window,
+    /// The first `depth` are in use. An operand joins the one before it at once, so they are few.
     stack: Vec<Operand>,
-    /// The positions of the words that the operands on the stack have matched, sorted for each operand.
-    positions: Vec<u32>,
-}
-
-impl Distance {
-    /// The distance to the document's nearest vector, if that is within the radius.
-    pub async fn of(&self, document: &Document, meter: &Meter) -> Option<f64> {
-        let vectors = document.record.entries().payload(Class::Vectors(self.probe.field))?;
-        let mut least = f64::NAN;
-        for vector in vectors.chunks_exact(self.probe.shape.stored_bytes()) {
-            least = least.min(self.probe.distance(vector));
-            meter.spend(self.probe.work()).await;
-        }
-        self.radius.is_none_or(|radius| least <= radius).then_some(least)
-    }
+    depth: usize,
+    records: RecordReader<'a>,
+    positions: Positions,
+    /// The operands whose positions are being read, from the last to the first.
+    operands: Vec<usize>,
 }
 
 impl<'a> Matcher<'a> {
-    pub fn new(
+    pub async fn new(
         plan: &'a Plan,
         snapshot: &'a Snapshot,
-        counts: LabelCounts,
+        needs_scores: bool,
         meter: &'a Meter,
     ) -> Self {
-        let scoring = Scoring::new(plan.scorer, &snapshot.documents);
-        let rarities =
-            counts.into_iter().map(|it| it.into_iter().map(|it| scoring.rarity(it)).collect());
-        let needs_scores = plan.count > 0 && (plan.with_scores || plan.sorting.is_none());
-        let has_proximity = plan.query.nodes.iter().any(
+        let (nodes, scoring) = (&plan.query.nodes, Scoring::new(plan.scorer, snapshot));
+        let links = links_of(nodes, needs_scores);
+        let is_scored = |at: usize| links[at].is_scored;
+        let (candidates, sources) =
+            Candidates::find(plan, snapshot, scoring, &is_scored, meter).await;
+        let minds_distance =
+            needs_scores && scoring.minds_distance() && operand_count(&nodes[nodes.len() - 1]) > 1;
+        let has_proximity = nodes.iter().any(
             |node| matches!(node.operator, Operator::And { proximity, .. } if proximity.is_set()),
         );
-        let needs_positions = !snapshot.schema.definition.no_offsets
-            && (has_proximity || (needs_scores && scoring.minds_distance()));
+        let kept_masks = if minds_distance || has_proximity { nodes.len() } else { 0 };
+        meter.hold(kept_masks * size_of::<Mask>());
         Matcher {
             plan,
             snapshot,
             meter,
             scoring,
-            rarities: rarities.collect(),
-            pattern_rarities: BTreeMap::new(),
             needs_scores,
-            needs_positions,
+            minds_distance,
+            candidates,
+            links,
+            sources,
+            node_matches: vec![Mask::default(); kept_masks],
+            next_window: 0,
+            window: Window::default(),
             stack: Vec::new(),
-            positions: Vec::new(),
+            depth: 0,
+            records: RecordReader::new(snapshot, scoring, meter),
+            positions: Positions::default(),
+            operands: Vec::new(),
         }
     }
 
-    /// The document's score, if it matches.
-    pub async fn score(&mut self, document: &'a Document) -> Result<Option<f64>, String> {
-        let (query, mut distance) = (&self.plan.query, 1);
-        self.stack.clear();
-        self.positions.clear();
-        for (number, node) in query.nodes.iter().enumerate() {
-            let operands = match node.operator {
-                Operator::And { operands, .. } | Operator::Or { operands } => operands,
-                Operator::Not | Operator::Optional => 1,
-                _ => 0,
-            };
-            let first = self.stack.len() - operands;
-            let start = self.stack.get(first).map_or(self.positions.len(), |it| it.start);
-            let scores = self.stack[first..].iter().map(|it| it.score);
-            let score = match &node.operator {
-                Operator::All if query.nearest.is_some() => Some(0.0),
-                Operator::All => Some(self.scoring.term(1.0, 1, document)),
-                Operator::Nothing => None,
-                Operator::Lookup(lookup) => self.look_up(number, lookup, document).await,
-                Operator::Within(at) => {
-                    query.distances[*at].of(document, self.meter).await.map(|_| 0.0)
-                }
-                Operator::Not => self.stack[first].score.xor(Some(0.0)),
-                Operator::Optional => self.stack[first].score.or(Some(0.0)),
-                Operator::Or { .. } if self.scoring.scorer == Scorer::DisMax => {
-                    scores.flatten().reduce(f64::max)
-                }
-                Operator::Or { .. } => scores.flatten().reduce(|one, other| one + other),
-                Operator::And { proximity, .. } => match scores.sum() {
-                    Some(_) if proximity.is_set() && !self.are_near(first, *proximity).await => {
-                        None
-                    }
-                    sum => sum,
-                },
-            };
-            if score.is_none() {
-                self.positions.truncate(start);
-            } else if number + 1 == query.nodes.len() {
-                if operands > 1 && self.needs_scores && self.scoring.minds_distance() {
-                    distance = self.distance_between(first).await;
-                }
-            } else if self.positions.len() > start + 1 {
-                self.sort_positions(start).await?;
-            }
-            self.stack.truncate(first);
-            self.stack.push(Operand { score: score.map(|it| it * node.weight), start });
+    /// At least as many as the hits.
+    pub fn candidates(&self) -> usize {
+        self.candidates.len
+    }
+
+    /// The next window that has candidates, and the places of its hits.
+    pub async fn next_window(&mut self) -> Result<Option<(usize, Mask)>, String> {
+        while let Some((index, wanted)) =
+            self.candidates.window_from(self.next_window, self.snapshot)
+        {
+            self.next_window = index + 1;
             self.meter.spend(NODE_WORK).await;
+            if self.window.begin(index, wanted) {
+                self.depth = 0;
+                for at in 0..self.links.len() {
+                    self.decide(at).await?;
+                    self.meter.spend(NODE_WORK + self.pass_on(at)).await;
+                }
+                return Ok(Some((index, self.stack[0].matches)));
+            }
         }
-        let total =
-            |sum| if self.needs_scores { self.scoring.total(sum, distance, document) } else { 0.0 };
-        Ok(self.stack[0].score.map(total))
+        Ok(None)
     }
 
-    async fn sort_positions(&mut self, start: usize) -> Result<(), String> {
-        if self.positions.len() > POSITIONS_MAX {
-            return Err(past_limit(
-                "the words of a query",
-                POSITIONS_MAX,
-                "occurrences in a document",
-            ));
+    /// No less than the score of a hit of the present window. It takes no work.
+    #[inline]
+    pub fn score_bound(&self, place: usize, document: &Document) -> f64 {
+        let score = self.scoring.total(self.stack[0].scores[place], 1, document);
+        if self.minds_distance && score < 0.0 { 0.0 } else { score }
+    }
+
+    /// The score of a hit of the present window.
+    pub async fn score(&mut self, place: usize) -> Result<f64, String> {
+        if !self.needs_scores {
+            return Ok(0.0);
         }
-        self.meter.spend(self.positions.len() - start).await;
-        if !self.positions[start..].is_sorted() {
-            let mut own = self.positions.split_off(start);
-            self.meter.sort(&mut own, Ord::cmp).await;
-            self.positions.append(&mut own);
+        let mut distance = 1;
+        if self.minds_distance {
+            self.read_positions(self.links.len() - 1, place).await?;
+            distance = self.positions.distance(self.meter).await;
+        }
+        Ok(self.scoring.total(self.stack[0].scores[place], distance, self.document(place)))
+    }
+
+    fn document(&self, place: usize) -> &'a Document {
+        self.snapshot.documents.at(number_at(self.window.index, place))
+    }
+
+    fn push(&mut self) {
+        if self.depth == self.stack.len() {
+            let scores = vec![0.0; if self.needs_scores { WINDOW_SLOTS } else { 0 }];
+            self.meter.hold(size_of::<Operand>() + size_of_val(&scores[..]));
+            self.stack.push(Operand { scores, ..Operand::default() });
+        }
+        self.stack[self.depth].matches = Mask::default();
+        self.depth += 1;
+    }
+
+    /// Leaves the node's matches and scores on top of the stack.
+    async fn decide(&mut self, at: usize) -> Result<(), String> {
+        let (query, is_scored) = (&self.plan.query, self.links[at].is_scored);
+        if operand_count(&query.nodes[at]) == 0 {
+            self.push();
+        }
+        let (top, wanted) = (self.depth - 1, &self.window.wanted);
+        // These match with a score of 0.
+        let unscored = match &query.nodes[at].operator {
+            Operator::Nothing | Operator::Or { .. } => return Ok(()),
+            Operator::And { proximity, .. } => return self.keep_near(at, *proximity).await,
+            Operator::Lookup(lookup) => {
+                self.look_up(at, lookup).await;
+                return Ok(());
+            }
+            Operator::All if is_scored && query.nearest.is_none() => {
+                let work = self.window.prepare_scores(&self.snapshot.documents, &self.scoring);
+                let (window, all) = (&self.window, &mut self.stack[top]);
+                all.matches = window.wanted;
+                for place in window.wanted.places() {
+                    all.scores[place] = self.scoring.term(1.0, 1, window.damping(place));
+                }
+                self.meter.spend(work + PLACE_WORK * window.len).await;
+                return Ok(());
+            }
+            Operator::All => *wanted,
+            Operator::Optional => wanted.without(&self.stack[top].matches),
+            Operator::Not => wanted.without(&std::mem::take(&mut self.stack[top].matches)),
+            Operator::Within(distance) => {
+                let distance = &query.distances[*distance];
+                distance
+                    .within(self.window.index, wanted, &self.snapshot.documents, self.meter)
+                    .await
+            }
+        };
+        let operand = &mut self.stack[top];
+        operand.matches = operand.matches.or(&unscored);
+        if is_scored {
+            operand.set_scores(&unscored, 0.0);
+            self.meter.spend(self.window.len).await;
         }
         Ok(())
     }
 
-    async fn look_up(
-        &mut self,
-        node: usize,
-        lookup: &Lookup,
-        document: &'a Document,
-    ) -> Option<f64> {
-        let entries: Entries<'a> = document.record.entries();
-        let range = match &lookup.labels {
-            Labels::Listed(labels) if labels.len() == 1 => {
-                let payload = entries.get(&labels[0])?;
-                return self.entry_score(lookup, self.rarities[node][0], payload, document).await;
-            }
-            Labels::Listed(labels) => entries.between(labels.first()?, labels.last()?),
-            Labels::Between { low, high, .. } => entries.between(low, high),
-        };
-        let mut sum = None;
-        for at in range {
-            let (label, payload) = entries.at(at);
-            self.meter.spend(ENTRY_WORK).await;
-            let rarity = match &lookup.labels {
-                Labels::Listed(labels) => match labels.binary_search_by(|it| it[..].cmp(label)) {
-                    Ok(listed) => self.rarities[node][listed],
-                    Err(_) => continue,
-                },
-                Labels::Between { .. } if !lookup.accepts(label, self.meter).await => continue,
-                Labels::Between { .. } if !matches!(lookup.class, Class::Word | Class::Tag(_)) => {
-                    return Some(self.scoring.filter(document));
-                }
-                Labels::Between { .. } => self.rarity_of(label).await,
+    /// Gives a node's result to its parent. Returns the work.
+    fn pass_on(&mut self, at: usize) -> usize {
+        let (nodes, Link { joins, is_scored, .. }) = (&self.plan.query.nodes, self.links[at]);
+        let (own, before) = self.stack[..self.depth].split_last_mut().expect("it has a result");
+        let mut work = 0;
+        if let Some(kept) = self.node_matches.get_mut(at) {
+            *kept = own.matches;
+        }
+        if is_scored && nodes[at].weight != 1.0 {
+            own.weigh(nodes[at].weight);
+            work += self.window.len;
+        }
+        if let Some((parent, all)) = joins.zip(before.last_mut()) {
+            self.depth -= 1;
+            work += match nodes[parent].operator {
+                Operator::And { .. } => all.intersect(own, is_scored),
+                _ => all.unite(own, is_scored.then_some(&self.scoring)),
             };
-            if let Some(score) = self.entry_score(lookup, rarity, payload, document).await {
-                let is_best = self.scoring.scorer == Scorer::DisMax;
-                sum = Some(
-                    sum.map_or(score, |sum| if is_best { score.max(sum) } else { sum + score }),
-                );
-            }
         }
-        sum
+        work
     }
 
-    async fn rarity_of(&mut self, label: &'a [u8]) -> f64 {
-        if !self.needs_scores {
-            return 0.0;
+    async fn look_up(&mut self, at: usize, lookup: &Lookup) {
+        let (is_scored, fixed_score) =
+            (self.links[at].is_scored, lookup.fixed_score(&self.scoring));
+        let scoring = Some(self.scoring).filter(|_| is_scored && fixed_score.is_none());
+        let mut work = lookup.text_fields.as_ref().map_or(0, |it| it.len());
+        if scoring.is_some() {
+            work += self.window.prepare_scores(&self.snapshot.documents, &self.scoring);
         }
-        if let Some(rarity) = self.pattern_rarities.get(label) {
-            return *rarity;
-        }
-        self.meter.spend(POSTING_WORK).await;
-        let rarity = self.scoring.rarity(self.snapshot.postings.ranks_of(label).len());
-        if self.pattern_rarities.len() < REMEMBERED_RARITIES_MAX {
-            self.pattern_rarities.insert(label, rarity);
-        }
-        rarity
-    }
-
-    /// `None` if a word is in none of the lookup's fields. As in Redis, its frequency is that in all
-    /// fields.
-    async fn entry_score(
-        &mut self,
-        lookup: &Lookup,
-        rarity: f64,
-        mut payload: &[u8],
-        document: &Document,
-    ) -> Option<f64> {
-        if !lookup.class.is_text() {
-            let is_tag = matches!(lookup.class, Class::Tag(_));
-            return Some(if is_tag { self.scoring.term(rarity, 1, document) } else { 0.0 });
-        }
-        let definition = &self.snapshot.schema.definition;
-        let (mut position, mut frequency, mut is_found) = (0, 0u32, false);
-        while !payload.is_empty() {
-            let field = take_varint(&mut payload);
-            position += take_varint(&mut payload) as u32;
-            let is_stem = lookup.class == Class::Stem;
-            frequency = frequency.saturating_add(frequency_of(&definition.fields[field], is_stem));
-            if lookup.text_fields.as_ref().is_none_or(|it| it.binary_search(&field).is_ok()) {
-                is_found = true;
-                if self.needs_positions {
-                    self.positions.push(position);
+        self.meter.spend(work).await;
+        let (window, operand) = (&self.window, &mut self.stack[self.depth - 1]);
+        let fields = self.snapshot.schema.field_bits.filter(&lookup.text_fields);
+        let mut tally = Tally { window, operand, fields, scoring, unsure: Mask::default() };
+        match &mut self.sources[at] {
+            Source::Records => tally.unsure = window.wanted,
+            Source::Cursors(cursors) => {
+                for (cursor, rarity) in cursors {
+                    while let Some(run) = cursor.next_among(&window.numbers) {
+                        self.meter.spend(CURSOR_WORK + tally.add_run(run, *rarity)).await;
+                    }
+                    self.meter.spend(CURSOR_WORK).await;
                 }
             }
-            self.meter.spend(POSITION_WORK).await;
-        }
-        let frequency = if definition.no_freqs { 1 } else { frequency };
-        is_found.then(|| self.scoring.term(rarity, frequency, document))
-    }
-
-    /// The positions of those operands from `first` on that have any.
-    fn position_lists(&self, first: usize) -> Vec<&[u32]> {
-        let starts = self.stack[first..].iter().map(|it| it.start);
-        let ends = starts.clone().skip(1).chain([self.positions.len()]);
-        starts
-            .zip(ends)
-            .map(|(start, end)| &self.positions[start..end])
-            .filter(|it| !it.is_empty())
-            .collect()
-    }
-
-    /// Whether one position of each operand can be chosen so that few enough words lie between them.
-    async fn are_near(&self, first: usize, proximity: Proximity) -> bool {
-        let mut lists = self.position_lists(first);
-        if lists.len() < 2 {
-            return true;
-        }
-        let width_max =
-            proximity.slop.map_or(usize::MAX, |slop| slop.saturating_add(lists.len() - 1));
-        loop {
-            for at in (1..lists.len()).filter(|_| proximity.in_order) {
-                let before = lists[at - 1][0];
-                lists[at] = &lists[at][lists[at].partition_point(|it| *it <= before)..];
-                if lists[at].is_empty() {
-                    return false;
+            Source::Gathered(gathered) => {
+                if let Some(marked) = gathered.marked_in(window.index) {
+                    tally.operand.matches = marked.and(&window.wanted);
+                }
+                let notes = gathered.take_window(window.index);
+                for start in notes.clone().step_by(NOTES_PER_STEP) {
+                    let part = start..notes.end.min(start + NOTES_PER_STEP);
+                    for (note, rarity) in gathered.notes(part.clone()) {
+                        tally.add(note.number, note.summary, rarity);
+                    }
+                    self.meter.spend(PLACE_WORK * part.len()).await;
                 }
             }
-            let last = lists.iter().map(|list| list[0]).max().unwrap_or(0);
-            self.meter.spend(lists.len() * ENTRY_WORK).await;
-            let earliest =
-                lists.iter_mut().min_by_key(|list| list[0]).expect("there are two lists");
-            if (last - earliest[0]) as usize <= width_max {
-                return true;
-            }
-            *earliest = &earliest[1..];
-            if earliest.is_empty() {
-                return false;
+        }
+        let Tally { operand, unsure, .. } = tally;
+        if let Some(score) = fixed_score.filter(|_| is_scored) {
+            operand.set_scores(&{ operand.matches }, score);
+        }
+        if unsure.is_empty() {
+            return;
+        }
+        for place in unsure.places() {
+            let document = self.snapshot.documents.at(number_at(window.index, place));
+            let need = if is_scored { Need::Score } else { Need::Nothing };
+            if let Some(score) = self.records.look_up(lookup, document, need).await {
+                operand.matches.add(place);
+                operand.scores.get_mut(place).into_iter().for_each(|it| *it = score);
             }
         }
     }
 
-    /// How far the root's operands lie apart: the root of the sum of the squares of the least gaps
-    /// between neighbours. At least 1.
-    async fn distance_between(&self, first: usize) -> u32 {
-        let mut sum = 0u64;
-        for pair in self.position_lists(first).windows(2) {
-            let (mut one, mut other, mut gap) = (pair[0], pair[1], u32::MAX);
-            while let (Some(&own), Some(&partner)) = (one.first(), other.first())
-                && gap > 1
-            {
-                gap = gap.min(own.abs_diff(partner));
-                if own < partner { &mut one } else { &mut other }.split_off_first();
-                self.meter.spend(POSITION_WORK).await;
-            }
-            sum = sum.saturating_add(u64::from(gap).pow(2));
+    /// Takes from an intersection the matches whose words lie too far apart.
+    async fn keep_near(&mut self, at: usize, proximity: Proximity) -> Result<(), String> {
+        if !proximity.is_set() || self.snapshot.schema.definition.no_offsets {
+            return Ok(());
         }
-        let matched = self.stack[first..].iter().filter(|it| it.score.is_some()).count() as u32;
-        if sum > 0 { sum.isqrt() as u32 } else { matched.saturating_sub(1).max(1) }
+        let matches = self.stack[self.depth - 1].matches;
+        let mut ahead = matches.places();
+        for (before, place) in matches.places().enumerate() {
+            if before % WARMED_RECORDS == 0 {
+                let next = ahead.by_ref().take(WARMED_RECORDS);
+                next.for_each(|place| self.document(place).record.warm());
+            }
+            self.read_positions(at, place).await?;
+            if !self.positions.are_near(proximity, self.meter).await {
+                self.stack[self.depth - 1].matches.remove(place);
+            }
+        }
+        Ok(())
+    }
+
+    /// An operand has the positions of its words that match, unless a node between them does not.
+    async fn read_positions(&mut self, parent: usize, place: usize) -> Result<(), String> {
+        let (document, links) = (self.document(place), &self.links);
+        let has_offsets = !self.snapshot.schema.definition.no_offsets;
+        self.positions.clear();
+        let mut end = parent;
+        while end > links[parent].start {
+            self.operands.extend(Some(end - 1).filter(|it| self.node_matches[*it].has(place)));
+            end = links[end - 1].start;
+            self.meter.spend(PLACE_WORK).await;
+        }
+        while let Some(operand) = self.operands.pop() {
+            let mut end = operand + 1;
+            while has_offsets && end > links[operand].start {
+                end -= 1;
+                if !self.node_matches[end].has(place) {
+                    end = links[end].start;
+                } else if let Some(lookup) = self.plan.query.nodes[end].operator.lookup()
+                    && lookup.class.is_text()
+                {
+                    let need = Need::Positions(&mut self.positions.all);
+                    self.records.look_up(lookup, document, need).await;
+                    self.positions.check_size()?;
+                }
+                self.meter.spend(PLACE_WORK).await;
+            }
+            self.positions.end_operand(self.meter).await;
+        }
+        Ok(())
     }
 }

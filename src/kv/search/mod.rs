@@ -5,13 +5,14 @@
 //! split and ranked is no part of the log's format. An index has two copy-on-write structures:
 //!
 //! - `documents.rs` has a *record* for each key, with its words, tags, numbers and vectors.
-//! - `postings.rs` leads from each of those values to the numbers of the documents that have it.
+//! - `postings/` leads from each of those values to the numbers of the documents that have it.
 //!
 //! A [`Search`] clones both, and then goes through four stages, which pause whenever a slice is used up:
 //!
 //! 1. `candidates.rs` takes the postings of the query's most selective part.
-//! 2. `matching.rs` decides the whole query on each candidate's record, and scores it.
-//! 3. `ranking.rs` keeps the best hits.
+//! 2. `matching.rs` decides and scores the whole query from the postings, for 2,048 numbers at a time.
+//! 3. `ranking.rs` keeps the best hits. It reads no record of a hit that cannot be among them. Scores
+//!    show that, or the order of the postings of a numeric field, or the bounds of `sketches.rs`.
 //! 4. `reply.rs` reads their content from the store.
 //!
 //! Nodes number their documents differently. No result depends on those numbers: hits that are otherwise
@@ -23,8 +24,10 @@ mod candidates;
 mod cost;
 mod create;
 mod definition;
+mod distances;
 mod documents;
 mod extraction;
+mod gathering;
 mod geo;
 mod highlight;
 mod index;
@@ -33,17 +36,23 @@ mod long_text;
 mod matching;
 mod meter;
 mod numbers;
+mod operand;
 mod options;
 mod patterns;
+mod positions;
 mod postings;
 mod query;
 mod ranking;
 mod record;
+mod records;
 mod reply;
 mod run;
 mod sandbox;
 mod scoring;
+mod sets;
+mod sketches;
 mod source;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod text;

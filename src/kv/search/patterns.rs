@@ -1,9 +1,11 @@
 //! The words and tags that a prefix, a suffix, a wildcard or a fuzzy word stands for.
 
 use super::meter::Meter;
+use std::borrow::Cow;
 
-/// The most characters of a fuzzy word. Comparing two words takes the product of their lengths.
+/// The most characters of a fuzzy word.
 pub(crate) const FUZZY_CHARACTERS_MAX: usize = 256;
+pub(super) const FUZZY_DISTANCE_MAX: usize = 3;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Wildcard {
@@ -42,23 +44,41 @@ pub(super) fn wildcards(mut text: &[u8]) -> Vec<Wildcard> {
     parts
 }
 
+/// Whether a word or a tag fits a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Accepted,
+    Refused,
+    /// Refused, like every later text that has the same first so many bytes, until `next` follows those.
+    Hopeless {
+        bytes: usize,
+        next: Option<char>,
+    },
+}
+
+impl From<bool> for Verdict {
+    fn from(fits: bool) -> Verdict {
+        if fits { Verdict::Accepted } else { Verdict::Refused }
+    }
+}
+
 impl Pattern {
     pub async fn matches(&self, text: &[u8], meter: &Meter) -> bool {
+        self.judge(text, meter).await == Verdict::Accepted
+    }
+
+    pub async fn judge(&self, text: &[u8], meter: &Meter) -> Verdict {
         match self {
             Pattern::Suffix(suffix) => {
                 meter.spend(10 + suffix.len() / 8).await;
-                text.ends_with(suffix)
+                text.ends_with(suffix).into()
             }
-            Pattern::Wildcards(parts) => fits_wildcards(parts, text, meter).await,
+            Pattern::Wildcards(parts) => fits_wildcards(parts, text, meter).await.into(),
             Pattern::Fuzzy { word, distance } => {
-                let lengths = word.len().saturating_sub(*distance)..=4 * (word.len() + distance);
-                if !lengths.contains(&text.len()) {
-                    return false;
-                }
-                meter.spend(100 + 2 * word.len() * text.len()).await;
-                let other = characters(text);
-                word.len().abs_diff(other.len()) <= *distance
-                    && levenshtein(word, &other) <= *distance
+                // Within these bytes, a longer text has too many characters.
+                let text = &text[..text.len().min(4 * (word.len() + distance + 1))];
+                meter.spend(20 + 5 * text.len()).await;
+                judge_fuzzy(word, *distance, text)
             }
         }
     }
@@ -90,16 +110,43 @@ async fn fits_wildcards(parts: &[Wildcard], text: &[u8], meter: &Meter) -> bool 
     part + trailing == parts.len()
 }
 
-fn levenshtein(one: &[char], other: &[char]) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for letter in one {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, partner) in other.iter().enumerate() {
-            let replaced = diagonal + usize::from(letter != partner);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
+/// Levenshtein's distances, a row for each character of the text. Only those within `distance` of the
+/// diagonal can be low enough. A row without a low one rules out all words that begin so, which lets a
+/// search leap over most of the sorted words.
+fn judge_fuzzy(word: &[char], distance: usize, text: &[u8]) -> Verdict {
+    const FAR: usize = usize::MAX / 2;
+    // After `read` characters, a cell is for the first `read + cell - distance` of the word.
+    let (mut row, cells) = ([FAR; 2 * FUZZY_DISTANCE_MAX + 2], 2 * distance + 1);
+    (0..=distance.min(word.len())).for_each(|length| row[distance + length] = length);
+    let (characters, mut read) = (String::from_utf8_lossy(text), 0);
+    for (at, own) in characters.char_indices() {
+        read += 1;
+        let (mut left, mut least, mut next) = (FAR, FAR, None::<char>);
+        for cell in 0..cells {
+            left = match (read + cell).checked_sub(distance) {
+                Some(0) => read,
+                Some(length) if length <= word.len() => {
+                    let wanted = word[length - 1];
+                    if row[cell] <= distance && wanted > own {
+                        next = Some(next.map_or(wanted, |it| it.min(wanted)));
+                    }
+                    (row[cell] + usize::from(wanted != own)).min(row[cell + 1].min(left) + 1)
+                }
+                _ => FAR,
+            };
+            (row[cell], least) = (left, least.min(left));
+        }
+        if least > distance {
+            // Bytes that are not UTF-8 stand for one character wherever they are sorted.
+            let is_in_order = matches!(characters, Cow::Borrowed(_))
+                && !word.contains(&char::REPLACEMENT_CHARACTER);
+            return if is_in_order {
+                Verdict::Hopeless { bytes: at, next }
+            } else {
+                Verdict::Refused
+            };
         }
     }
-    row[other.len()]
+    let cell = (word.len() + distance).checked_sub(read).filter(|it| *it < cells);
+    cell.is_some_and(|cell| row[cell] <= distance).into()
 }

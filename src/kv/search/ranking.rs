@@ -1,23 +1,29 @@
 //! Finds the hits of a search, and keeps those that come first.
 
-use super::candidates::Candidates;
 use super::definition::FieldKind;
 use super::documents::Document;
 use super::index::Snapshot;
 use super::long_text::{LongText, Place};
 use super::matching::Matcher;
 use super::meter::Meter;
-use super::numbers::{parse_number, sortable};
+use super::numbers::{from_sortable, parse_number, sortable};
 use super::options::{Plan, Property};
+use super::postings::{POSTED_BYTES_MAX, POSTING_WORK};
+use super::query::{Labels, Lookup, Nearest, Operator};
 use super::record::Class;
+use super::records::RECORD_WORK;
+use super::sets::{Marks, number_at};
 use super::values::{FieldValue, decode};
 use crate::kv::json::Kind;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Reaching a document's record usually misses the CPU's cache.
-const DOCUMENT_WORK: usize = 100;
+/// Passing a hit or a posting that cannot lead.
+const PASSED_WORK: usize = 6;
+/// Finding the key by which a hit is sorted.
+const KEY_WORK: usize = RECORD_WORK;
+const WALKED_PART_POSTINGS: usize = 32;
 const HEAP_WORK: usize = 200;
 /// A hit keeps a copy of so many bytes of a text that is not `SORTABLE`.
 const COPIED_BYTES_MAX: usize = 4096;
@@ -45,6 +51,11 @@ pub(super) struct Hit<'a> {
 }
 
 impl Hit<'_> {
+    fn number(&self) -> Option<f64> {
+        let Some(SortKey::Number(bits)) = self.key else { return None };
+        Some(from_sortable(&bits.to_be_bytes()))
+    }
+
     fn bytes(&self) -> usize {
         let owned =
             if let Some(SortKey::Text(Cow::Owned(text), _)) = &self.key { text.len() } else { 0 };
@@ -87,12 +98,23 @@ impl Eq for Hit<'_> {}
 struct Leaders<'a> {
     heap: BinaryHeap<Hit<'a>>,
     capacity: usize,
-    offered: usize,
 }
 
 impl<'a> Leaders<'a> {
     fn new(capacity: usize) -> Self {
-        Leaders { heap: BinaryHeap::new(), capacity, offered: 0 }
+        Leaders { heap: BinaryHeap::new(), capacity }
+    }
+
+    /// The hit that a new one has to beat, if there is no room for both.
+    fn last(&self) -> Option<&Hit<'a>> {
+        self.heap.peek().filter(|_| self.heap.len() == self.capacity)
+    }
+
+    async fn clear(&mut self, meter: &Meter) {
+        for hit in std::mem::take(&mut self.heap) {
+            meter.release(hit.bytes());
+            meter.spend(PASSED_WORK).await;
+        }
     }
 
     /// About the comparisons that a change of the heap takes.
@@ -103,7 +125,6 @@ impl<'a> Leaders<'a> {
     /// Returns the work that it took.
     #[inline]
     fn offer(&mut self, hit: Hit<'a>, meter: &Meter) -> usize {
-        self.offered += 1;
         let tie_work = hit.tie_work();
         if self.heap.len() < self.capacity {
             meter.hold(hit.bytes());
@@ -131,46 +152,194 @@ pub(super) async fn rank<'a>(
     snapshot: &'a Snapshot,
     meter: &'a Meter,
 ) -> Result<Ranked<'a>, String> {
-    let (candidates, counts) = Candidates::find(plan, snapshot, meter).await;
-    let mut matcher = Matcher::new(plan, snapshot, counts, meter);
-    let mut leaders = Leaders::new(if plan.count == 0 { 0 } else { plan.offset + plan.count });
-    let mut nearest = Leaders::new(plan.query.nearest.map_or(0, |it| it.count));
-    for number in candidates {
-        let Some(document) = snapshot.documents.get(number) else {
-            meter.spend(2).await;
-            continue;
-        };
-        let mut work = DOCUMENT_WORK;
-        if let Some(score) = matcher.score(document).await? {
-            match plan.query.nearest {
-                None => {
-                    work += leaders.offer(hit(plan, snapshot, document, score, meter).await?, meter)
-                }
-                Some(wanted) => {
-                    if let Some(distance) =
-                        plan.query.distances[wanted.distance].of(document, meter).await
-                    {
-                        let key = SortKey::number(distance);
-                        work += nearest
-                            .offer(Hit { document, score, key, is_descending: false }, meter);
-                    }
-                }
-            }
-        }
-        meter.spend(work).await;
+    if let Some(total) = plain_count(plan, snapshot) {
+        return Ok(Ranked { total, reversed: Vec::new() });
     }
-    for Hit { document, score, .. } in nearest.heap {
-        let hit = hit(plan, snapshot, document, score, meter).await?;
-        meter.spend(leaders.offer(hit, meter)).await;
-    }
+    let needs_scores = plan.count > 0 && (plan.with_scores || plan.sorting.is_none());
+    let matcher = &mut Matcher::new(plan, snapshot, needs_scores, meter).await;
+    let capacity = if plan.count == 0 { 0 } else { plan.offset.saturating_add(plan.count) };
+    let mut ranker = Ranker { plan, snapshot, meter, leaders: Leaders::new(capacity) };
+    let total = match (plan.query.nearest, ranker.walked_field(matcher.candidates())) {
+        (Some(wanted), _) => ranker.offer_nearest(matcher, wanted).await?,
+        (None, Some(field)) => ranker.offer_in_order(matcher, field).await?,
+        (None, None) => ranker.offer_all(matcher).await?,
+    };
+    let mut leaders = ranker.leaders;
     let mut reversed = Vec::with_capacity(leaders.heap.len().saturating_sub(plan.offset));
-    while let Some(hit) = leaders.heap.pop() {
-        if leaders.heap.len() >= plan.offset {
-            reversed.push((hit.document, hit.score));
-        }
+    while leaders.heap.len() > plan.offset
+        && let Some(hit) = leaders.heap.pop()
+    {
+        reversed.push((hit.document, hit.score));
         meter.spend(HEAP_WORK + hit.tie_work() * leaders.depth()).await;
     }
-    Ok(Ranked { total: leaders.offered, reversed })
+    leaders.clear(meter).await;
+    Ok(Ranked { total, reversed })
+}
+
+/// The total of a search that shows no hits, if the index has that number.
+fn plain_count(plan: &Plan, snapshot: &Snapshot) -> Option<usize> {
+    let is_plain = plan.count == 0 && plan.only_keys.is_none() && plan.query.nearest.is_none();
+    let ([only], true) = (&plan.query.nodes[..], is_plain) else { return None };
+    match &only.operator {
+        Operator::All => Some(snapshot.documents.len()),
+        Operator::Lookup(Lookup { labels: Labels::Listed(labels), text_fields: None, .. })
+            if labels.len() == 1 && labels[0].len() < POSTED_BYTES_MAX =>
+        {
+            Some(snapshot.postings.ranks_of(&labels[0]).len())
+        }
+        _ => None,
+    }
+}
+
+/// Its ways to go through the hits all return their total.
+struct Ranker<'a> {
+    plan: &'a Plan,
+    snapshot: &'a Snapshot,
+    meter: &'a Meter,
+    leaders: Leaders<'a>,
+}
+
+impl<'a> Ranker<'a> {
+    async fn offer(&mut self, document: &'a Document, score: f64) -> Result<(), String> {
+        let hit = hit(self.plan, self.snapshot, document, score, self.meter).await?;
+        self.meter.spend(self.leaders.offer(hit, self.meter)).await;
+        Ok(())
+    }
+
+    async fn offer_all(&mut self, matcher: &mut Matcher<'a>) -> Result<usize, String> {
+        let (documents, mut total) = (&self.snapshot.documents, 0);
+        while let Some((window, hits)) = matcher.next_window().await? {
+            let (len, mut places) = (hits.len(), hits.places());
+            total += len;
+            if self.leaders.capacity == 0 {
+                continue;
+            }
+            self.meter.spend(PASSED_WORK * len).await;
+            let document_at = |place| documents.at(number_at(window, place));
+            loop {
+                let last = self.leaders.last().filter(|_| self.plan.sorting.is_none());
+                let next = match last.map(|it| (it.score, it.document.modified)) {
+                    None => places.next(),
+                    Some((least, modified)) => places.find(|place| {
+                        let document = document_at(*place);
+                        let bound = matcher.score_bound(*place, document);
+                        let is_beaten =
+                            bound < least || (bound == least && document.modified > modified);
+                        !is_beaten
+                    }),
+                };
+                let Some(place) = next else { break };
+                self.offer(document_at(place), matcher.score(place).await?).await?;
+            }
+        }
+        Ok(total)
+    }
+
+    async fn offer_nearest(
+        &mut self,
+        matcher: &mut Matcher<'a>,
+        wanted: Nearest,
+    ) -> Result<usize, String> {
+        let (from_probe, meter) = (&self.plan.query.distances[wanted.distance], self.meter);
+        let (documents, mut nearest) = (&self.snapshot.documents, Leaders::new(wanted.count));
+        while let Some((window, hits)) = matcher.next_window().await? {
+            for (place, bound) in from_probe.bounds(window, &hits, documents, meter).await {
+                if nearest.last().and_then(Hit::number).is_some_and(|limit| bound > limit) {
+                    continue;
+                }
+                let document = documents.at(number_at(window, place));
+                let Some(distance) = from_probe.of(document, meter).await else { continue };
+                let (score, key) = (matcher.score(place).await?, SortKey::number(distance));
+                let hit = Hit { document, score, key, is_descending: false };
+                meter.spend(nearest.offer(hit, meter)).await;
+            }
+        }
+        let total = nearest.heap.len();
+        for Hit { document, score, .. } in nearest.heap {
+            self.offer(document, score).await?;
+        }
+        Ok(total)
+    }
+
+    /// The numeric field that is sorted by, if its postings promise the page sooner than the keys of
+    /// so many hits.
+    fn walked_field(&self, hits: usize) -> Option<usize> {
+        let sorting = self.plan.sorting.as_ref().filter(|_| !self.plan.with_scores)?;
+        let Property::Field(field) = sorting.by.property else { return None };
+        let (documents, capacity) = (self.snapshot.documents.len(), self.leaders.capacity);
+        let walked = (capacity.saturating_mul(documents) / hits.max(1)).max(documents / 64);
+        let pays = (1..hits / 2).contains(&capacity) && walked < hits * (KEY_WORK / PASSED_WORK);
+        (pays && self.snapshot.schema.definition.fields[field].kind == FieldKind::Numeric)
+            .then_some(field)
+    }
+
+    async fn offer_in_order(
+        &mut self,
+        matcher: &mut Matcher<'a>,
+        field: usize,
+    ) -> Result<usize, String> {
+        let documents = &self.snapshot.documents;
+        let (mut hits, mut total) = (Marks::new(documents.windows(), self.meter), 0);
+        while let Some((window, places)) = matcher.next_window().await? {
+            hits.0[window] = places;
+            total += places.len();
+        }
+        if self.walk(field, &hits, total * KEY_WORK).await? {
+            return Ok(total);
+        }
+        self.leaders.clear(self.meter).await;
+        for (window, places) in hits.0.iter().enumerate() {
+            for place in places.places() {
+                self.offer(documents.at(number_at(window, place)), 0.0).await?;
+            }
+            self.meter.spend(PASSED_WORK).await;
+        }
+        Ok(total)
+    }
+
+    /// Offers the hits in the order of a field's postings, until no later one can lead. Returns false if
+    /// it gives up: after so much work, or because hits without a number are needed.
+    async fn walk(
+        &mut self,
+        field: usize,
+        hits: &Marks,
+        mut work_left: usize,
+    ) -> Result<bool, String> {
+        let (Snapshot { postings, documents, .. }, meter) = (self.snapshot, self.meter);
+        let is_descending = self.plan.sorting.as_ref().is_some_and(|it| it.is_descending);
+        let class = Class::Number(field).label(&[]);
+        let key_of = |label: &[u8]| SortKey::number(from_sortable(&label[class.len()..]));
+        let mut ranks = postings.ranks_between(&class, &class);
+        while !ranks.is_empty() && work_left > 0 {
+            let len = ranks.len().min(WALKED_PART_POSTINGS);
+            let (part, next, rest) = match is_descending {
+                true => (ranks.end - len..ranks.end, ranks.end - 1, ranks.start..ranks.end - len),
+                false => {
+                    (ranks.start..ranks.start + len, ranks.start, ranks.start + len..ranks.end)
+                }
+            };
+            if let Some(last) = self.leaders.last() {
+                let key = postings.runs(next..next + 1).next().and_then(|run| key_of(run.value));
+                if if is_descending { key < last.key } else { key > last.key } {
+                    return Ok(true);
+                }
+            }
+            for run in postings.runs(part) {
+                for (number, _) in run.postings().filter(|it| hits.has(it.0)) {
+                    let hit =
+                        hit(self.plan, self.snapshot, documents.at(number), 0.0, meter).await?;
+                    // A document with several numbers is sorted by its first.
+                    if hit.key == key_of(run.value) {
+                        meter.spend(self.leaders.offer(hit, meter)).await;
+                    }
+                    work_left = work_left.saturating_sub(KEY_WORK / 2);
+                }
+            }
+            meter.spend(POSTING_WORK + PASSED_WORK * len).await;
+            (ranks, work_left) = (rest, work_left.saturating_sub(PASSED_WORK * len));
+        }
+        Ok(ranks.is_empty() && self.leaders.last().is_some())
+    }
 }
 
 #[inline]
@@ -190,8 +359,11 @@ async fn hit<'a>(
         }
         Property::Field(field) if snapshot.schema.definition.fields[field].sortable => {
             let value = document.record.entries().payload(Class::SortValue(field));
-            meter.spend(value.map_or(0, |it| it.len() / 8)).await;
-            value.map(|it| SortKey::Text(it.into(), None))
+            meter.spend(KEY_WORK + value.map_or(0, |it| it.len() / 8)).await;
+            match snapshot.schema.definition.fields[field].kind {
+                FieldKind::Numeric => value.map(from_sortable).and_then(SortKey::number),
+                _ => value.map(|it| SortKey::Text(it.into(), None)),
+            }
         }
         // The future of a fetch is large, and most searches need none.
         Property::Field(field) => Box::pin(fetch_key(snapshot, field, document, meter)).await?,

@@ -1,7 +1,8 @@
 //! Redis's scoring functions. They mix floats of 32 and 64 bits as Redis does, so that clients see the
 //! same scores. The logarithm is `libm`'s, which is alike on every node.
 
-use super::documents::{Document, Documents};
+use super::documents::Document;
+use super::index::Snapshot;
 
 const K1: f32 = 1.2;
 const STANDARD_B: f32 = 0.75;
@@ -30,14 +31,20 @@ pub(super) const SCORERS: [(&str, Scorer); 6] = [
 /// A scorer with the statistics of an index.
 #[derive(Clone, Copy)]
 pub(super) struct Scoring {
-    pub scorer: Scorer,
+    scorer: Scorer,
+    has_frequencies: bool,
     documents: usize,
     average_length: f64,
 }
 
 impl Scoring {
-    pub fn new(scorer: Scorer, documents: &Documents) -> Scoring {
-        Scoring { scorer, documents: documents.len(), average_length: documents.average_length() }
+    pub fn new(scorer: Scorer, Snapshot { schema, documents, .. }: &Snapshot) -> Scoring {
+        Scoring {
+            scorer,
+            has_frequencies: !schema.definition.no_freqs,
+            documents: documents.len(),
+            average_length: documents.average_length(),
+        }
     }
 
     /// The inverse document frequency of a term that so many documents have.
@@ -49,16 +56,20 @@ impl Scoring {
         (1 + self.documents / having.max(1)).ilog2().into()
     }
 
-    pub fn term(&self, rarity: f64, frequency: u32, document: &Document) -> f64 {
-        let frequency = f64::from(frequency);
+    /// How much a document's length lowers the scores of its terms.
+    #[inline]
+    pub fn damping(&self, document: &Document) -> f64 {
+        let length = f64::from(STANDARD_B * document.length as f32) / self.average_length;
+        f64::from(K1) * (f64::from(1.0 - STANDARD_B) + length)
+    }
+
+    #[inline]
+    pub fn term(&self, rarity: f64, frequency: u32, damping: f64) -> f64 {
+        let frequency = if self.has_frequencies { f64::from(frequency) } else { 1.0 };
         match self.scorer {
             // An index without words has nothing to rank by.
             Scorer::Bm25Std if self.average_length == 0.0 => 0.0,
-            Scorer::Bm25Std => {
-                let length = f64::from(STANDARD_B * document.length as f32) / self.average_length;
-                let damping = f64::from(K1) * (f64::from(1.0 - STANDARD_B) + length);
-                rarity * frequency * f64::from(K1 + 1.0) / (frequency + damping)
-            }
+            Scorer::Bm25Std => rarity * frequency * f64::from(K1 + 1.0) / (frequency + damping),
             Scorer::Bm25 => {
                 let damping = f64::from(K1) * (1.0 - OLD_B + OLD_B * self.average_length);
                 rarity * frequency / (frequency + damping)
@@ -69,8 +80,14 @@ impl Scoring {
     }
 
     /// The score of a match that is not by a word or a tag, such as that of a range.
-    pub fn filter(&self, document: &Document) -> f64 {
-        if self.scorer == Scorer::Bm25Std { 0.0 } else { self.term(1.0, 1, document) }
+    pub fn filter(&self) -> f64 {
+        if self.scorer == Scorer::Bm25Std { 0.0 } else { self.term(1.0, 1, 0.0) }
+    }
+
+    /// The score of two alternatives that both match.
+    #[inline]
+    pub fn either(&self, one: f64, other: f64) -> f64 {
+        if self.scorer == Scorer::DisMax { one.max(other) } else { one + other }
     }
 
     /// Whether the score falls with the distance between the query's words in a document.
@@ -79,6 +96,7 @@ impl Scoring {
     }
 
     /// A document's score from that of the query's root.
+    #[inline]
     pub fn total(&self, sum: f64, distance: u32, document: &Document) -> f64 {
         let (own, distance) = (f64::from(document.score), f64::from(distance));
         match self.scorer {

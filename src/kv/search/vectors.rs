@@ -5,6 +5,7 @@
 //! length follows them as an `f32`.
 
 use super::definition::{ElementType, Metric, VectorField};
+use super::sketches::ProbeSketch;
 use std::iter::Sum;
 use std::ops::{AddAssign, Mul, Sub};
 
@@ -114,9 +115,8 @@ impl VectorField {
                 out.extend(elements.iter().flat_map(|it| (it / length).to_le_bytes()));
             }
             ElementType::Float32 => {
-                out.extend(
-                    elements.iter().flat_map(|it| (*it as f32 / length as f32).to_le_bytes()),
-                );
+                let scaled = elements.iter().map(|it| (*it as f32 / length as f32).to_le_bytes());
+                out.extend_from_slice(Vec::from_iter(scaled).as_flattened());
             }
             _ => {
                 out.extend_from_slice(blob);
@@ -125,7 +125,12 @@ impl VectorField {
         }
     }
 
-    fn length(&self, stored: &[u8]) -> f32 {
+    pub(super) fn elements(&self, stored: &[u8]) -> Vec<f64> {
+        self.element.decode(&stored[..self.blob_bytes()])
+    }
+
+    /// What the elements have yet to be divided by.
+    pub(super) fn length(&self, stored: &[u8]) -> f32 {
         stored[self.blob_bytes()..].try_into().map_or(1.0, f32::from_le_bytes)
     }
 }
@@ -139,6 +144,7 @@ pub(super) struct Probe {
     /// The elements, for all other types.
     narrow: Vec<f32>,
     length: f32,
+    pub sketch: Option<ProbeSketch>,
 }
 
 impl Probe {
@@ -153,11 +159,12 @@ impl Probe {
         }
         let mut stored = Vec::new();
         shape.put_stored(&mut stored, blob);
-        let (mut wide, mut narrow) = (shape.element.decode(&stored[..blob.len()]), Vec::new());
+        let (mut wide, mut narrow) = (shape.elements(&stored), Vec::new());
         if shape.element != ElementType::Float64 {
             narrow = std::mem::take(&mut wide).into_iter().map(|it| it as f32).collect();
         }
-        Ok(Probe { field, shape: shape.clone(), wide, narrow, length: shape.length(&stored) })
+        let (length, sketch) = (shape.length(&stored), ProbeSketch::new(field, shape, &stored));
+        Ok(Probe { field, shape: shape.clone(), wide, narrow, length, sketch })
     }
 
     /// The work of one distance.
@@ -201,7 +208,7 @@ where
 }
 
 #[inline(never)]
-fn sum_in_lanes<T, E>(own: &[T], other: &[E], term: impl Fn(T, E) -> T) -> T
+pub(super) fn sum_in_lanes<T, E>(own: &[T], other: &[E], term: impl Fn(T, E) -> T) -> T
 where
     T: Copy + Default + AddAssign + Sum,
     E: Copy,

@@ -357,7 +357,7 @@ mod tests {
     }
 
     fn turns_of_short_search(node: &mut Node) -> usize {
-        node.request(99, search(1), Routing::Redirect);
+        node.request(99, search(60), Routing::Redirect);
         (1..).find(|_| turn(node).iter().any(|(ticket, _)| *ticket == 99)).unwrap()
     }
 

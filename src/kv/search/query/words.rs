@@ -5,13 +5,14 @@ use super::parser::{Parsed, Parser};
 use super::{Filter, Labels, Lookup, Operator, Proximity};
 use crate::kv::search::arguments::past_limit;
 use crate::kv::search::definition::{Field, FieldKind};
-use crate::kv::search::patterns::{FUZZY_CHARACTERS_MAX, Pattern, Wildcard, characters, wildcards};
+use crate::kv::search::patterns::{
+    FUZZY_CHARACTERS_MAX, FUZZY_DISTANCE_MAX, Pattern, Wildcard, characters, wildcards,
+};
 use crate::kv::search::record::Class;
 use crate::kv::search::text::{is_stop_word, lowercase, stem, take_word};
 
 /// As in Redis, a shorter prefix, suffix or infix matches nothing.
 const AFFIX_BYTES_MIN: usize = 2;
-const FUZZY_DISTANCE_MAX: usize = 3;
 const NO_EMPTY: &str =
     "Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
 

@@ -1,10 +1,10 @@
 //! Limits, pauses, and how work and memory grow.
 
 use super::{sandbox, split};
-use crate::kv::search::Search;
 use crate::kv::search::extraction::INDEXED_BYTES_MAX;
 use crate::kv::search::query::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_NODES_MAX};
 use crate::kv::search::sandbox::Sandbox;
+use crate::kv::search::{FIRST_PAGE_BYTES, Keys, Rates, Search};
 use crate::util::resp::Version;
 
 fn filled(keys: usize) -> Sandbox {
@@ -22,6 +22,44 @@ fn slices_of(index: &mut Sandbox, query: &str) -> u64 {
     index.slices = 0;
     assert!(!index.find(query).starts_with('-'));
     index.slices
+}
+
+/// `values` gives those of each key.
+fn check_cost(definition: &str, values: &dyn Fn(usize) -> Vec<String>) {
+    let (mut index, mut cost_bytes) = (sandbox(definition), 0);
+    let rates = Rates::of_index(index.index.definition());
+    for number in 0..512 {
+        let (key, values) = (format!("k{number}"), values(number));
+        index.set(&key, &Vec::from_iter(values.iter().map(String::as_str)));
+        let content = index.keys.content(key.as_bytes()).unwrap();
+        let definition = index.index.definition();
+        let cost = definition.cost_of(rates, &|_| rates, key.as_bytes(), &*content, &mut 0);
+        cost_bytes += cost.kept_bytes;
+    }
+    assert_eq!(index.index.len(), 512);
+    let taken_bytes = index.index.memory_bytes() - FIRST_PAGE_BYTES;
+    assert!(taken_bytes <= cost_bytes, "{definition}: {cost_bytes} for {taken_bytes}");
+}
+
+#[test]
+fn the_cost_of_keys_covers_their_postings_and_their_sketches() {
+    for (kind, padding) in [("TAG", 0), ("TEXT NOSTEM", 0), ("TAG", 12), ("TAG", 250)] {
+        let terms =
+            |key: usize| Vec::from_iter((0..20).map(|it| format!("{:0padding$x}", it * 512 + key)));
+        check_cost(&format!("i SCHEMA t {kind}"), &|key: usize| {
+            vec!["t".to_owned(), terms(key).join(",")]
+        });
+    }
+    for (element, bytes) in [("FLOAT16", 2), ("FLOAT32", 4), ("FLOAT64", 8)] {
+        for dimensions in [32, 33, 129] {
+            let field = format!("VECTOR FLAT 6 TYPE {element} DIM {dimensions} DISTANCE_METRIC L2");
+            // These bytes are a float of a usual size in every type.
+            let blob = "?".repeat(bytes * dimensions);
+            check_cost(&format!("i SCHEMA v {field}"), &|_| vec!["v".to_owned(), blob.clone()]);
+            let document = format!("{{\"v\":{:?}}}", vec![1; dimensions]);
+            check_cost(&format!("i ON JSON SCHEMA $.v {field}"), &|_| vec![document.clone()]);
+        }
+    }
 }
 
 #[test]

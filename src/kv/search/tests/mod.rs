@@ -8,6 +8,7 @@ mod hybrid;
 mod languages;
 mod meaning;
 mod plain_scan;
+mod shortcuts;
 mod structures;
 
 use super::sandbox::Sandbox;

@@ -3,19 +3,23 @@
 use crate::kv::search::definition::{Algorithm, ELEMENT_TYPES, ElementType, Metric, VectorField};
 use crate::kv::search::meter::Task;
 use crate::kv::search::numbers::{format_distance, from_sortable, sortable};
-use crate::kv::search::postings::Postings;
+use crate::kv::search::postings::{Cursor, Postings, Run};
+use crate::kv::search::summary::Summary;
 use crate::kv::search::vectors::Probe;
 use fastrand::Rng;
 use std::collections::BTreeSet;
 
 fn listed(postings: &Postings) -> Vec<(Vec<u8>, u32)> {
-    let groups = postings.groups(0..postings.len());
-    groups.flat_map(|(value, numbers)| numbers.iter().map(|it| (value.to_vec(), *it))).collect()
+    let runs = postings.runs(0..postings.len());
+    let all = runs.flat_map(|run| run.postings().map(move |it| (run.value.to_vec(), it)));
+    all.inspect(|(_, (number, summary))| assert_eq!(summary.0, (number % 251) as u8))
+        .map(|(value, (number, _))| (value, number))
+        .collect()
 }
 
 #[test]
 fn postings_are_a_sorted_set_whose_clones_stay_as_they_were() {
-    for (values, value_bytes) in [(3, 1), (400, 8), (5000, 250)] {
+    for (values, value_bytes) in [(3, 1), (400, 8), (400, 15), (400, 16), (5000, 250)] {
         let rng = &mut Rng::with_seed(values);
         let (mut postings, mut model) = (Postings::default(), BTreeSet::new());
         let mut added = Vec::new();
@@ -24,8 +28,9 @@ fn postings_are_a_sorted_set_whose_clones_stay_as_they_were() {
             for _ in 0..5000 {
                 if rng.u8(..100) < share_of_insertions {
                     let value = format!("{:0value_bytes$}", rng.u64(..values)).into_bytes();
-                    let number = rng.u32(..10_000);
-                    postings.insert(&value, number);
+                    let number = rng.u32(..10_000) * 19;
+                    postings.insert(&value, number, Summary::PLAIN);
+                    postings.insert(&value, number, Summary((number % 251) as u8));
                     model.insert((value.clone(), number));
                     added.push((value, number));
                 } else if !added.is_empty() {
@@ -40,6 +45,15 @@ fn postings_are_a_sorted_set_whose_clones_stay_as_they_were() {
                 let ranks = all.partition_point(|it| it.0 < *value)
                     ..all.partition_point(|it| it.0 <= *value);
                 assert_eq!(postings.ranks_of(value), ranks);
+                assert_eq!(postings.ranks_between(value, value).start, ranks.start);
+                let mut cursor = Cursor::new(&postings, value, ranks.clone());
+                for start in (0..200_000).step_by(rng.usize(3000..70_000)) {
+                    let numbers = start..start + 3000;
+                    let found = std::iter::from_fn(|| cursor.next_among(&numbers));
+                    let own = all[ranks.clone()].iter().map(|it| it.1);
+                    let expected = own.filter(|it| numbers.contains(it));
+                    assert!(found.flat_map(Run::postings).map(|it| it.0).eq(expected));
+                }
             }
             assert!(postings.heap_bytes() <= 4096 + 2 * all.len() * (8 + value_bytes));
         }
