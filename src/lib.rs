@@ -1,4 +1,4 @@
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 // The modules that the client needs also have what only the server uses.
 #![cfg_attr(not(feature = "server"), allow(dead_code, unused_imports))]
 //! raftkv is a replicated key/value store that Redis and etcd clients use unchanged. A cluster of three

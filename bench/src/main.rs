@@ -12,7 +12,6 @@
 //!   Redis as much.
 //! - Memory: huge pages, which cost an idle node megabytes; less log in memory; one block for all of a
 //!   leader's commands; prefetching the state of connections.
-//! - Scripts: inlining the tokens of `cjson`, whose time goes into mlua's handles.
 //! - Size: `-C force-unwind-tables=no`, which leaves the tables in the linked binary.
 //! - Overload: refusing as much as possible. Refusing a small write costs half as much as executing it.
 

@@ -2,7 +2,7 @@
 
 use super::native::{BUILT_CAPACITY_BYTES, Call};
 use super::numbers::{truncate, truncate_unsigned, unsigned};
-use mlua::{Result, Value};
+use super::stack::Result;
 
 const FLAGS: &[u8] = b"-+ #0";
 /// Lua copies a string of this length as it is. A shorter one goes through C, and ends at a zero byte.
@@ -17,9 +17,8 @@ struct Directive<'a> {
     precision: Option<usize>,
 }
 
-pub fn format(call: &Call<'_>) -> Result<Value> {
+pub fn format(call: &Call<'_>) -> Result<()> {
     let template = call.text(1)?;
-    let template = template.as_bytes();
     let (mut rest, mut out, mut place) =
         (&template[..], Vec::with_capacity(BUILT_CAPACITY_BYTES), 1);
     while let Some(percent) = memchr::memchr(b'%', rest) {
@@ -31,7 +30,7 @@ pub fn format(call: &Call<'_>) -> Result<Value> {
             continue;
         }
         place += 1;
-        if call.get(place).is_none() {
+        if place > call.count() {
             return Err(call.bad_argument(place, "no value"));
         }
         let directive = Directive::take(&mut rest).map_err(|why| call.error(why))?;
@@ -39,7 +38,7 @@ pub fn format(call: &Call<'_>) -> Result<Value> {
         put_item(call, place, &directive, letter, &mut out)?;
     }
     call.append(&mut out, rest)?;
-    call.string(&out)
+    call.push_string(&out)
 }
 
 fn put_item(
@@ -51,10 +50,9 @@ fn put_item(
 ) -> Result<()> {
     call.spend(NUMBER_WORK)?;
     let item = match letter {
-        Some(b'q') => return put_quoted(call, &call.text(place)?.as_bytes(), out),
+        Some(b'q') => return put_quoted(call, &call.text(place)?, out),
         Some(b's') => {
             let text = call.text(place)?;
-            let text = text.as_bytes();
             if directive.precision.is_none() && text.len() >= LONG_STRING {
                 return call.append(out, &text);
             }

@@ -8,13 +8,14 @@
 
 use super::Scripts;
 use super::clock::Clock;
-use super::native::ErrorReply;
+use super::kept::{Keeper, Kept};
+use super::native::Call;
 use super::shebang::{self, Declared};
+use super::stack::{self, Error, Table, Value};
 use crate::kv::{
     FUNCTION_FLAGS, FUNCTIONS_MAX, Function, Functions, LIBRARIES_BYTES_MAX, Library,
     is_function_name, too_many_functions,
 };
-use mlua::{Lua, MultiValue, RegistryKey, Table, Value};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,124 +33,138 @@ pub(super) const BAD_NAME: &str = "ERR Library names can only contain letters, n
 pub(super) struct Registered {
     functions: Vec<Function>,
     /// By the names in lower case.
-    callbacks: BTreeMap<String, Rc<RegistryKey>>,
+    callbacks: BTreeMap<String, Rc<Kept>>,
     /// Of the names and descriptions, which lie outside of the interpreter's memory.
     bytes: usize,
 }
 
 pub(super) struct CompiledLibrary {
     library: Rc<Library>,
-    callbacks: BTreeMap<String, Rc<RegistryKey>>,
+    callbacks: BTreeMap<String, Rc<Kept>>,
 }
 
 /// The arguments of `redis.register_function`.
 #[derive(Default)]
 struct Registration {
     name: Option<Vec<u8>>,
-    callback: Option<mlua::Function>,
+    /// The callback has been pushed.
+    has_callback: bool,
     description: Option<Vec<u8>>,
     flags: u8,
 }
 
-/// An error of Redis, without its code.
-type Refusal = &'static str;
+/// An error of Redis, which gets its code here.
+fn refusal(why: &str) -> Error {
+    Error::reply(format!("ERR {why}"))
+}
 
 impl Registration {
-    fn of(lua: &Lua, arguments: MultiValue) -> Result<Self, Refusal> {
-        match &arguments.into_vec()[..] {
-            [Value::Table(named)] => Registration::of_table(lua, named),
-            [_] => {
-                Err("calling redis.register_function with a single argument is only applicable to \
-                Lua table (representing named arguments).")
-            }
-            [name, callback] => {
-                let name = text(lua, name);
+    fn of(call: &Call<'_>) -> stack::Result<Self> {
+        match (call.count(), call.get(1)) {
+            (1, Some(Value::Table(named))) => Registration::of_table(named),
+            (1, _) => Err(refusal(
+                "calling redis.register_function with a single argument is only applicable to \
+                Lua table (representing named arguments).",
+            )),
+            (2, Some(name)) => {
                 let name =
-                    name.ok_or("first argument to redis.register_function must be a string")?;
-                let callback = callback.as_function().cloned();
-                let callback = callback
-                    .ok_or("second argument to redis.register_function must be a function")?;
-                Ok(Registration {
-                    name: Some(name),
-                    callback: Some(callback),
-                    ..Registration::default()
-                })
+                    text(name, "first argument to redis.register_function must be a string")?;
+                if !matches!(call.get(2), Some(Value::Function)) {
+                    return Err(refusal(
+                        "second argument to redis.register_function must be a function",
+                    ));
+                }
+                call.stack.push_argument(2)?;
+                Ok(Registration { name: Some(name), has_callback: true, ..Registration::default() })
             }
-            _ => Err("wrong number of arguments to redis.register_function"),
+            _ => Err(refusal("wrong number of arguments to redis.register_function")),
         }
     }
 
-    fn of_table(lua: &Lua, named: &Table) -> Result<Self, Refusal> {
-        const UNKNOWN: Refusal = "unknown argument given to redis.register_function";
-        let mut all = Registration::default();
-        for pair in named.pairs::<Value, Value>() {
-            let (key, value) = pair.map_err(|_| UNKNOWN)?;
-            let text_or = |refusal: Refusal| text(lua, &value).ok_or(refusal).map(Some);
-            match &text(lua, &key).ok_or(UNKNOWN)?.to_ascii_lowercase()[..] {
+    fn of_table(named: Table<'_>) -> stack::Result<Self> {
+        const UNKNOWN: &str = "unknown argument given to redis.register_function";
+        let (mut all, mut callback_key) = (Registration::default(), None);
+        named.for_each(|key, value| {
+            let key = text(key, UNKNOWN)?;
+            match &key.to_ascii_lowercase()[..] {
                 b"function_name" => {
-                    all.name = text_or(
-                        "function_name argument given to redis.register_function must be a string",
-                    )?;
+                    let why =
+                        "function_name argument given to redis.register_function must be a string";
+                    all.name = Some(text(value, why)?);
                 }
                 b"description" => {
-                    all.description = text_or(
-                        "description argument given to redis.register_function must be a string",
-                    )?;
+                    let why =
+                        "description argument given to redis.register_function must be a string";
+                    all.description = Some(text(value, why)?);
                 }
+                b"callback" if matches!(value, Value::Function) => callback_key = Some(key),
                 b"callback" => {
-                    let refusal =
+                    let why =
                         "callback argument given to redis.register_function must be a function";
-                    all.callback = Some(value.as_function().ok_or(refusal)?.clone());
+                    return Err(refusal(why));
                 }
-                b"flags" => all.flags = flags(&value)?,
-                _ => return Err(UNKNOWN),
+                b"flags" => all.flags = flags(value)?,
+                _ => return Err(refusal(UNKNOWN)),
             }
+            Ok(true)
+        })?;
+        if let Some(key) = callback_key {
+            named.push_field(&key)?;
+            all.has_callback = true;
         }
         Ok(all)
     }
 }
 
 /// A string, or a number as text.
-fn text(lua: &Lua, value: &Value) -> Option<Vec<u8>> {
-    Some(lua.coerce_string(value.clone()).ok()??.as_bytes().to_vec())
+fn text(value: Value<'_>, why_not: &str) -> stack::Result<Vec<u8>> {
+    value.text().map(Vec::from).ok_or_else(|| refusal(why_not))
 }
 
-fn flags(value: &Value) -> Result<u8, Refusal> {
-    let refusal =
-        "flags argument to redis.register_function must be a table representing function flags";
-    let bit = |flag: mlua::Result<Value>| {
-        let Ok(Value::String(flag)) = flag else { return None };
-        FUNCTION_FLAGS
-            .iter()
-            .position(|known| flag.as_bytes().eq_ignore_ascii_case(known.as_bytes()))
+fn flags(value: Value<'_>) -> stack::Result<u8> {
+    let Value::Table(flags) = value else {
+        return Err(refusal(
+            "flags argument to redis.register_function must be a table representing function flags",
+        ));
     };
-    let mut flags = value.as_table().ok_or(refusal)?.sequence_values();
-    flags.try_fold(0, |all, flag| Ok(all | 1 << bit(flag).ok_or("unknown flag given")?))
+    let bit = |flag: Value<'_>| {
+        let place = match flag {
+            Value::Nil => return Ok(None),
+            Value::String(flag) => {
+                FUNCTION_FLAGS.iter().position(|known| flag.eq_ignore_ascii_case(known.as_bytes()))
+            }
+            _ => None,
+        };
+        place.map(Some).ok_or_else(|| refusal("unknown flag given"))
+    };
+    let (mut all, mut place) = (0, 1);
+    while let Some(bit) = flags.item(place, bit)? {
+        (all, place) = (all | 1 << bit, place + 1);
+    }
+    Ok(all)
 }
 
 impl Registered {
     /// `redis.register_function`
-    pub fn add(&mut self, lua: &Lua, arguments: MultiValue) -> mlua::Result<()> {
-        let raise = |refusal: Refusal| ErrorReply::raise(format!("ERR {refusal}"));
-        let Registration { name, callback, description, flags } =
-            Registration::of(lua, arguments).map_err(raise)?;
-        let name =
-            name.ok_or_else(|| raise("redis.register_function must get a function name argument"))?;
-        let callback = callback
-            .ok_or_else(|| raise("redis.register_function must get a callback argument"))?;
+    pub fn add(&mut self, call: &Call<'_>, keeper: &Keeper) -> stack::Result<()> {
+        let Registration { name, has_callback, description, flags } = Registration::of(call)?;
+        let name = name
+            .ok_or_else(|| refusal("redis.register_function must get a function name argument"))?;
+        if !has_callback {
+            return Err(refusal("redis.register_function must get a callback argument"));
+        }
         if !is_function_name(&name) {
-            return Err(ErrorReply::raise(BAD_NAME));
+            return Err(Error::reply(BAD_NAME));
         }
         let name = String::from_utf8_lossy(&name).into_owned();
         if self.callbacks.contains_key(&name.to_ascii_lowercase()) {
-            return Err(raise("Function already exists in the library"));
+            return Err(refusal("Function already exists in the library"));
         }
         self.bytes += name.len() + description.as_ref().map_or(0, Vec::len);
         if self.bytes > LIBRARIES_BYTES_MAX || self.functions.len() == FUNCTIONS_MAX {
-            return Err(ErrorReply::raise(too_many_functions()));
+            return Err(Error::reply(too_many_functions()));
         }
-        self.callbacks
-            .insert(name.to_ascii_lowercase(), lua.create_registry_value(callback)?.into());
+        self.callbacks.insert(name.to_ascii_lowercase(), keeper.keep(call.stack)?.into());
         self.functions.push(Function { name, flags, description });
         Ok(())
     }
@@ -161,7 +176,7 @@ impl Scripts {
         &mut self,
         codes: Vec<Vec<u8>>,
     ) -> Result<Vec<Rc<Library>>, String> {
-        let (clock, mut bytes) = (Rc::new(Clock::start(LIBRARY_TIME_MAX)), 0);
+        let (clock, mut bytes) = (Clock::start(LIBRARY_TIME_MAX), 0);
         let examine = |code: Vec<u8>| {
             let (name, registered) = self.run_library(&code, &clock)?;
             bytes += code.len() + registered.bytes;
@@ -175,13 +190,9 @@ impl Scripts {
         libraries
     }
 
-    fn run_library(
-        &mut self,
-        text: &[u8],
-        clock: &Rc<Clock>,
-    ) -> Result<(String, Registered), String> {
+    fn run_library(&mut self, text: &[u8], clock: &Clock) -> Result<(String, Registered), String> {
         let (name, code) = shebang::split_library(text)?;
-        let registered = self.interpreter()?.run_library(code, clock)?;
+        let registered = self.interpreter().run_library(code, clock)?;
         if registered.functions.is_empty() {
             return Err("ERR No functions registered".to_owned());
         }
@@ -193,13 +204,13 @@ impl Scripts {
         &mut self,
         name: &str,
         functions: Option<&Functions>,
-    ) -> Result<(Rc<RegistryKey>, Declared), String> {
+    ) -> Result<(Rc<Kept>, Declared), String> {
         let functions = functions.ok_or(NO_FUNCTION)?;
         let (library, function) = functions.find(name).ok_or(NO_FUNCTION)?;
         if !self.libraries.get(&library.name).is_some_and(|it| Rc::ptr_eq(&it.library, library)) {
             self.libraries.retain(|_, compiled| functions.has(&compiled.library));
             // A library that just made it at the client's node must not fail here.
-            let clock = Rc::new(Clock::start(2 * LIBRARY_TIME_MAX));
+            let clock = Clock::start(2 * LIBRARY_TIME_MAX);
             let (_, Registered { callbacks, .. }) = self.run_library(&library.code, &clock)?;
             let compiled = CompiledLibrary { library: Rc::clone(library), callbacks };
             self.libraries.insert(library.name.clone(), compiled);

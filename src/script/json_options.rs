@@ -2,7 +2,7 @@
 //! Redis keeps a change for all later scripts of all clients. Here it ends with its script.
 
 use super::native::Call;
-use mlua::{IntoLua, MultiValue, Result, Value};
+use super::stack::{Result, Value};
 use std::cell::Cell;
 
 #[derive(Clone, Copy)]
@@ -50,10 +50,10 @@ impl Default for JsonOptions {
     }
 }
 
-type Setter = fn(&Call<'_>, &mut JsonOptions) -> Result<Value>;
+type Setter = fn(&Call<'_>, &mut JsonOptions) -> Result<()>;
 
 /// The name of each function, and what it does with each of its arguments.
-pub const JSON_SETTERS: [(&str, &[Setter]); 8] = [
+pub static JSON_SETTERS: [(&str, &[Setter]); 8] = [
     (
         "encode_sparse_array",
         &[
@@ -72,55 +72,52 @@ pub const JSON_SETTERS: [(&str, &[Setter]); 8] = [
 ];
 
 /// One call of a function of [`JSON_SETTERS`].
-pub fn configure(
-    call: &Call<'_>,
-    setters: &[Setter],
-    options: &Cell<JsonOptions>,
-) -> Result<MultiValue> {
-    if call.arguments.len() > setters.len() {
+pub fn configure(call: &Call<'_>, setters: &[Setter], options: &Cell<JsonOptions>) -> Result<()> {
+    if call.count() > setters.len() {
         return Err(call.bad_argument(setters.len() + 1, "found too many arguments"));
     }
     let mut changed = options.get();
-    let values = setters.iter().map(|setter| setter(call, &mut changed)).collect();
+    let result = setters.iter().try_for_each(|setter| setter(call, &mut changed));
     options.set(changed);
-    values
+    result
 }
 
-fn integer(call: &Call<'_>, place: usize, option: &mut i32, min: i32, max: i32) -> Result<Value> {
+fn integer(call: &Call<'_>, place: usize, option: &mut i32, min: i32, max: i32) -> Result<()> {
     let number = call.int_or(place, *option)?;
     if !(min..=max).contains(&number) {
         // Redis blames the first argument for all.
         return Err(call.bad_argument(1, &format!("expected integer between {min} and {max}")));
     }
     *option = number;
-    Ok(Value::Number(number.into()))
+    call.push_number(number)
 }
 
 /// The place of the first argument among `names`, of which a boolean means the first or the second.
 fn choice(call: &Call<'_>, names: &[&str]) -> Result<Option<usize>> {
     match call.get(1) {
         None | Some(Value::Nil) => Ok(None),
-        Some(Value::Boolean(truth)) => Ok(Some(usize::from(*truth))),
+        Some(Value::Boolean(truth)) => Ok(Some(usize::from(truth))),
         Some(_) => {
             let given = call.text(1)?;
-            let invalid = || call.bad_argument(1, &format!("invalid option '{}'", given.display()));
+            let given = String::from_utf8_lossy(&given);
+            let invalid = || call.bad_argument(1, &format!("invalid option '{given}'"));
             names.iter().position(|name| given == *name).map(Some).ok_or_else(invalid)
         }
     }
 }
 
-fn switch(call: &Call<'_>, option: &mut bool) -> Result<Value> {
+fn switch(call: &Call<'_>, option: &mut bool) -> Result<()> {
     *option = choice(call, &["off", "on"])?.map_or(*option, |place| place == 1);
-    Ok(Value::Boolean(*option))
+    call.stack.push_boolean(*option)
 }
 
-fn encode_invalid(call: &Call<'_>, options: &mut JsonOptions) -> Result<Value> {
+fn encode_invalid(call: &Call<'_>, options: &mut JsonOptions) -> Result<()> {
     use InvalidNumbers::{Null, Refused, Written};
     if let Some(place) = choice(call, &["off", "on", "null"])? {
         options.encode_invalid = [Refused, Written, Null][place];
     }
     match options.encode_invalid {
-        Null => "null".into_lua(call.lua),
-        other => Ok(Value::Boolean(other == Written)),
+        Null => call.push_string(b"null"),
+        other => call.stack.push_boolean(other == Written),
     }
 }

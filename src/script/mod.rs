@@ -10,7 +10,8 @@
 //! # The way of a script
 //!
 //! 1. [`Scripts`] compiles it once, and remembers it for `EVALSHA` (`loaded.rs`). All scripts of a node
-//!    share one Lua state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
+//!    share one Lua state (`interpreter.rs`), in which `prelude.lua` keeps them apart. Values pass
+//!    between Lua and Rust on Lua's stack (`stack.rs`).
 //! 2. `redis.call` parses its words as those of any client (`commands.rs`). A logged command needs no
 //!    request.
 //! 3. The operation is executed on a *scratch*: a small store that adopts each key before a write
@@ -44,6 +45,7 @@ mod held_pops;
 mod interpreter;
 mod json;
 mod json_options;
+mod kept;
 mod keys;
 mod library;
 mod loaded;
@@ -58,8 +60,10 @@ mod replay;
 mod replies;
 mod scratch;
 mod shebang;
+mod stack;
 mod strings;
 mod structs;
+mod tables;
 mod unapplied;
 mod values;
 
@@ -84,8 +88,8 @@ use crate::util::vec_map::VecMap;
 use commands::Commands;
 use functions::CompiledLibrary;
 use interpreter::Interpreter;
+use kept::Kept;
 use loaded::Loaded;
-use mlua::RegistryKey;
 use scratch::OOM;
 use shebang::Declared;
 pub(crate) use shebang::declares_no_writes;
@@ -101,8 +105,6 @@ pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory for compiling a script, and for one that [`Scripts::run`] runs, in bytes. A node gives a
 /// script more if it has more.
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
-/// The longest string that a library function builds within that memory, in bytes.
-pub const SCRIPT_STRING_BYTES_MAX: usize = SCRIPT_MEMORY_MAX / 2;
 /// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
 /// The CPU time for compiling a script, and for one that [`Scripts::run`] runs.
@@ -196,7 +198,7 @@ pub struct Scripts {
 
 struct KnownScript {
     script: Rc<Script>,
-    function: Rc<RegistryKey>,
+    function: Rc<Kept>,
     declared: Declared,
     used: u64,
     /// The newest term whose leader has run it for this node; 0: none.
@@ -248,14 +250,14 @@ impl Scripts {
         self.function(script).map(drop)
     }
 
-    fn function(&mut self, script: &Rc<Script>) -> Result<(Rc<RegistryKey>, Declared), String> {
+    fn function(&mut self, script: &Rc<Script>) -> Result<(Rc<Kept>, Declared), String> {
         self.uses += 1;
         if let Some(known) = self.known.get_mut(&script.hash) {
             known.used = self.uses;
             return Ok((known.function.clone(), known.declared));
         }
         let (declared, code) = shebang::split(&script.text)?;
-        let function = Rc::new(self.interpreter()?.compile(code)?);
+        let function = Rc::new(self.interpreter().compile(code)?);
         self.evict_for(script.text.len());
         self.bytes += script.text.len();
         let known = KnownScript {
@@ -271,17 +273,14 @@ impl Scripts {
     }
 
     /// The interpreter, with space for more code.
-    fn interpreter(&mut self) -> Result<&Interpreter, String> {
+    fn interpreter(&mut self) -> &mut Interpreter {
         self.tidy();
-        if self.interpreter.is_none() {
-            self.interpreter = Some(Interpreter::new().map_err(|error| format!("ERR {error}"))?);
-        }
-        Ok(self.interpreter.as_ref().expect("it was just made"))
+        self.interpreter.get_or_insert_with(Interpreter::new)
     }
 
     /// Forgets all compiled scripts if they take too much memory.
     fn tidy(&mut self) {
-        if self.interpreter.as_ref().is_some_and(|interpreter| !interpreter.tidy()) {
+        if self.interpreter.as_mut().is_some_and(|interpreter| !interpreter.tidy()) {
             *self = Scripts { loaded: std::mem::take(&mut self.loaded), ..Scripts::default() };
         }
     }
@@ -380,7 +379,7 @@ impl Scripts {
             ));
         }
         let may_write = arguments.may_write && declared != Declared::NoWrites;
-        let interpreter = self.interpreter.as_ref().expect("it has compiled the script");
+        let interpreter = self.interpreter.as_mut().expect("it has compiled the script");
         let (mark, mut reply) = (scratch.begin_script(), Vec::new());
         let commands = Commands { scratch, host, db: arguments.db, may_write, may_grow };
         let has_failed = interpreter.run((script, &function), arguments, commands, &mut reply);

@@ -3,11 +3,9 @@
 //! are unknown.
 
 use super::SCRIPT_NESTING_MAX;
-use super::native::{
-    BUILT_CAPACITY_BYTES, Call, DECODED_BYTES_PER_BYTE, Made, RESULTS_MAX, VALUE_WORK, as_number,
-};
+use super::native::{BUILT_CAPACITY_BYTES, Call, RESULTS_MAX, VALUE_WORK};
 use super::numbers::truncate;
-use mlua::{Error, MultiValue, Result, Table, Value};
+use super::stack::{Result, Table, Value};
 
 /// A table inside of so many others is packed as nil, which ends cycles.
 const PACKED_DEPTH_MAX: usize = 16;
@@ -33,34 +31,33 @@ const SHORT_ARRAY: u8 = 0x90;
 const SHORT_STRING: u8 = 0xa0;
 
 /// `cmsgpack.pack`
-pub fn pack(call: &Call<'_>) -> Result<Value> {
-    if call.arguments.is_empty() {
+pub fn pack(call: &Call<'_>) -> Result<()> {
+    if call.count() == 0 {
         return Err(call.bad_argument(0, "MessagePack pack needs input."));
     }
     let mut packer = Packer { call, out: Vec::with_capacity(BUILT_CAPACITY_BYTES) };
-    call.arguments.iter().try_for_each(|value| packer.value(value, 0))?;
-    call.string(&packer.out)
+    (1..).map_while(|place| call.get(place)).try_for_each(|value| packer.value(value, 0))?;
+    call.push_string(&packer.out)
 }
 
 /// `cmsgpack.unpack`
-pub fn unpack(call: &Call<'_>) -> Result<MultiValue> {
+pub fn unpack(call: &Call<'_>) -> Result<()> {
     unpack_some(call, 0, 0)
 }
 
 /// `cmsgpack.unpack_one`
-pub fn unpack_one(call: &Call<'_>) -> Result<MultiValue> {
+pub fn unpack_one(call: &Call<'_>) -> Result<()> {
     unpack_some(call, 1, call.long_or(2, 0)?)
 }
 
 /// `cmsgpack.unpack_limit`
-pub fn unpack_limit(call: &Call<'_>) -> Result<MultiValue> {
+pub fn unpack_limit(call: &Call<'_>) -> Result<()> {
     unpack_some(call, truncate(call.number(2)?), call.long_or(3, 0)?)
 }
 
 /// With a limit or an offset, the first result is the offset of the rest, or -1 if there is none.
-fn unpack_some(call: &Call<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
+fn unpack_some(call: &Call<'_>, limit: i64, offset: i64) -> Result<()> {
     let input = call.text(1)?;
-    let input = input.as_bytes();
     let (shown, length) = (offset as i32, input.len());
     if offset < 0 || limit < 0 {
         // Redis shows the length where it speaks of the limit.
@@ -73,24 +70,23 @@ fn unpack_some(call: &Call<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
     };
     let takes_all = limit == 0 && offset == 0;
     let mut unpacker = Unpacker { call, rest, pairs_left: rest.len() / 2 };
-    let mut values = MultiValue::new();
-    call.meter.with_space(call.lua, rest.len() * DECODED_BYTES_PER_BYTE, || {
-        while !unpacker.rest.is_empty() && (takes_all || (values.len() as i64) < limit) {
-            if values.len() == RESULTS_MAX {
-                return Err(call.error(
-                    "stack overflow (too many return values at once; \
-                    use unpack_one or unpack_limit instead.)",
-                ));
-            }
-            values.push_back(call.value(unpacker.value(1)?)?);
+    let mut count = 0;
+    while !unpacker.rest.is_empty() && (takes_all || (count as i64) < limit) {
+        if count == RESULTS_MAX {
+            return Err(call.error(
+                "stack overflow (too many return values at once; \
+                use unpack_one or unpack_limit instead.)",
+            ));
         }
-        Ok(())
-    })?;
+        unpacker.push_value(1)?;
+        count += 1;
+    }
     if !takes_all {
         let left = unpacker.rest.len();
-        values.push_front(Value::Number(if left == 0 { -1.0 } else { (length - left) as f64 }));
+        call.push_number(if left == 0 { -1.0 } else { (length - left) as f64 })?;
+        call.stack.sink();
     }
-    Ok(values)
+    Ok(())
 }
 
 struct Packer<'a> {
@@ -113,20 +109,19 @@ impl Packer<'_> {
         self.put(marker, number, width)
     }
 
-    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+    fn value(&mut self, value: Value<'_>, depth: usize) -> Result<()> {
         self.call.spend(VALUE_WORK)?;
-        match (value, as_number(value)) {
-            (_, Some(number)) => self.number(number),
-            (Value::Boolean(truth), _) => self.put(if *truth { TRUE } else { FALSE }, 0, 0),
-            (Value::String(text), _) => {
-                let text = text.as_bytes();
+        match value {
+            Value::Number(number) => self.number(number),
+            Value::Boolean(truth) => self.put(if truth { TRUE } else { FALSE }, 0, 0),
+            Value::String(text) => {
                 match text.len() {
                     length @ ..32 => self.put(SHORT_STRING | length as u8, 0, 0)?,
                     length => self.put_unsigned(STRING_8, 1, length as u64)?,
                 }
-                self.call.append(&mut self.out, &text)
+                self.call.append(&mut self.out, text)
             }
-            (Value::Table(table), _) if depth < PACKED_DEPTH_MAX => self.table(table, depth + 1),
+            Value::Table(table) if depth < PACKED_DEPTH_MAX => self.table(table, depth + 1),
             _ => self.put(NIL, 0, 0),
         }
     }
@@ -150,44 +145,32 @@ impl Packer<'_> {
     }
 
     /// A table is an array if its keys are the numbers from 1 to their count. So an empty one is, too.
-    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        // A table that was emptied can still have a million slots to walk through.
-        self.call.meter.check_time()?;
-        let mut pairs = table.pairs::<Value, Value>();
-        let first = pairs.next().transpose()?;
-        if let Some(first @ (Value::String(_), _)) = first {
-            return self.map(std::iter::once(Ok(first)).chain(pairs), depth);
-        }
+    fn table(&mut self, table: Table<'_>, depth: usize) -> Result<()> {
+        self.call.spend_on_traversal()?;
         let (mut count, mut last) = (0, 0.0_f64);
-        for pair in first.map(Ok).into_iter().chain(pairs) {
-            self.call.spend(VALUE_WORK)?;
-            let index = as_number(&pair?.0).filter(|index| *index >= 1.0 && index.fract() == 0.0);
-            (count, last) = (count + 1, last.max(index.unwrap_or(f64::INFINITY)));
-        }
-        if last != count as f64 {
-            return self.map(table.pairs(), depth);
+        table.for_each(|key, _| {
+            (count, last) = (count + 1, last.max(key.place().unwrap_or(f64::INFINITY)));
+            self.call.spend(VALUE_WORK).map(|()| last.is_finite())
+        })?;
+        if last != f64::from(count) {
+            return self.map(table, depth);
         }
         match count {
             ..16 => self.put(SHORT_ARRAY | count as u8, 0, 0)?,
-            _ => self.put_unsigned(ARRAY_16, 2, count)?,
+            _ => self.put_unsigned(ARRAY_16, 2, count as u64)?,
         }
-        (1..=count).try_for_each(|index| self.value(&table.raw_get(index)?, depth))
+        (1..=count).try_for_each(|place| table.item(place, |item| self.value(item, depth)))
     }
 
     /// Passes over the pairs once, and puts their number in front of them afterwards.
-    fn map(
-        &mut self,
-        pairs: impl Iterator<Item = Result<(Value, Value)>>,
-        depth: usize,
-    ) -> Result<()> {
+    fn map(&mut self, table: Table<'_>, depth: usize) -> Result<()> {
         let (start, mut count) = (self.out.len(), 0);
         self.put(SHORT_MAP, 0, 0)?;
-        for pair in pairs {
-            let (key, value) = pair?;
-            self.value(&key, depth)?;
-            self.value(&value, depth)?;
+        table.for_each(|key, value| {
             count += 1;
-        }
+            self.value(key, depth)?;
+            self.value(value, depth).map(|()| true)
+        })?;
         if count < 16 {
             self.out[start] |= count as u8;
             return Ok(());
@@ -216,7 +199,7 @@ impl<'a> Unpacker<'a> {
         Ok(self.take(width)?.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte)))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Made<'a>> {
+    fn push_value(&mut self, depth: usize) -> Result<()> {
         self.call.spend(VALUE_WORK)?;
         let marker = self.take(1)?[0];
         let length = match marker {
@@ -226,63 +209,58 @@ impl<'a> Unpacker<'a> {
             ARRAY_16..0xe0 => self.bits(2 << (marker & 1))? as usize,
             _ => 0,
         };
-        Ok(Made::Value(match marker {
-            ..SHORT_MAP | 0xe0.. => Value::Number(f64::from(marker as i8)),
-            SHORT_MAP..SHORT_ARRAY | MAP_16..0xe0 => Value::Table(self.map(length, depth)?),
-            SHORT_ARRAY..SHORT_STRING | ARRAY_16..MAP_16 => {
-                Value::Table(self.array(length, depth)?)
+        let stack = self.call.stack;
+        stack.push_number(match marker {
+            SHORT_MAP..SHORT_STRING | ARRAY_16..0xe0 if depth > SCRIPT_NESTING_MAX => {
+                let why = format!("Found too many nested data structures ({depth})");
+                return Err(self.call.error(why));
             }
+            SHORT_MAP..SHORT_ARRAY | MAP_16..0xe0 => return self.push_map(length, depth),
+            SHORT_ARRAY..SHORT_STRING | ARRAY_16..MAP_16 => return self.push_array(length, depth),
             SHORT_STRING..NIL | STRING_8..ARRAY_16 => {
-                return self.call.lazy_string(self.take(length)?);
+                return self.call.push_string(self.take(length)?);
             }
-            NIL => Value::Nil,
-            FALSE | TRUE => Value::Boolean(marker == TRUE),
-            FLOAT_32 => Value::Number(f32::from_bits(self.bits(4)? as u32).into()),
-            FLOAT_64 => Value::Number(f64::from_bits(self.bits(8)?)),
+            NIL => return stack.push_nil(),
+            FALSE | TRUE => return stack.push_boolean(marker == TRUE),
+            ..SHORT_MAP | 0xe0.. => f64::from(marker as i8),
+            FLOAT_32 => f32::from_bits(self.bits(4)? as u32).into(),
+            FLOAT_64 => f64::from_bits(self.bits(8)?),
             // As in Redis, the upper half of the 64-bit numbers becomes negative.
-            UINT_8..INT_8 => Value::Number(self.bits(1 << (marker - UINT_8))? as i64 as f64),
+            UINT_8..INT_8 => self.bits(1 << (marker - UINT_8))? as i64 as f64,
             INT_8..0xd4 => {
                 let width = 1 << (marker - INT_8);
                 let unused = 64 - 8 * width;
-                Value::Number(((self.bits(width)? as i64) << unused >> unused) as f64)
+                ((self.bits(width)? as i64) << unused >> unused) as f64
             }
             _ => return Err(self.call.error("Bad data format in input.")),
-        }))
+        })
     }
 
-    fn table(&self, pairs: usize, depth: usize) -> Result<Table> {
-        if depth > SCRIPT_NESTING_MAX {
-            return Err(self
-                .call
-                .error(format!("Found too many nested data structures ({depth})")));
-        }
-        self.call.lua.create_table_with_capacity(0, pairs)
+    /// It can have holes. So it grows as in Redis, and `#` finds the same end.
+    fn push_array(&mut self, length: usize, depth: usize) -> Result<()> {
+        self.call.stack.push_table((0, 0), |table| {
+            (1..=i32::MAX).take(length).try_for_each(|place| {
+                self.push_value(depth + 1)?;
+                table.set_item(place)
+            })
+        })
     }
 
-    fn array(&mut self, length: usize, depth: usize) -> Result<Table> {
-        let table = self.table(0, depth)?;
-        for index in 1..=length {
-            let key = Made::Value(Value::Integer(index as i64));
-            self.call.set(&table, key, self.value(depth + 1)?)?;
-        }
-        Ok(table)
-    }
-
-    fn map(&mut self, pairs: usize, depth: usize) -> Result<Table> {
+    fn push_map(&mut self, pairs: usize, depth: usize) -> Result<()> {
         let (possible, is_large) = (pairs.min(self.pairs_left), pairs > GROWING_PAIRS_MAX);
         self.pairs_left -= possible;
-        let table = self.table(if is_large { possible } else { 0 }, depth)?;
-        for place in 0..pairs {
-            match (self.value(depth + 1)?, self.value(depth + 1)?) {
-                (Made::Value(Value::Nil), _) => return Err(Error::runtime("table index is nil")),
-                (Made::Value(Value::Number(key)), _) if key.is_nan() => {
-                    return Err(Error::runtime("table index is NaN"));
+        let stack = self.call.stack;
+        stack.push_table((0, if is_large { possible } else { 0 }), |table| {
+            (0..pairs).try_for_each(|place| {
+                self.push_value(depth + 1)?;
+                self.push_value(depth + 1)?;
+                if place < possible {
+                    return table.set();
                 }
-                (key, value) if place < possible => self.call.set(&table, key, value)?,
                 // The maps claim more than the input holds, so an error is still to come.
-                _ => {}
-            }
-        }
-        Ok(table)
+                stack.take(|_| ());
+                stack.take(|key| key.check_key())
+            })
+        })
     }
 }

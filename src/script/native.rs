@@ -1,94 +1,79 @@
 //! What the library functions in Rust have in common: Lua's rules for arguments, its error messages, and
 //! metered results.
 //!
-//! None of them calls back into a script, so they never nest. None may panic: a release aborts then.
-//! Their errors are plain `Result`s, which mlua turns into Lua's `longjmp` after the function has
-//! returned, so nothing has to unwind.
+//! Each function pushes its results. None calls back into a script, so they never nest. None may panic:
+//! the process aborts then.
 
 use super::meter::Meter;
-use super::numbers::{lua_text, truncate};
-use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+use super::numbers::{lua_text, plain_decimal, truncate};
+use super::stack::{Error, Frame, Result, SLOTS_MAX, Stack, Table, Value};
+use std::borrow::Cow;
 use std::fmt;
-use std::rc::Rc;
 
 /// The chunk names of a script, of a library of functions, and of our own Lua code.
 pub const SCRIPT_SOURCE: &str = "@user_script";
 pub const FUNCTION_SOURCE: &str = "@user_function";
 pub const SANDBOX_SOURCE: &str = "=sandbox";
 /// How far up the call stack the script's own line is looked for.
-const FRAMES_MAX: usize = 6;
+const FRAMES_MAX: u8 = 6;
 /// One value that is encoded or decoded counts as so much work.
 pub const VALUE_WORK: usize = 64;
-/// One byte of RESP, JSON or MessagePack becomes at most so many in the interpreter: an empty table
-/// (64), its slot in an array that has just doubled (32), and its share of a map whose head claims too
-/// many pairs (40).
-pub const DECODED_BYTES_PER_BYTE: usize = 160;
-/// What a string takes in the interpreter besides its bytes, at most.
-const STRING_HEAD_BYTES: usize = 64;
-/// For a longer string, checking its UTF-8 costs more than a handle.
-pub const LAZY_BYTES_MAX: usize = 256;
+/// Reading or moving an item of a table counts as so much work.
+pub const ITEM_WORK: usize = 32;
 /// The initial capacity of a string that a library function builds, in bytes.
 pub const BUILT_CAPACITY_BYTES: usize = 128;
-/// The results of one call. Lua's stack holds 8000 values, of which mlua needs some.
-pub const RESULTS_MAX: usize = 7900;
+/// The results of a decoder. It needs some slots of the stack for the value that it is at.
+pub const RESULTS_MAX: usize = SLOTS_MAX - 100;
 
 /// One call of a library function. Arguments count from 1, as in Lua's messages.
+#[derive(Clone, Copy)]
 pub struct Call<'a> {
-    pub lua: &'a Lua,
-    pub meter: &'a Rc<Meter>,
-    pub arguments: MultiValue,
+    pub stack: &'a Stack<'a>,
+    pub meter: &'a Meter<'a>,
+    /// For messages. `None`: the name by which the script has called the function.
+    pub name: Option<&'static str>,
 }
 
-/// What a decoder has read.
-pub enum Made<'a> {
-    /// A string that is not in the interpreter yet.
-    Text(&'a str),
-    Value(Value),
-}
+impl<'a> Call<'a> {
+    pub fn named(&self, name: &'static str) -> Self {
+        Call { name: Some(name), ..*self }
+    }
 
-/// Makes a function for scripts.
-pub fn function<R: IntoLuaMulti>(
-    lua: &Lua,
-    meter: &Rc<Meter>,
-    body: impl Fn(&Call<'_>) -> Result<R> + 'static,
-) -> Result<Function> {
-    let meter = Rc::clone(meter);
-    lua.create_function(move |lua, arguments: MultiValue| {
-        meter.spend(lua, arguments.len())?;
-        body(&Call { lua, meter: &meter, arguments })
-    })
-}
+    #[inline]
+    pub fn count(&self) -> usize {
+        self.stack.argument_count()
+    }
 
-impl Call<'_> {
-    pub fn get(&self, place: usize) -> Option<&Value> {
-        self.arguments.get(place - 1)
+    #[inline]
+    pub fn get(&self, place: usize) -> Option<Value<'a>> {
+        self.stack.argument(place)
     }
 
     pub fn is_absent(&self, place: usize) -> bool {
-        self.get(place).is_none_or(Value::is_nil)
+        matches!(self.get(place), None | Some(Value::Nil))
     }
 
     /// A string, or a number as text.
-    pub fn text(&self, place: usize) -> Result<LuaString> {
-        match self.get(place) {
-            Some(Value::String(text)) => Ok(text.clone()),
-            other => match other.and_then(as_number) {
-                Some(number) => self.lua.create_string(lua_text(number)),
-                None => Err(self.wrong_type(place, "string")),
-            },
-        }
+    pub fn text(&self, place: usize) -> Result<Cow<'a, [u8]>> {
+        self.get(place).and_then(Value::text).ok_or_else(|| self.wrong_type(place, "string"))
     }
 
     /// A number, or a string that spells one.
     pub fn number(&self, place: usize) -> Result<f64> {
-        let number = match self.get(place) {
+        self.to_number(place)?.ok_or_else(|| self.wrong_type(place, "number"))
+    }
+
+    /// What `tonumber` says.
+    #[inline]
+    pub fn to_number(&self, place: usize) -> Result<Option<f64>> {
+        Ok(match self.get(place) {
+            Some(Value::Number(number)) => Some(number),
             Some(Value::String(text)) => {
-                self.spend(text.as_bytes().len())?;
-                self.lua.coerce_number(Value::String(text.clone()))?
+                self.spend(text.len())?;
+                plain_decimal(text).or_else(|| self.stack.to_number(place))
             }
-            other => other.and_then(as_number),
-        };
-        number.ok_or_else(|| self.wrong_type(place, "number"))
+            _ => None,
+        })
     }
 
     /// C's `int`, to which Lua cuts most counts and positions.
@@ -105,46 +90,43 @@ impl Call<'_> {
         if self.is_absent(place) { Ok(default) } else { self.number(place).map(truncate) }
     }
 
-    pub fn table(&self, place: usize) -> Result<&Table> {
-        self.get(place).and_then(Value::as_table).ok_or_else(|| self.wrong_type(place, "table"))
+    pub fn table(&self, place: usize) -> Result<Table<'a>> {
+        match self.get(place) {
+            Some(Value::Table(table)) => Ok(table),
+            _ => Err(self.wrong_type(place, "table")),
+        }
     }
 
     #[inline]
     pub fn spend(&self, work: usize) -> Result<()> {
-        self.meter.spend(self.lua, work)
+        self.meter.spend(self.stack, work)
     }
 
-    /// Makes a string of Lua.
-    pub fn string(&self, bytes: &[u8]) -> Result<Value> {
-        let create = || self.lua.create_string(bytes);
-        let text = self.meter.with_space(self.lua, STRING_HEAD_BYTES + bytes.len(), create)?;
-        self.spend(bytes.len())?;
-        Ok(Value::String(text))
+    /// Counts the empty slots that a traversal may have to pass. A table that was emptied can still have
+    /// a million, but not more than the interpreter's memory holds.
+    #[inline]
+    pub fn spend_on_traversal(&self) -> Result<()> {
+        self.spend(self.stack.used_bytes() / 1024)
     }
 
-    /// Sets a field. A text in UTF-8 goes straight into the table, without a handle of mlua's.
-    pub fn set(&self, table: &Table, key: Made<'_>, value: Made<'_>) -> Result<()> {
-        match (key, value) {
-            (Made::Text(key), Made::Text(value)) => table.raw_set(key, value),
-            (Made::Text(key), Made::Value(value)) => table.raw_set(key, value),
-            (Made::Value(key), Made::Text(value)) => table.raw_set(key, value),
-            (Made::Value(key), Made::Value(value)) => table.raw_set(key, value),
-        }
+    #[inline]
+    pub fn push_string(&self, bytes: &[u8]) -> Result<()> {
+        self.stack.push_string(bytes)?;
+        self.spend(bytes.len())
     }
 
-    /// As [`Call::string`], within [`Meter::with_space`].
-    pub fn lazy_string<'t>(&self, bytes: &'t [u8]) -> Result<Made<'t>> {
-        match (bytes.len() <= LAZY_BYTES_MAX).then(|| str::from_utf8(bytes)) {
-            Some(Ok(text)) => self.spend(bytes.len()).map(|()| Made::Text(text)),
-            _ => self.string(bytes).map(Made::Value),
-        }
+    #[inline]
+    pub fn push_number(&self, number: impl Into<f64>) -> Result<()> {
+        self.stack.push_number(number.into())
     }
 
-    pub fn value(&self, made: Made<'_>) -> Result<Value> {
-        match made {
-            Made::Text(text) => self.string(text.as_bytes()),
-            Made::Value(value) => Ok(value),
-        }
+    /// Pushes a table with one field, whose value `push` pushes.
+    pub fn push_single_field(
+        &self,
+        name: &str,
+        push: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<()> {
+        self.stack.push_table((0, 1), |table| table.set_field(name, push))
     }
 
     /// Adds to a string that is being built outside of the interpreter's memory.
@@ -166,31 +148,31 @@ impl Call<'_> {
     }
 
     /// An error that begins with the line of the caller, as those of Lua's own library do.
+    #[cold]
     pub fn error(&self, message: impl fmt::Display) -> Error {
-        for level in 1..FRAMES_MAX {
-            match frame(self.lua, level) {
-                Frame::Script { source, line } => {
-                    return Error::runtime(format!("{}:{line}: {message}", &source[1..]));
-                }
-                Frame::Sandbox => {}
-                Frame::Other => break,
-            }
-        }
-        Error::runtime(message)
+        self.error_at_caller(&message)
     }
 
+    fn error_at_caller(&self, message: &dyn fmt::Display) -> Error {
+        Error::new(match callers(self.stack).find(|frame| frame.source != SANDBOX_SOURCE) {
+            Some(frame) if is_of_script(&frame) => {
+                format!("{}:{}: {message}", &frame.source[1..], frame.line)
+            }
+            _ => message.to_string(),
+        })
+    }
+
+    #[cold]
     pub fn wrong_type(&self, place: usize, expected: &str) -> Error {
-        let got = self.get(place).map_or("no value", type_name);
+        let got = self.get(place).map_or("no value", Value::type_name);
         self.bad_argument(place, &format!("{expected} expected, got {got}"))
     }
 
+    #[cold]
     pub fn bad_argument(&self, place: usize, why: &str) -> Error {
-        let named = self.lua.inspect_stack(0, |frame| {
-            let names = frame.names();
-            (names.name.map(String::from), names.name_what == Some("method"))
-        });
-        let (name, is_method) = named.unwrap_or_default();
-        let name = name.as_deref().unwrap_or("?");
+        let own = self.stack.frame(0).filter(|_| self.name.is_none());
+        let (name, is_method) = own.map(|frame| (frame.name, frame.is_method)).unwrap_or_default();
+        let name = name.as_deref().or(self.name).unwrap_or("?");
         match place as isize - isize::from(is_method) {
             0 if is_method => self.error(format!("calling '{name}' on bad self ({why})")),
             place => self.error(format!("bad argument #{place} to '{name}' ({why})")),
@@ -198,77 +180,80 @@ impl Call<'_> {
     }
 }
 
-enum Frame {
-    Script { source: &'static str, line: usize },
-    Sandbox,
-    Other,
+fn callers(stack: &Stack<'_>) -> impl Iterator<Item = Frame> {
+    (1..FRAMES_MAX).map_while(|level| stack.frame(level))
 }
 
-fn frame(lua: &Lua, level: usize) -> Frame {
-    let found = lua.inspect_stack(level, |frame| match frame.source().source.as_deref() {
-        Some(SCRIPT_SOURCE) => {
-            Frame::Script { source: SCRIPT_SOURCE, line: frame.current_line().unwrap_or(0) }
-        }
-        Some(FUNCTION_SOURCE) => {
-            Frame::Script { source: FUNCTION_SOURCE, line: frame.current_line().unwrap_or(0) }
-        }
-        Some(SANDBOX_SOURCE) => Frame::Sandbox,
-        _ => Frame::Other,
-    });
-    found.unwrap_or(Frame::Other)
+fn is_of_script(frame: &Frame) -> bool {
+    [SCRIPT_SOURCE, FUNCTION_SOURCE].contains(&&*frame.source)
 }
 
 /// The line at which the script is, for an error handler.
-pub fn script_line(lua: &Lua) -> Option<usize> {
-    (1..FRAMES_MAX).find_map(|level| match frame(lua, level) {
-        Frame::Script { line, .. } => Some(line),
-        _ => None,
-    })
+pub fn script_line(stack: &Stack<'_>) -> Option<usize> {
+    callers(stack).find(is_of_script).map(|frame| frame.line)
 }
 
-/// Lua 5.1 has one type of number, which mlua splits in two.
-pub fn as_number(value: &Value) -> Option<f64> {
-    match value {
-        Value::Integer(number) => Some(*number as f64),
-        Value::Number(number) => Some(*number),
-        _ => None,
-    }
-}
-
-/// What Lua's `type` says.
-pub fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Integer(_) => "number",
-        Value::LightUserData(_) | Value::Error(_) | Value::Other(_) => "userdata",
-        other => other.type_name(),
-    }
-}
-
-/// An error of the `redis` library. It begins with its own code, such as `ERR` or `NOPERM`.
-#[derive(Debug)]
-pub struct ErrorReply(pub String);
-
-impl ErrorReply {
-    pub fn raise(text: impl Into<String>) -> Error {
-        Error::external(ErrorReply(text.into()))
-    }
-}
-
-impl fmt::Display for ErrorReply {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ErrorReply {}
-
-/// The text of an error without mlua's additions, and whether it is an [`ErrorReply`].
-pub fn describe(error: &Error) -> (String, bool) {
-    match error {
-        Error::CallbackError { cause, .. } | Error::BadArgument { cause, .. } => describe(cause),
-        Error::RuntimeError(text) | Error::MemoryError(text) => {
-            (text.split("\nstack traceback:").next().unwrap_or_default().to_owned(), false)
+impl<'a> Value<'a> {
+    /// What Lua's `type` says.
+    pub fn type_name(self) -> &'static str {
+        match self {
+            Value::Nil => "nil",
+            Value::Boolean(_) => "boolean",
+            Value::Number(_) => "number",
+            Value::String(_) => "string",
+            Value::Table(_) => "table",
+            Value::Function => "function",
+            Value::Null => "userdata",
         }
-        other => (other.to_string(), other.downcast_ref::<ErrorReply>().is_some()),
+    }
+
+    pub fn is_true(self) -> bool {
+        !matches!(self, Value::Nil | Value::Boolean(false))
+    }
+
+    /// A string, or a number as text.
+    #[inline]
+    pub fn text(self) -> Option<Cow<'a, [u8]>> {
+        match self {
+            Value::String(text) => Some(text.into()),
+            Value::Number(number) => Some(lua_text(number).into_bytes().into()),
+            _ => None,
+        }
+    }
+
+    /// A key that is a place in a list: 1, 2 and so on.
+    #[inline]
+    pub fn place(self) -> Option<f64> {
+        let Value::Number(number) = self else { return None };
+        let is_whole = number as i64 as f64 == number || number.fract() == 0.0;
+        (number >= 1.0 && is_whole).then_some(number)
+    }
+}
+
+impl Table<'_> {
+    /// Lends the item at this place.
+    #[inline]
+    pub fn item<T>(self, place: i32, read: impl FnOnce(Value<'_>) -> Result<T>) -> Result<T> {
+        self.push_item(place)?;
+        self.stack().take(read)
+    }
+
+    pub fn push_field(self, name: &[u8]) -> Result<()> {
+        self.stack().push_string(name).map(|()| self.look_up())
+    }
+
+    /// Lends the value of a field.
+    #[inline]
+    pub fn field<T>(self, name: &str, read: impl FnOnce(Value<'_>) -> Result<T>) -> Result<T> {
+        self.push_field(name.as_bytes())?;
+        self.stack().take(read)
+    }
+
+    /// Sets a field to the value that `push` pushes.
+    #[inline]
+    pub fn set_field(self, name: &str, push: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.stack().push_string(name.as_bytes())?;
+        push()?;
+        self.set()
     }
 }

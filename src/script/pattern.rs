@@ -5,7 +5,7 @@
 
 use super::format::before_zero;
 use super::native::Call;
-use mlua::{Result, Value};
+use super::stack::Result;
 use std::ops::Range;
 
 /// As in Lua.
@@ -84,11 +84,11 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    pub fn capture_value(&self, index: usize, whole: &Range<usize>) -> Result<Value> {
+    pub fn push_capture(&self, index: usize, whole: &Range<usize>) -> Result<()> {
         match self.capture(index, whole)? {
-            Capture::Text { start, end } => self.call.string(&self.text[start..end]),
+            Capture::Text { start, end } => self.call.push_string(&self.text[start..end]),
             Capture::Position(at) | Capture::Open { start: at } => {
-                Ok(Value::Number(at as f64 + 1.0))
+                self.call.push_number(at as f64 + 1.0)
             }
         }
     }

@@ -6,12 +6,12 @@
 --
 -- All scripts share one interpreter, so they see the libraries only through empty tables that refuse
 -- every change.
-local native, load_tables, PROTECTED, CHECKED = ...
-local concat, describe, fail, is_over = native.concat, native.describe, native.fail, native.is_over
+local native, load_tables = ...
+local concat, fail, is_over = native.concat, native.fail, native.is_over
 local next_match = native.next_match
 local byte, raw_match, sub = string.byte, string.match, string.sub
-local error, raw_next, raw_pairs, raw_pcall, raw_get = error, next, pairs, pcall, rawget
-local raw_unpack, raw_xpcall, select, setmetatable, type = unpack, xpcall, select, setmetatable, type
+local error, raw_next, raw_pcall, raw_get = error, next, pcall, rawget
+local raw_unpack, select, setmetatable, type = unpack, select, setmetatable, type
 local raw_load, setfenv, environment = load, setfenv, nil
 
 local PIECE_BYTES = 512
@@ -20,16 +20,16 @@ local HANDLER_TRIES = 200
 
 -- For each read-only table, the one that has its contents.
 local contents_of = {}
-local tables, wrong_type, int, forget_list = load_tables(native, contents_of)
+local tables, wrong_type, int = load_tables(native, contents_of)
 
 local function refuse() fail('Attempt to modify a readonly table') end
 
--- `shown` is what `getmetatable` returns for it. `empty` is the table to use, if it exists already.
-local function read_only(contents, shown, empty)
+-- `shown` is what `getmetatable` returns for it. The second result is its real metatable.
+local function read_only(contents, shown)
     local hidden = {__index = contents, __newindex = refuse, __metatable = shown or false}
-    local front = setmetatable(empty or {}, hidden)
+    local front = setmetatable({}, hidden)
     contents_of[front] = contents
-    return front
+    return front, hidden
 end
 
 -- `into` with the named functions of `library`.
@@ -38,18 +38,11 @@ local function allow(into, library, names)
     return into
 end
 
--- These three look into a read-only table, but never hand out the table behind it.
+-- These two and `pairs` look into a read-only table, but never hand out the table behind it.
 local function next(...)
     local front, key = ...
     if type(front) ~= 'table' then wrong_type('next', 1, 'table', ...) end
     return raw_next(contents_of[front] or front, key)
-end
-
-local function pairs(...)
-    local front = ...
-    if type(front) ~= 'table' then wrong_type('pairs', 1, 'table', ...) end
-    if contents_of[front] then return next, front, nil end
-    return raw_pairs(front)
 end
 
 local function rawget(...)
@@ -63,10 +56,7 @@ end
 local function caught(why)
     if is_over() then error(why, 0) end
     -- In Redis, the library is in C, and has no lines.
-    if type(why) == 'string' then return raw_match(why, '^sandbox:%d%d?%d?: (.*)') or why end
-    if type(why) ~= 'userdata' then return why end
-    local text, is_reply = describe(why)
-    return is_reply and {err = text} or text or why
+    return type(why) == 'string' and raw_match(why, '^sandbox:%d%d?%d?: (.*)') or why
 end
 
 -- Calls its first argument with the others, and returns the results as one table. With many results,
@@ -118,6 +108,13 @@ local function loadstring(...)
     return setfenv(compiled, environment)
 end
 
+-- Compiles the text of a script or of a library, which the interpreter has.
+local function compile(name)
+    local compiled, why = raw_load(native.next_piece, name)
+    if not compiled then error(why, 0) end
+    return setfenv(compiled, environment)
+end
+
 local strings = allow({}, string, 'byte dump len lower reverse sub upper')
 allow(strings, native, 'char find format match rep')
 
@@ -165,88 +162,63 @@ function strings.gsub(...)
 end
 
 local lists = allow({concat = concat}, table, 'getn maxn')
-allow(lists, tables, 'foreach foreachi insert remove sort')
+allow(lists, tables, 'foreach foreachi')
+allow(lists, native, 'insert remove')
+lists.sort = tables.sort
 
 local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge
     ldexp log log10 mod modf pi pow rad sin sinh sqrt tan tanh]])
 allow(numbers, native, 'max min random randomseed')
 
--- Each run adds `call`.
 local redis = allow({
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
     -- Redis once had to be asked to replicate the effects of a script. Here nothing else is replicated.
     replicate_commands = function() return true end,
-}, native, 'REDIS_VERSION REDIS_VERSION_NUM error_reply log set_repl setresp sha1hex status_reply')
+}, native, [[REDIS_VERSION REDIS_VERSION_NUM error_reply log set_repl setresp sha1hex status_reply
+    pcall acl_check_cmd call]])
 
--- A second function for each script would be a large part of what a short one costs.
-function redis.pcall(...) return redis.call(PROTECTED, ...) end
-function redis.acl_check_cmd(...) return redis.call(CHECKED, ...) end
+local bits = allow({}, native, 'band bor bxor lshift rshift arshift rol ror tobit bnot bswap tohex')
 
 local json = allow({_NAME = 'cjson', _VERSION = '2.1.0'}, native, [[decode decode_invalid_numbers
     decode_max_depth encode encode_invalid_numbers encode_keep_buffer encode_max_depth
     encode_number_precision encode_sparse_array null decode_array_with_array_mt]])
-read_only({__is_cjson_array = true}, nil, native.array_metatable)
 
 local messages = allow({pack = native.pack_message, unpack = native.unpack_message}, native,
     'unpack_limit unpack_one')
 
 -- Each run of a script adds `KEYS` and `ARGV`.
 local globals = allow({
-    loadstring = loadstring, next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
-    rawset = tables.rawset, setmetatable = tables.setmetatable, unpack = tables.unpack,
+    loadstring = loadstring, next = next, pairs = native.pairs, pcall = pcall, rawget = rawget,
+    xpcall = xpcall, rawset = tables.rawset, setmetatable = tables.setmetatable,
+    unpack = native.unpack_list, tonumber = native.tonumber,
     string = read_only(strings), table = read_only(lists), math = read_only(numbers),
-    bit = read_only(native.bit), cjson = read_only(json), cmsgpack = read_only(messages),
+    bit = read_only(bits), cjson = read_only(json), cmsgpack = read_only(messages),
     struct = read_only(allow({}, native, 'pack size unpack')), redis = read_only(redis),
     os = read_only {clock = native.clock},
-}, _G, '_VERSION assert error getmetatable ipairs rawequal select tonumber tostring type')
+}, _G, '_VERSION assert error getmetatable ipairs rawequal select tostring type')
 globals.server = globals.redis
-globals._G = read_only(globals, read_only {})
-environment = globals._G
+local of_environment
+environment, of_environment = read_only(globals, (read_only {}))
+globals._G = environment
 local strict = {__index = function(_, name)
     if type(name) ~= 'string' and type(name) ~= 'number' then name = type(name) end
     fail("Script attempted to access nonexistent global variable '" .. name .. "'")
 end}
 setmetatable(globals, strict)
 
--- A library of functions sees only this while it is loaded, so it registers the same at every node. The
--- interpreter adds `register_function`.
+-- A library of functions sees only this while it is loaded, so it registers the same at every node.
 local loading_redis = setmetatable(allow({}, redis, [[LOG_DEBUG LOG_NOTICE LOG_VERBOSE LOG_WARNING
     REDIS_VERSION REDIS_VERSION_NUM log]]), strict)
+loading_redis.register_function = native.register_function
 local loading_globals = setmetatable({redis = read_only(loading_redis)}, strict)
 loading_globals.server = loading_globals.redis
 
 local of_strings = getmetatable('')
 of_strings.__index, of_strings.__metatable = strings, read_only {__index = globals.string}
 
-local running
-local function first_result() return (running()) end
-
-local function run(script, handler)
-    running = script
-    return raw_xpcall(first_result, handler)
-end
-
-local function run_script(script, handler, call, keys, arguments)
-    running, redis.call, globals.KEYS, globals.ARGV = script, call, keys, arguments
-    local has_worked, result = raw_xpcall(first_result, handler)
-    globals.KEYS, globals.ARGV = false, false
-    forget_list()
-    return has_worked, result
-end
-
--- A library may keep `redis.call` for later calls, so it gets one that outlives this call. That is a
--- table, because `return redis.call(...)` would lose its line in a function in Lua.
-local of_call = {__newindex = refuse, __metatable = false, __call = false}
-local lasting_call = setmetatable({}, of_call)
-contents_of[lasting_call] = {}
-
-local function run_function(callback, handler, call, keys, arguments)
-    of_call.__call, redis.call, globals.KEYS, globals.ARGV = call, lasting_call, nil, nil
-    local has_worked, result = raw_xpcall(function() return (callback(keys, arguments)) end, handler)
-    globals.KEYS, globals.ARGV = false, false
-    forget_list()
-    return has_worked, result
-end
-
-return run, run_script, run_function, globals._G, globals, loading_globals, loading_redis
+-- `Export` in `kept.rs` describes these, in the same order.
+return {
+    native.note_line, compile, globals, loading_globals, of_environment, contents_of,
+    read_only {__is_cjson_array = true}, raw_next, next,
+}

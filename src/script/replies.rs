@@ -5,13 +5,13 @@ use super::SCRIPT_NESTING_MAX;
 use super::format::before_zero;
 use super::memory::LONG_BUFFER_BYTES;
 use super::meter::Meter;
-use super::native::as_number;
-use super::numbers::{redis_text, truncate};
+use super::numbers::{put_redis_text, truncate};
+use super::stack::{Error, Result, Table, Value};
 use crate::kv::parse_integer;
 use crate::protocol::redis::resp::{
     CRLF, Version, put_array, put_bulk, put_integer, put_map, put_null, put_set,
 };
-use mlua::{Error, Result, Table, Value};
+use std::ops::Range;
 
 /// The format of a verbatim string and its colon, such as `txt:`.
 pub const FORMAT_BYTES: usize = 4;
@@ -21,7 +21,7 @@ const VALUES_PER_LOOK: usize = 64;
 
 pub struct ReplyWriter<'a> {
     pub out: &'a mut Vec<u8>,
-    pub meter: &'a Meter,
+    pub meter: &'a Meter<'a>,
     /// The client's.
     pub version: Version,
     /// The script has chosen RESP3, so `true` and `false` are booleans, and not 1 and null.
@@ -32,23 +32,22 @@ pub struct ReplyWriter<'a> {
 }
 
 impl ReplyWriter<'_> {
-    pub fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        match (value, as_number(value)) {
+    pub fn value(&mut self, value: Value<'_>, depth: usize) -> Result<()> {
+        match value {
             // As in Redis, the fraction is lost.
-            (_, Some(number)) => put_integer(self.out, truncate(number)),
-            (Value::String(text), _) => {
-                let text = text.as_bytes();
+            Value::Number(number) => put_integer(self.out, truncate(number)),
+            Value::String(text) => {
                 if self.out.len() + text.len() >= LONG_BUFFER_BYTES {
-                    self.meter.take_memory(text.len())?;
+                    self.meter.take_memory(text.len()).map_err(Error::new)?;
                     self.out.reserve_exact(self.bytes_max.saturating_sub(self.out.len()));
                 }
-                put_bulk(self.out, &text);
+                put_bulk(self.out, text);
             }
-            (Value::Boolean(truth), _) if self.has_booleans => {
-                put_boolean(self.out, self.version, *truth);
+            Value::Boolean(truth) if self.has_booleans => {
+                put_boolean(self.out, self.version, truth)
             }
-            (Value::Boolean(true), _) => put_integer(self.out, 1),
-            (Value::Table(table), _) => self.table(table, depth + 1)?,
+            Value::Boolean(true) => put_integer(self.out, 1),
+            Value::Table(table) => self.table(table, depth + 1)?,
             _ => put_null(self.out, self.version),
         }
         self.values += 1;
@@ -61,74 +60,92 @@ impl ReplyWriter<'_> {
                  nothing was done",
                 self.bytes_max
             );
-            return Err(Error::runtime(why));
+            return Err(Error::new(why));
         }
         Ok(())
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+    fn table(&mut self, table: Table<'_>, depth: usize) -> Result<()> {
         if depth > SCRIPT_NESTING_MAX {
-            return Err(Error::runtime("reached lua stack limit"));
+            return Err(Error::new("reached lua stack limit"));
         }
         // The same table may be in the reply any number of times.
         self.meter.check_time()?;
-        if self.scalar(table)? {
-            return Ok(());
+        for name in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
+            if table.field(name, |value| self.tagged(name, value, depth))? {
+                return Ok(());
+            }
         }
-        let (begin, mut count, mut head) = (self.out.len(), 0, Vec::new());
-        if let Value::Table(map) = table.raw_get("map")? {
-            for pair in map.pairs::<Value, Value>() {
-                let (key, value) = pair?;
-                self.value(&key, depth)?;
-                self.value(&value, depth)?;
-                count += 1;
-            }
-            put_map(&mut head, self.version, count);
-        } else if let Value::Table(set) = table.raw_get("set")? {
-            for pair in set.pairs::<Value, Value>() {
-                self.value(&pair?.0, depth)?;
-                count += 1;
-            }
-            put_set(&mut head, self.version, count);
-        } else {
-            // An array ends before the first nil.
-            for item in table.sequence_values::<Value>() {
-                self.value(&item?, depth)?;
-                count += 1;
-            }
-            put_array(&mut head, count);
+        // An array ends before the first nil, which is usually where `#` says.
+        let (begin, length, mut count) = (self.out.len(), table.length(), 0);
+        put_array(self.out, length as usize);
+        let head = begin..self.out.len();
+        while table.item(count + 1, |item| match item {
+            Value::Nil => Ok(false),
+            _ => self.value(item, depth).map(|()| true),
+        })? {
+            count += 1;
         }
-        self.out.splice(begin..begin, head);
+        if count != length {
+            self.replace(head, &|out| put_array(out, count as usize));
+        }
         Ok(())
     }
 
-    /// Writes a table that stands for one value, such as `{ok = 'OK'}`. Returns false for any other.
-    fn scalar(&mut self, table: &Table) -> Result<bool> {
-        if let Value::String(text) = table.raw_get("err")? {
-            put_line(self.out, b'-', before_zero(&text.as_bytes()));
-        } else if let Value::String(text) = table.raw_get("ok")? {
-            put_line(self.out, b'+', before_zero(&text.as_bytes()));
-        } else if let Some(number) = as_number(&table.raw_get("double")?) {
-            let text = match number {
-                _ if number.is_nan() => "nan".to_owned(),
-                0.0 if number.is_sign_negative() => "-0".to_owned(),
-                _ => redis_text(number),
-            };
-            put_number(self.out, self.version, b',', text.as_bytes());
-        } else if let Value::String(text) = table.raw_get("big_number")? {
-            put_number(self.out, self.version, b'(', &on_one_line(&text.as_bytes()));
-        } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?
-            && let Value::String(format) = verbatim.raw_get("format")?
-            && let Value::String(text) = verbatim.raw_get("string")?
-        {
-            let mut head = *b"   :";
-            let format = format.as_bytes();
-            head.iter_mut().zip(before_zero(&format)).take(3).for_each(|(to, from)| *to = *from);
-            put_verbatim(self.out, self.version, &[&head[..], &text.as_bytes()].concat());
-        } else {
-            return Ok(false);
+    /// Writes a table that stands for the value of one field, such as `{ok = 'OK'}`. Returns false if
+    /// this field does not make it such a table.
+    fn tagged(&mut self, name: &str, value: Value<'_>, depth: usize) -> Result<bool> {
+        let version = self.version;
+        match (value, name) {
+            (Value::String(text), "err") => put_line(self.out, b'-', before_zero(text)),
+            (Value::String(text), "ok") => put_line(self.out, b'+', before_zero(text)),
+            (Value::Number(number), "double") => {
+                let mut text = Vec::new();
+                match number {
+                    _ if number.is_nan() => text.extend_from_slice(b"nan"),
+                    0.0 if number.is_sign_negative() => text.extend_from_slice(b"-0"),
+                    _ => put_redis_text(&mut text, number),
+                }
+                put_number(self.out, version, b',', &text);
+            }
+            (Value::String(text), "big_number") => {
+                put_number(self.out, version, b'(', &on_one_line(text));
+            }
+            (Value::Table(verbatim), "verbatim_string") => return self.verbatim(verbatim),
+            (Value::Table(members), "map" | "set") => {
+                let (begin, is_map, mut count) = (self.out.len(), name == "map", 0);
+                members.for_each(|key, value| {
+                    count += 1;
+                    self.value(key, depth)?;
+                    if is_map { self.value(value, depth).map(|()| true) } else { Ok(true) }
+                })?;
+                let put_head = if is_map { put_map } else { put_set };
+                self.replace(begin..begin, &|out| put_head(out, version, count));
+            }
+            _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    fn verbatim(&mut self, verbatim: Table<'_>) -> Result<bool> {
+        verbatim.field("format", |format| {
+            verbatim.field("string", |text| {
+                let (Value::String(format), Value::String(text)) = (format, text) else {
+                    return Ok(false);
+                };
+                let mut head = *b"   :";
+                head.iter_mut().zip(before_zero(format)).take(3).for_each(|(to, from)| *to = *from);
+                put_verbatim(self.out, self.version, &[&head[..], text].concat());
+                Ok(true)
+            })
+        })
+    }
+
+    /// Gives elements that are written already their head.
+    fn replace(&mut self, old: Range<usize>, put_head: &dyn Fn(&mut Vec<u8>)) {
+        let mut head = Vec::new();
+        put_head(&mut head);
+        self.out.splice(old, head);
     }
 }
 
@@ -171,7 +188,7 @@ fn put_verbatim(out: &mut Vec<u8>, version: Version, body: &[u8]) {
 
 /// Takes the line at the front of a reply. Returns its first byte, and the rest without the line end.
 pub fn take_line<'a>(reply: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let (line, rest) = reply.split_at(memchr::memchr(b'\r', reply)?);
+    let (line, rest) = reply.split_at(reply.iter().position(|byte| *byte == b'\r')?);
     *reply = rest.get(CRLF.len()..).unwrap_or_default();
     line.split_first().map(|(kind, text)| (*kind, text))
 }

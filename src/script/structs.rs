@@ -2,9 +2,9 @@
 //! Redis does on x86-64: <https://redis.io/docs/latest/develop/programmability/lua-api/#struct-library>
 
 use super::format::before_zero;
-use super::native::{Call, RESULTS_MAX, VALUE_WORK, as_number};
+use super::native::{Call, RESULTS_MAX, VALUE_WORK};
 use super::numbers::truncate_unsigned;
-use mlua::{Error, MultiValue, Result, Value};
+use super::stack::{Error, Result};
 
 const INTEGER_BYTES_MAX: usize = 32;
 /// That of `!` without a number.
@@ -102,9 +102,8 @@ impl<'a> Format<'a> {
 }
 
 /// `struct.pack`
-pub fn pack(call: &Call<'_>) -> Result<Value> {
+pub fn pack(call: &Call<'_>) -> Result<()> {
     let text = call.text(1)?;
-    let text = text.as_bytes();
     let (mut format, mut out, mut place) = (Format::new(call, &text)?, Vec::new(), 1);
     // Redis calls a missing value nil here.
     let mut next_place = |expected: &str| {
@@ -128,7 +127,6 @@ pub fn pack(call: &Call<'_>) -> Result<Value> {
             b'c' | b's' => {
                 let place = next_place("string")?;
                 let value = call.text(place)?;
-                let value = value.as_bytes();
                 // Redis blames the argument after it.
                 let too_short = || call.bad_argument(place + 1, "string too short");
                 let size = if size == 0 { value.len() } else { size };
@@ -138,48 +136,46 @@ pub fn pack(call: &Call<'_>) -> Result<Value> {
             _ => format.control(letter)?,
         }
     }
-    call.string(&out)
+    call.push_string(&out)
 }
 
 /// `struct.unpack`. The last result is the position after the fields.
-pub fn unpack(call: &Call<'_>) -> Result<MultiValue> {
+pub fn unpack(call: &Call<'_>) -> Result<()> {
     let (text, data) = (call.text(1)?, call.text(2)?);
-    let (text, data) = (text.as_bytes(), data.as_bytes());
     // A negative position lies far behind the data.
     let Some(mut offset) = (call.long_or(3, 1)? as usize).checked_sub(1) else {
         return Err(call.bad_argument(3, "offset must be 1 or greater"));
     };
-    let (mut format, mut values) = (Format::new(call, &text)?, MultiValue::new());
+    let mut format = Format::new(call, &text)?;
     while let Some(Field { letter, mut size, padding }) = format.next(offset)? {
         offset = offset.wrapping_add(padding);
         let rest = data.get(offset..).ok_or_else(|| too_short(call))?;
         let bytes = rest.get(..size).ok_or_else(|| too_short(call))?;
-        if values.len() == RESULTS_MAX {
+        if call.stack.pushed_count() == RESULTS_MAX {
             return Err(call.error("stack overflow (too many results)"));
         }
         match letter {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' | b'f' | b'd' => {
-                values.push_back(Value::Number(number(letter, format.bits(bytes), size)));
+                call.push_number(number(letter, format.bits(bytes), size))?;
             }
             b'x' => {}
             b'c' => {
                 if size == 0 {
-                    size = previous_size(call, values.pop_back())?;
+                    size = pop_size(call)?;
                 }
-                values.push_back(call.string(rest.get(..size).ok_or_else(|| too_short(call))?)?);
+                call.push_string(rest.get(..size).ok_or_else(|| too_short(call))?)?;
             }
             b's' => {
                 let end = memchr::memchr(0, rest);
                 let end = end.ok_or_else(|| call.error("unfinished string in data"))?;
-                values.push_back(call.string(&rest[..end])?);
+                call.push_string(&rest[..end])?;
                 size = end + 1;
             }
             _ => format.control(letter)?,
         }
         offset += size;
     }
-    values.push_back(Value::Number(offset.wrapping_add(1) as i64 as f64));
-    Ok(values)
+    call.push_number(offset.wrapping_add(1) as i64 as f64)
 }
 
 fn too_short(call: &Call<'_>) -> Error {
@@ -200,19 +196,17 @@ fn number(letter: u8, bits: u64, size: usize) -> f64 {
 }
 
 /// The length of a `c0` is the value before it.
-fn previous_size(call: &Call<'_>, previous: Option<Value>) -> Result<usize> {
-    let size = match previous {
-        Some(Value::String(text)) => call.lua.coerce_number(Value::String(text))?,
-        other => other.as_ref().and_then(as_number),
-    };
+fn pop_size(call: &Call<'_>) -> Result<usize> {
+    let pushed = call.stack.pushed_count();
+    let size = (pushed > 0).then(|| call.stack.to_number(call.count() + pushed)).flatten();
     let size = size.ok_or_else(|| call.error("format 'c0' needs a previous size"))?;
+    call.stack.take(|_| ());
     Ok(truncate_unsigned(size) as usize)
 }
 
 /// `struct.size`
-pub fn size(call: &Call<'_>) -> Result<f64> {
+pub fn size(call: &Call<'_>) -> Result<()> {
     let text = call.text(1)?;
-    let text = text.as_bytes();
     let (mut format, mut offset) = (Format::new(call, &text)?, 0);
     while let Some(Field { letter, size, padding }) = format.next(offset)? {
         match (letter, size) {
@@ -222,5 +216,5 @@ pub fn size(call: &Call<'_>) -> Result<f64> {
             _ => format.control(letter)?,
         }
     }
-    Ok(offset as f64)
+    call.push_number(offset as f64)
 }

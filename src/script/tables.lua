@@ -1,14 +1,11 @@
--- The functions that loop over a table. They are written in Lua, so the meter's hook runs between their
--- steps. Lua's own ones loop in C up to a length that a script chooses: `#t` can be half a billion for a
--- table of 30 items.
+-- The functions that call back into a script while they loop over a table, and those that must refuse a
+-- read-only one. They are written in Lua, so the meter's hook runs between their steps. Lua's own ones
+-- loop in C up to a length that a script chooses: `#t` can be half a billion for a table of 30 items.
+-- `tables.rs` has the frequent functions.
 local native, contents_of = ...
 local fail, to_int = native.fail, native.int
 local getmetatable, next, rawget, rawset = getmetatable, next, rawget, rawset
-local select, tonumber, type, raw_unpack = select, tonumber, type, unpack
-local setmetatable = setmetatable
-
--- Lua's stack for the results of a function in C.
-local RESULTS_MAX = 8000
+local select, setmetatable, tonumber, type = select, setmetatable, tonumber, type
 
 -- `...` are the arguments of the function `name`.
 local function wrong_type(name, place, expected, ...)
@@ -29,55 +26,7 @@ local function check_writable(name, ...)
     if contents_of[list] then fail('Attempt to modify a readonly table') end
 end
 
--- Copies the items from `first` to `last` to the place `offset` further on, without metamethods.
-local function move(list, first, last, step, offset)
-    if getmetatable(list) == nil then
-        for at = first, last, step do list[at + offset] = list[at] end
-    else
-        for at = first, last, step do rawset(list, at + offset, rawget(list, at)) end
-    end
-end
-
 local tables = {}
-
--- The last table that `insert` has found to be writable and without a metatable. The reference is weak,
--- because the script may need that table's memory again.
-local known = setmetatable({false}, {__mode = 'v'})
-local function forget_list() known[1] = false end
-
-function tables.insert(...)
-    local list, item, inserted = ...
-    local count = select('#', ...)
-    if list == known[1] and count == 2 and list then
-        list[#list + 1] = item
-        return
-    end
-    if type(list) ~= 'table' or contents_of[list] then check_writable('insert', ...) end
-    if count == 2 then
-        local place = #list + 1
-        -- Short tables are not worth the question.
-        if place % 4 == 0 and getmetatable(list) == nil then known[1] = list end
-        rawset(list, place, item)
-    elseif count == 3 then
-        local place = int('insert', 2, ...)
-        move(list, #list, place, -1, 1)
-        rawset(list, place, inserted)
-    else
-        fail("wrong number of arguments to 'insert'")
-    end
-end
-
-function tables.remove(...)
-    check_writable('remove', ...)
-    local list, place = ...
-    local last = #list
-    place = place == nil and last or int('remove', 2, ...)
-    if place < 1 or place > last then return end
-    local item = rawget(list, place)
-    move(list, place + 1, last, 1, -1)
-    rawset(list, last, nil)
-    return item
-end
 
 local function is_less(a, b) return a < b end
 
@@ -160,18 +109,6 @@ function tables.foreachi(...)
     end
 end
 
--- Lua's own `unpack` overflows an `int` when it counts a wide range, and then writes beyond its stack.
-function tables.unpack(...)
-    local list, first, last = ...
-    if type(list) ~= 'table' then wrong_type('unpack', 1, 'table', ...) end
-    -- Lua's own arguments count towards the limit.
-    if first == nil and last == nil and #list < RESULTS_MAX then return raw_unpack(list) end
-    first = first == nil and 1 or int('unpack', 2, ...)
-    last = last == nil and #list or int('unpack', 3, ...)
-    if last - first + 4 > RESULTS_MAX then fail('too many results to unpack') end
-    return raw_unpack(list, first, last)
-end
-
 function tables.rawset(...)
     check_writable('rawset', ...)
     return rawset(...)
@@ -183,8 +120,7 @@ function tables.setmetatable(...)
     if type(meta) ~= 'table' and (meta ~= nil or select('#', ...) < 2) then
         fail("bad argument #2 to 'setmetatable' (nil or table expected)")
     end
-    forget_list()
     return setmetatable(list, meta)
 end
 
-return tables, wrong_type, int, forget_list
+return tables, wrong_type, int

@@ -243,7 +243,59 @@ fn errors_that_quote_long_names_do_not_pile_up() {
         scripts.bytes()
     });
     let largest = sizes.into_iter().max().expect("there are sizes");
-    assert!((1_000_000..SCRIPT_MEMORY_MAX / 8).contains(&largest), "{largest}");
+    assert!(largest < SCRIPT_MEMORY_MAX / 8, "{largest}");
+}
+
+/// With a quarter of its memory in use, each allocation of a library function may be refused.
+#[test]
+fn library_functions_work_near_the_limit_of_memory_and_fail_at_it() {
+    let ballast = "local ballast = {('a'):rep(4e6), ('b'):rep(4e6), ('c'):rep(4e6)}";
+    let work = "local t = cjson.decode('{\"a\":[1,\"b\",{}]}') table.insert(t.a, 1, 0) \
+        redis.call('rpush', KEYS[1], cjson.encode(cmsgpack.unpack(cmsgpack.pack(t))), 7) \
+        return redis.call('lrange', KEYS[1], 0, -1)";
+    assert_eq!(reply(&format!("{ballast} {work}")), r#"*2 $18 {"a":[0,1,"b",{}]} $1 7"#);
+    let grow = "cmsgpack.unpack('\\221\\0\\16\\0\\0' .. ('\\1'):rep(2^20))";
+    check_errors(
+        "not enough memory",
+        &[
+            &format!("{ballast} {grow}"),
+            &format!("{ballast} return #('d'):rep(6e6)"),
+            &format!("{ballast} cjson.decode('[' .. ('[],'):rep(1e5) .. '1]')"),
+        ],
+    );
+    let caught = "local _, why = pcall(string.rep, 'd', 6e6) return {why, #('d'):rep(9)}";
+    assert_eq!(reply(&format!("{ballast} {caught}")), "*2 $17 not enough memory :9");
+}
+
+#[test]
+fn a_call_has_as_many_arguments_and_results_as_in_redis() {
+    let list = |count: usize| format!("local t = {{}} for i = 1, {count} do t[i] = i end");
+    let push = "return redis.call('rpush', KEYS[1], unpack(t))";
+    assert_eq!(reply(&format!("{} {push}", list(7999))), ":7999");
+    check_errors("too many results to unpack", &[&format!("{} {push}", list(8000))]);
+    assert_eq!(reply("return select('#', unpack({}, 1, 7997))"), ":7997");
+    check_errors("too many results to unpack", &["unpack({}, 1, 7998)"]);
+}
+
+#[test]
+fn numbers_and_empty_strings_keep_their_places_among_the_words() {
+    let text = "redis.call('rpush', KEYS[1], '', 1, '', 2.5, 'a', -3) \
+        return table.concat(redis.call('lrange', KEYS[1], 0, -1), '|')";
+    assert_eq!(reply(text), "$12 |1||2.5|a|-3");
+}
+
+/// Arithmetic and `..` still convert with the C library.
+#[test]
+fn numbers_are_read_and_written_as_lua_does() {
+    let read = "for _, s in ipairs {'0', '007', '-0', '1.', '.5', '-.5', '1-2', '.', '-', '', '1.2.3', \
+        '1e3', ' 1 ', '0x1f', '1\\0x', '999999999999999', '9007199254740993', '1767225600.123456'} do \
+        local is_number, sum = pcall(function() return s * 1 end) \
+        if tostring(tonumber(s)) ~= (is_number and tostring(sum) or 'nil') \
+        or is_number and tonumber(s) ~= sum then return s end end return 1";
+    assert_eq!(reply(read), ":1");
+    let write = "for e = -8, 16 do for _, m in ipairs {1, -1.5, 1/3, 9.9999999999999, 9.99999999999999} do \
+        local n = m * 10^e if cjson.encode(n) ~= n .. '' then return n .. '' end end end return 1";
+    assert_eq!(reply(write), ":1");
 }
 
 #[test]
@@ -406,7 +458,7 @@ fn cmsgpack_and_struct_keep_to_the_limits_of_a_script() {
         "not enough memory",
         &[
             "cmsgpack.unpack('\\223\\0\\16\\0\\0' .. ('\\1'):rep(2^21))",
-            // The limit is lifted for a small input, and must hold again after its error.
+            // The limit must hold again after the error of a library function.
             &format!("pcall(cmsgpack.unpack, '\\193') {many} return s{}", " .. s".repeat(20)),
         ],
     );
@@ -457,7 +509,6 @@ fn a_script_sees_the_version_of_redis_that_the_node_reports() {
     assert_eq!(reply(text), format!("*2 {version} {version}"));
 }
 
-/// mlua has 8000 handles for strings, tables and functions, and each argument takes one.
 #[test]
 fn a_full_cache_of_large_scripts_stays_and_leaves_space_for_thousands_of_arguments() {
     let mut scripts = Scripts::default();

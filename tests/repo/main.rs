@@ -7,3 +7,4 @@ mod limits;
 mod manual;
 mod page_policy;
 mod tidy;
+mod unsafe_code;
