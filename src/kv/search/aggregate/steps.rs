@@ -197,7 +197,7 @@ impl Pipeline {
     fn declare_all(&mut self) {
         self.loads_all = true;
         for column in &mut self.columns {
-            if let Some(Source::Field { conversion, .. }) = &mut column.source
+            if let Some(Source::Field(_, conversion)) = &mut column.source
                 && *conversion == Conversion::Lowercase
             {
                 *conversion = Conversion::None;
