@@ -65,7 +65,7 @@ impl<'a> Call<'a> {
 
     /// What `tonumber` says.
     #[inline]
-    pub fn to_number(&self, place: usize) -> Result<Option<f64>> {
+    pub fn to_number(self, place: usize) -> Result<Option<f64>> {
         Ok(match self.get(place) {
             Some(Value::Number(number)) => Some(number),
             Some(Value::String(text)) => {
