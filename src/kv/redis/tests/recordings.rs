@@ -54,7 +54,7 @@ fn record(store: &Store, entry: &Entry) -> Option<Box<RecordedEntry>> {
     scratch.begin_recording(store);
     op.ops().for_each_step(|step| match step.op {
         Op::Command(it) => names.extend(it.keys().into_iter().map(Key::from)),
-        op => op.for_each_key(|used| drop(names.insert(used.key.into()))),
+        op => op.for_each_key(|used| _ = names.insert(used.key.into())),
     });
     for (_, database) in store.databases() {
         names.extend(database.keys_of_all_types(b"", None).map(|(key, _)| Key::from(key)));
