@@ -447,7 +447,33 @@ pub fn searches() -> Vec<Seed> {
         ),
         "?^one|@c:{x}^RETURN^3^t^$.o^n^FILTER^n^0^5^LIMIT^0^1",
     ];
-    let seeds = [("hashes", &hashes[..]), ("documents", &documents[..])].map(|(name, lines)| {
+    let aggregations = [
+        concat!(
+            "i^SCHEMA^n^NUMERIC^SORTABLE^g^TAG^t^TEXT^v^VECTOR^FLAT^6^TYPE^INT8^DIM^1^",
+            "DISTANCE_METRIC^L2"
+        ),
+        "a^n^1517417144^g^x,y^t^red shoes^v^a",
+        "b^n^-2.5^g^x^t^running^v^b",
+        concat!(
+            "+^*^LOAD^2^g^t^APPLY^split(@g)^AS^p^GROUPBY^1^@p^REDUCE^QUANTILE^2^@n^0.5^AS^q^",
+            "REDUCE^TOLIST^1^@t^REDUCE^FIRST_VALUE^4^@t^BY^@n^DESC^SORTBY^2^@q^DESC^MAX^5"
+        ),
+        concat!(
+            "+^red|run^ADDSCORES^LOAD^*^FILTER^!exists(@g) || (@n+1)*2%3 >= -inf && ",
+            r#"contains(@t, "e")^APPLY^case(@n>0, parsetime(timefmt(@n, "%F %T"), "%F %T"), "#,
+            r#"format("%s", substr(@t, 1, -1)))^LIMIT^0^9^WITHCURSOR^COUNT^1"#
+        ),
+        concat!(
+            "&^SEARCH^red^SCORER^BM25^YIELD_SCORE_AS^s^VSIM^@v^$q^KNN^2^K^2^FILTER^@g:{x}^",
+            "COMBINE^LINEAR^4^ALPHA^1^BETA^2^LOAD^1^@t^PARAMS^2^q^c"
+        ),
+        "&^SEARCH^*^VSIM^@v^$q^RANGE^2^RADIUS^9^COMBINE^RRF^2^WINDOW^1^NOSORT^PARAMS^2^q^c",
+        "?^ru*|%%shoe%% -blue^HIGHLIGHT^FIELDS^1^t^TAGS^[^]",
+        "",
+    ];
+    let all: [(_, &[_]); _] =
+        [("hashes", &hashes), ("documents", &documents), ("aggregations", &aggregations)];
+    let seeds = all.map(|(name, lines)| {
         let input = lines.join("\n").replace('^', "\t").into_bytes();
         let replies = raftkv::kv::replay_searches(&input, u64::MAX);
         assert!(

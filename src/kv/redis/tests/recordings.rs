@@ -123,6 +123,7 @@ fn any_script(rng: &mut fastrand::Rng) -> Vec<Line> {
             name,
             "FLUSHDB" | "swapdb" | "xreadgroup" | "xack" | "xautoclaim" | "xclaim" | "xnack"
         ) && !name.starts_with("xgroup")
+            && name != "xsetid"
     };
     let count = rng.usize(1..7);
     let mut next = || if rng.u32(0..20) == 0 { (0, "PUBLISH".to_owned()) } else { any_line(rng) };
