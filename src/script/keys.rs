@@ -334,6 +334,10 @@ impl<'a> Keys<'a> {
             }
             None => {
                 let record = store.database(db).and_then(|it| it.record(key));
+                // The scratch learns of a lease with its key, and the script may give it to another.
+                if record.is_some_and(|it| it.stay().lease().is_some()) {
+                    return self.adopt(db, key).map(|_| None);
+                }
                 self.add(Seen {
                     is_due: record.is_some_and(|it| it.is_due(self.now_ms)),
                     has_expired: record.is_some_and(|it| it.stay().is_over(self.now_ms)),
