@@ -51,8 +51,9 @@ fn is_running(pid: &i32) -> bool {
 
 /// Whether it is stopped, or SIGSTOP is on its way.
 fn is_stopped(pid: i32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
-    status.contains("(stopped)") || status.contains("ShdPnd:\t0000000000040000")
+    // The kernel writes the state before the signals, so one reading could miss both.
+    let status = || fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    status().contains("ShdPnd:\t0000000000040000") || status().contains("(stopped)")
 }
 
 fn signal(pid: i32, signal: Signal) {
