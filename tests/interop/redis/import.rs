@@ -334,8 +334,8 @@ fn a_merge_names_its_conflicts_before_it_changes_anything() {
     load_library(&mut redis, "both", 2);
     let merge =
         |options: &[&str]| import(&cluster, &source.address(), &[&["--merge"], options].concat());
-    let (before, named) =
-        (contents(&mut ours, true), ["\"queue\"", "\"timed\"", "library both", "3 keys or"]);
+    let before = contents(&mut ours, true);
+    let named = ["\"queue\"", "\"timed\"", "library both", "3 keys, libraries or indexes differ"];
     expect(&mut merge(&["--dry-run"]), 1, &named);
     expect(&mut merge(&[]), 3, &named);
     assert_eq!(contents(&mut ours, true), before);
