@@ -25,7 +25,7 @@ jobs:
         # Stages share a job if they need the same build.
         stage: [lint, test, e2e, interop tcl, upgrade, install instructions memory]
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
@@ -46,7 +46,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       # The size of the programs depends on the compiler.
-      - run: rustup toolchain install 1.95 && rustup default 1.95
+      - run: rustup toolchain install 1.100 && rustup default 1.100
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -58,7 +58,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 && rustup default 1.95
+      - run: rustup toolchain install 1.100 && rustup default 1.100
       - run: |
           programs=$(bash .ci/static-build.sh)
           scripts/release_images.sh "$programs" raftkv ci

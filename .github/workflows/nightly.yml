@@ -19,7 +19,7 @@ jobs:
         # The search `kubernetes` needs cgroup v1, which these runners lack.
         search: [seeds, explore, liars, load, planted, fuzz, soak, advisories]
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # As in ci.yml. The soak test also needs the host's loop devices.
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0 --volume /dev:/dev
     steps:

@@ -44,7 +44,7 @@ jobs:
       - run: cargo install cargo-deb --locked --version 3.8.0
       - run: sudo apt-get update && sudo apt-get install --yes redis-tools nghttp2-client
       # The size of the programs depends on the compiler, so this is that of ci.yml.
-      - run: rustup toolchain install 1.95 --component llvm-tools && rustup default 1.95
+      - run: rustup toolchain install 1.100 --component llvm-tools && rustup default 1.100
       - run: |
           RAFTKV_BIN=$(scripts/profile.sh)
           RAFTKV_BIN=$RAFTKV_BIN scripts/package.sh

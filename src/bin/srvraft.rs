@@ -115,7 +115,7 @@ fn recover_on_request(request: &RecoverRequest) -> ExitCode {
     let refusal = match superseded::check(&request.data_dir).map(|()| recover_folder(request)) {
         Ok(Ok(report)) => {
             // The work is done, whether or not anybody reads this.
-            print(&report.to_string());
+            let _ = print(&report.to_string());
             return ExitCode::SUCCESS;
         }
         Ok(Err(RecoverError::Wal(WalError::InUse { .. }))) => return recover_running(request),

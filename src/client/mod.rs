@@ -413,8 +413,8 @@ impl Client {
                     && next.as_ref().is_none_or(goes_on) =>
             {
                 let pairs = if with_values {
-                    let pair = |pair: &[Value]| (pair[0].to_vec(), Some(pair[1].to_vec()));
-                    items.chunks_exact(2).map(pair).collect()
+                    let pair = |[key, value]: &[Value; 2]| (key.to_vec(), Some(value.to_vec()));
+                    items.as_chunks().0.iter().map(pair).collect()
                 } else {
                     items.iter().map(|key| (key.to_vec(), None)).collect()
                 };

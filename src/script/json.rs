@@ -388,7 +388,7 @@ const UNICODE_ESCAPE_BYTES: usize = r"\u0000".len();
 
 /// The character of the `\u` escape at the front, or of the surrogate pair there.
 fn unicode(text: &[u8]) -> Option<char> {
-    let units = text.chunks_exact(UNICODE_ESCAPE_BYTES).map_while(|escape| {
+    let units = text.as_chunks::<UNICODE_ESCAPE_BYTES>().0.iter().map_while(|escape| {
         let mut digits = escape.strip_prefix(b"\\u")?.iter();
         digits.try_fold(0, |sum, digit| Some(sum * 16 + char::from(*digit).to_digit(16)? as u16))
     });

@@ -517,7 +517,7 @@ impl<'a> Keys<'a> {
             return Err(NOT_READ.to_owned());
         }
         self.has_searched = true;
-        let applied = Some(store).filter(|_| !self.is_flushed(db));
+        let applied = (!self.is_flushed(db)).then_some(store);
         Ok(Search { keys: self, applied, db })
     }
 }

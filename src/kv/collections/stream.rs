@@ -184,8 +184,8 @@ impl Collection {
             _ => return false,
         };
         let mut value = self.at(rank).unwrap_or_default().1.to_vec();
-        for time in value.chunks_exact_mut(8).take(times) {
-            time.copy_from_slice(&change(number_at(time, 0)).to_be_bytes());
+        for time in value.as_chunks_mut().0.iter_mut().take(times) {
+            *time = change(u64::from_be_bytes(*time)).to_be_bytes();
         }
         self.replace_at(rank, &key, &value);
         true

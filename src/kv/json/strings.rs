@@ -74,7 +74,7 @@ pub(super) fn unescape_some(rest: &mut &[u8], bytes: usize, out: &mut Vec<u8>) {
 pub(crate) fn order_of_escaped(left: &[u8], right: &[u8]) -> Ordering {
     const BLOCK_BYTES: usize = 256;
     const ESCAPE_BYTES_MAX: usize = "\\u0000".len();
-    let blocks = left.chunks_exact(BLOCK_BYTES).zip(right.chunks_exact(BLOCK_BYTES));
+    let blocks = left.as_chunks::<BLOCK_BYTES>().0.iter().zip(right.as_chunks::<BLOCK_BYTES>().0);
     let mut common = BLOCK_BYTES * blocks.take_while(|(a, b)| a == b).count();
     common += left[common..].iter().zip(&right[common..]).take_while(|(a, b)| a == b).count();
     // The difference may lie within an escape. The last of an odd number of backslashes begins one.

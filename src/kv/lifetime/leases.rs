@@ -234,7 +234,8 @@ impl<'a> EndedLeases<'a> {
 
     pub fn iter(&self) -> impl Iterator<Item = (LeaseId, Index)> + use<'a> {
         let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("8 bytes"));
-        self.0.chunks_exact(ENDED_BYTES).map(move |one| (number(&one[..8]), number(&one[8..])))
+        let (all, _) = self.0.as_chunks::<ENDED_BYTES>();
+        all.iter().map(move |one| (number(&one[..8]), number(&one[8..])))
     }
 }
 

@@ -254,7 +254,7 @@ impl<'a> Matcher<'a> {
     async fn look_up(&mut self, at: usize, lookup: &Lookup) {
         let (is_scored, fixed_score) =
             (self.links[at].is_scored, lookup.fixed_score(&self.scoring));
-        let scoring = Some(self.scoring).filter(|_| is_scored && fixed_score.is_none());
+        let scoring = (is_scored && fixed_score.is_none()).then_some(self.scoring);
         let mut work = lookup.text_fields.as_ref().map_or(0, |it| it.len());
         if scoring.is_some() {
             work += self.window.prepare_scores(&self.snapshot.documents, &self.scoring);

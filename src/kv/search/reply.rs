@@ -224,7 +224,7 @@ impl<'a> ReplyWriter<'a> {
         let (mut sorted_name, distances) = (None, self.pair_count);
         if let Some(sorting) = &plan.sorting {
             self.put_field(&sorting.by, &*content, false).await?;
-            sorted_name = Some(&sorting.by.name).filter(|_| self.pair_count > distances);
+            sorted_name = (self.pair_count > distances).then_some(&sorting.by.name);
         }
         if self.schema.definition.key_type == KeyType::Json {
             let parts = [b"[", content.document(), b"]"];

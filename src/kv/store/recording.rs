@@ -184,6 +184,7 @@ impl Store {
         let recorder = &mut *self.events.recorder.as_ref()?.borrow_mut();
         let recording = recorder.is_complete.then(|| Recording {
             notes: Notes {
+                #[expect(clippy::drain_collect, reason = "the scratch keeps its capacity")]
                 all: recorder.notes.all.drain(..).collect(),
                 bytes: recorder.notes.bytes.clone(),
                 shared_bytes: recorder.notes.shared_bytes,

@@ -184,7 +184,7 @@ fn parse_hash(text: &[u8]) -> Option<PasswordHash> {
         return None;
     }
     let mut hash = [0; PASSWORD_HASH_BYTES];
-    for (byte, pair) in hash.iter_mut().zip(text.chunks_exact(2)) {
+    for (byte, pair) in hash.iter_mut().zip(text.as_chunks::<2>().0) {
         *byte = digit(pair[0])? << 4 | digit(pair[1])?;
     }
     Some(hash)

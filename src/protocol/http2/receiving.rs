@@ -278,7 +278,7 @@ impl Http2 {
             return Ok(());
         }
         self.phase = Http2Phase::Settings;
-        for setting in frame.payload.chunks_exact(6) {
+        for setting in frame.payload.as_chunks::<6>().0 {
             let value = i64::from(BigEndian::read_u32(&setting[2..]));
             match BigEndian::read_u16(setting) {
                 frame::ENABLE_PUSH if value > 1 => {

@@ -45,7 +45,7 @@ impl<'a> Json<'a> {
         &mut self,
         visit: &mut dyn FnMut(&mut Self) -> Result<(), Malformed>,
     ) -> Result<(), Malformed> {
-        self.list([b'[', b']'], Malformed("JSON: an array"), visit)
+        self.list(*b"[]", Malformed("JSON: an array"), visit)
     }
 
     /// Reads an object. `visit` gets the name of each member, and reads its value.
@@ -54,7 +54,7 @@ impl<'a> Json<'a> {
         visit: &mut dyn FnMut(&str, &mut Self) -> Result<(), Malformed>,
     ) -> Result<(), Malformed> {
         const OBJECT: Malformed = Malformed("JSON: an object");
-        self.list([b'{', b'}'], OBJECT, &mut |json| {
+        self.list(*b"{}", OBJECT, &mut |json| {
             let name = json.string()?;
             if json.take(b':') { visit(&name, json) } else { Err(OBJECT) }
         })

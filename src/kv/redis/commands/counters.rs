@@ -128,7 +128,7 @@ impl Addition {
                 let old = i128::from(integer(old)?);
                 let sum = old + i128::from(number);
                 let bounded = sum.clamp(lowest.into(), highest.into());
-                let new = Some(bounded).filter(|_| saturates || bounded == sum);
+                let new = (saturates || bounded == sum).then_some(bounded);
                 let added = i64::try_from(new.unwrap_or(old) - old)
                     .map_err(|_| "ERR applied increment would overflow")?;
                 cx.array(2);
@@ -144,7 +144,7 @@ impl Addition {
                 }
                 let sum = (old + number).value;
                 let bounded = sum.max(lowest).min(highest);
-                let new = Some(bounded).filter(|_| saturates || bounded == sum && sum.is_finite());
+                let new = (saturates || bounded == sum && sum.is_finite()).then_some(bounded);
                 let added = add_long_doubles(new.unwrap_or(old), -old)
                     .map_err(|_| "ERR applied increment would be Infinity")?;
                 let text = add_long_doubles(new.unwrap_or(old), LongDouble::ZERO)?;

@@ -207,7 +207,7 @@ impl<'a> Parts<'a> {
         let FieldKind::Vector(shape) = &fields[number].kind else {
             return Err(format!("Expected a VECTOR field `{name}`"));
         };
-        let mut pairs = self.parameters.get(1..).unwrap_or_default().chunks_exact(2);
+        let mut pairs = self.parameters.get(1..).unwrap_or_default().as_chunks::<2>().0.iter();
         let pair = pairs.find(|pair| pair[0] == self.vector_name);
         let pair =
             pair.ok_or_else(|| format!("No such parameter `{}`", quoted(self.vector_name)))?;

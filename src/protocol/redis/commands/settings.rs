@@ -172,7 +172,7 @@ fn set(args: &mut Args<'_>) -> Parsed {
         };
     }
     let (mut names, mut settings) = (Vec::new(), Vec::new());
-    for pair in words.chunks_exact(2) {
+    for pair in words.as_chunks::<2>().0 {
         let Some((name, meaning)) = known_settings::find(pair[0]) else {
             let name = start_of(pair[0], SHOWN_BYTES_MAX);
             return Err(format!(

@@ -211,7 +211,7 @@ fn a_deletion_of_very_many_keys_spares_those_outside_its_range() {
 #[test]
 fn an_answer_is_never_longer_than_allowed() {
     let mut machine = founded();
-    for key in [b'a', b'b', b'c'] {
+    for key in *b"abc" {
         write(&mut machine, WriteOp::Put { key: &[key; 300], value: &[b'v'; 200] });
     }
     let mut lengths = std::collections::BTreeSet::new();
