@@ -14,9 +14,8 @@ pub(super) const STEMMED_BYTES_MIN: usize = 4;
 const STEMMED_ENGLISH_BYTES_MAX: usize = 64;
 const STEMMED_BYTES_MAX: usize = 3 * STEMMED_ENGLISH_BYTES_MAX;
 
-/// Each with its number in Redis's files. Greek is left out: its stemmer cuts beyond the end of words
-/// such as `αντίθετε`, and that panic would stop every node, also after a restart.
-const LANGUAGES: [(&str, u64, Algorithm); 17] = [
+/// Each with its number in Redis's files.
+const LANGUAGES: [(&str, u64, Algorithm); 18] = [
     ("english", 0, Algorithm::English),
     ("arabic", 1, Algorithm::Arabic),
     ("danish", 5, Algorithm::Danish),
@@ -24,6 +23,7 @@ const LANGUAGES: [(&str, u64, Algorithm); 17] = [
     ("finnish", 7, Algorithm::Finnish),
     ("french", 8, Algorithm::French),
     ("german", 9, Algorithm::German),
+    ("greek", 10, Algorithm::Greek),
     ("hungarian", 12, Algorithm::Hungarian),
     ("italian", 13, Algorithm::Italian),
     ("norwegian", 18, Algorithm::Norwegian),

@@ -11,6 +11,9 @@ fn an_index_and_a_query_have_their_languages() {
         ("german", "Die Kinder spielen", "Kindern"),
         ("French", "Les chevaux", "cheval"),
         ("russian", "Красные книги", "книга"),
+        ("greek", "Οι άνθρωποι", "άνθρωπος"),
+        // Their rules cut beyond the end of the word.
+        ("greek", "ίσαισα αντίθετε", "αντίθετε"),
     ] {
         let mut index = sandbox(&format!("i LANGUAGE {language} SCHEMA t TEXT"));
         index.set("k", &["t", text]);
@@ -22,13 +25,6 @@ fn an_index_and_a_query_have_their_languages() {
     let mut index = sandbox("i SCHEMA t TEXT");
     index.set("k", &["t", "Kind"]);
     assert_eq!([index.find("Kindern"), index.find_with("Kindern", "LANGUAGE german")], ["", "k"]);
-}
-
-#[test]
-fn greek_is_refused_because_its_stemmer_panics() {
-    assert_eq!([Language::named(b"greek"), Language::numbered(10)], [None; 2]);
-    let error = sandbox("i SCHEMA t TEXT").ask("αντίθετε|ίσαισα", "LANGUAGE greek");
-    assert!(error.contains("LANGUAGE greek"), "{error}");
 }
 
 /// The stemmers cut strings at offsets of bytes, and every node stems every write.
