@@ -350,7 +350,8 @@ impl<'a> Scratch<'a> {
                     }
                     Ops::Transaction(_) => false,
                 };
-                if is_changed || (removes() && self.keeps_miss(bytes)) {
+                // The step of `GETDEL` asks for no value, so it would remove a key of any type.
+                if is_changed || (removes() && !outcome.is_wrong_type() && self.keeps_miss(bytes)) {
                     self.used.written += bytes;
                     self.steps.push_writes_of(step.clone());
                 }

@@ -57,6 +57,22 @@ fn a_pipeline_of_scripts_has_the_same_replies_at_every_node() {
 }
 
 #[test]
+fn a_getdel_that_meets_a_collection_removes_it_at_no_node() {
+    let cluster = Cluster::start(3, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    // The leader executes an entry with only typed writes, and installs the other.
+    for (db, write) in [(0, "'set','a',1"), (0, "'rpush','m',1"), (1, "'rpush','m',1")] {
+        let select = format!("SELECT {db}");
+        client.pipeline(&[&select, "DEL l", "RPUSH l x"]);
+        let script = format!("EVAL redis.call({write})return(redis.pcall('getdel','l')) 0");
+        assert!(client.ask(&script).starts_with("-WRONGTYPE"));
+        for node in 0..3 {
+            Resp::connect(&cluster, node).expect(&[(&select, "+OK"), ("LRANGE l 0 -1", "[x]")]);
+        }
+    }
+}
+
+#[test]
 fn each_script_of_a_run_is_counted_and_shown() {
     let cluster = Cluster::start(1, &[]);
     let mut client = Resp::connect(&cluster, cluster.await_leader());
