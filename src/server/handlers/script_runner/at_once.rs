@@ -64,7 +64,11 @@ impl ScriptRunner {
         call: &Call<'_>,
         context: &mut RunnerContext<'_>,
     ) -> Option<EarlyRun> {
-        if self.declares_unexecuted_key(call) || host::now() >= context.until {
+        // A dropped run would leave the variables of a function's library changed, perhaps half way.
+        if script.function_name().is_some()
+            || self.declares_unexecuted_key(call)
+            || host::now() >= context.until
+        {
             return None;
         }
         let time = self.time_max(context.node).min(AT_ONCE_TIME_MAX);

@@ -73,6 +73,25 @@ fn a_getdel_that_meets_a_collection_removes_it_at_no_node() {
 }
 
 #[test]
+fn a_slow_function_changes_the_variables_of_its_library_once() {
+    let library = "#!lua name=lib
+        local calls, cache = 0
+        redis.register_function('fill', function()
+            calls = calls + 1
+            if not cache then
+                cache = {}
+                for i = 1, 5000 do cache[i] = redis.call('echo', i) end
+            end
+            return {calls, #cache}
+        end)";
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.send(&["FUNCTION", "LOAD", library]);
+    assert_eq!(client.hear(), "lib");
+    client.expect(&[("FCALL fill 0", "[:1 :5000]"), ("FCALL fill 0", "[:2 :5000]")]);
+}
+
+#[test]
 fn each_script_of_a_run_is_counted_and_shown() {
     let cluster = Cluster::start(1, &[]);
     let mut client = Resp::connect(&cluster, cluster.await_leader());
