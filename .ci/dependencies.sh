@@ -23,17 +23,13 @@ restore_dependencies() {
     fi
 }
 
-# Lists the files and directories, relative to target/. The programs in deps/ are all this repository's.
+# Lists the directory of each package, relative to target/.
 list_dependencies() {
-    local found
     (
         cd target || exit
-        for found in {.,*,tmp/*}/{debug,static}/.fingerprint; do
-            [[ -d $found ]] || continue
-            find "$found" "${found%/*}/build" -mindepth 1 -maxdepth 1
-            find "${found%/*}/deps" -maxdepth 1 \( -name 'lib*' -o -name '*.d' \)
-        done
-    ) | grep -vE '/(lib)?(raftkv|redis-rs-lock)-[^/]*$'
+        shopt -s nullglob
+        printf '%s\n' {.,*,tmp/*}/{debug,static}/build/*
+    ) | grep -vE '/(raftkv(-[^/]*)?|redis-rs-lock)$'
 }
 
 # No build may run meanwhile.
