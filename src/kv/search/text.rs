@@ -68,14 +68,15 @@ pub(super) fn is_stop_word(custom: Option<&[Vec<u8>]>, word: &[u8]) -> bool {
     }
 }
 
-/// The stem of a word in lower case, if it differs from the word.
+/// The stem of a word in lower case, if it differs from the word. Some rules leave nothing of a
+/// word, and such words have nothing in common.
 pub(super) fn stem(language: Language, word: &[u8]) -> Option<Vec<u8>> {
     let is_english = language == Language::ENGLISH;
     let bytes_max = if is_english { STEMMED_ENGLISH_BYTES_MAX } else { STEMMED_BYTES_MAX };
     let word = Some(word).filter(|it| it.len() <= bytes_max)?;
     let word = std::str::from_utf8(word).ok()?;
     let stem = Stemmer::create(LANGUAGES[language.0].2).stem(word);
-    (stem != word).then(|| stem.into_owned().into_bytes())
+    (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())
 }
 
 /// Bytes that are not UTF-8 stay as they are.

@@ -27,6 +27,15 @@ fn an_index_and_a_query_have_their_languages() {
     assert_eq!([index.find("Kindern"), index.find_with("Kindern", "LANGUAGE german")], ["", "k"]);
 }
 
+#[test]
+fn a_word_of_which_its_stemmer_leaves_nothing_matches_only_itself() {
+    let mut index = sandbox("i LANGUAGE greek SCHEMA t TEXT INDEXEMPTY");
+    for (key, text) in [("same", "ίδιο"), ("web", "ιστός"), ("empty", "")] {
+        index.set(key, &["t", text]);
+    }
+    assert_eq!(index.find("ιστός"), "web");
+}
+
 /// The stemmers cut strings at offsets of bytes, and every node stems every write.
 #[test]
 fn no_word_makes_a_stemmer_panic() {
