@@ -14,6 +14,7 @@ use crate::kv::search::meter::Meter;
 use crate::kv::search::numbers::{parse_count, parse_number};
 use crate::kv::search::options::{DEFAULT_COUNT, KEY_NAME, Plan, Property};
 use crate::kv::search::query::{Query, Reach};
+use crate::kv::search::record::Class;
 
 const DEFAULT_WINDOW: usize = 20;
 const DEFAULT_RANK_CONSTANT: f64 = 60.0;
@@ -164,7 +165,12 @@ impl<'a> Parts<'a> {
             let option = &uppercase(word)[..];
             match option {
                 _ if self.clauses.parse(option, args)? => {}
-                "COMBINE" => self.parse_method(args)?,
+                "COMBINE" => {
+                    self.parse_method(args)?;
+                    if self.score_names[2].is_none() && args.take("YIELD_SCORE_AS") {
+                        self.score_names[2] = Some(args.value("YIELD_SCORE_AS")?);
+                    }
+                }
                 "PARAMS" => {
                     let before = args.0;
                     self.parameters = &before[..=args.list(option)?.len()];
@@ -196,6 +202,12 @@ impl<'a> Parts<'a> {
             return Err(
                 "Vector expressions are not allowed in FT.HYBRID SEARCH or FILTER".to_owned()
             );
+        }
+        // As in Redis, tags only select here, though they add to the scores of `FT.SEARCH`.
+        for node in &mut plan.query.nodes {
+            if node.operator.lookup().is_some_and(|it| matches!(it.class, Class::Tag(_))) {
+                node.weight = 0.0;
+            }
         }
         (plan.count, plan.with_scores) = (self.window, part == 0);
         Ok(plan)
@@ -296,7 +308,8 @@ impl Fusion {
             let (document, mut score) = lists[part].reversed[hit];
             if part == 1 {
                 let distance = lists[part].distance(hit, 0, meter).await;
-                score = distance.map_or(0.0, |it| self.similarity(it));
+                // A vector of zeros has no cosine. That must not wipe out the score of the text.
+                score = distance.filter(|it| !it.is_nan()).map_or(0.0, |it| self.similarity(it));
             }
             scores[part] = Some(score);
             fused += match self.method {

@@ -125,8 +125,11 @@ impl Value {
         }
     }
 
-    /// Only for comparing. A missing value comes last in both directions.
+    /// Only for comparing. A missing value comes last in both directions, and so does a NaN.
     pub fn put_ordered(&self, out: &mut Vec<u8>, is_descending: bool) {
+        if matches!(self, Value::Number(number) if number.is_nan()) {
+            return out.push(MISSING);
+        }
         let start = out.len();
         self.put(out);
         if is_descending && out[start] != MISSING {

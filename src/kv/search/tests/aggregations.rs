@@ -100,6 +100,10 @@ fn groups_are_reduced_exactly() {
             "* GROUPBY 1 @brand REDUCE COUNT 0 AS n GROUPBY 1 @n REDUCE COUNT 0 AS m SORTBY 1 @m",
             "2 n 2 m 1 n 1 m 2",
         ),
+        (
+            "* GROUPBY 1 @brand REDUCE AVG 1 @price AS x SORTBY 2 @x DESC",
+            "3 brand bo x 8 brand ace x 6.5 brand $-1 x nan",
+        ),
     ]);
 }
 

@@ -44,6 +44,7 @@ fn ranks_or_scores_are_fused_and_clauses_follow() {
             "FILTER 3 @g:{y} POLICY ADHOC COMBINE LINEAR 2 YIELD_SCORE_AS f LIMIT 0 1",
             "2 __key b f 1",
         ),
+        ("COMBINE RRF 4 CONSTANT 1 WINDOW 1 YIELD_SCORE_AS f", "2 __key a f 0.5 __key b f 0.5"),
         ("GROUPBY 1 @g REDUCE COUNT 0 AS n LOAD 1 @g SORTBY 2 @n DESC", "2 g x n 2 g y n 1"),
         ("LOAD 1 @g FILTER @g=='x' SORTBY 2 @__key DESC LIMIT 0 1", "2 g x"),
     ] {
@@ -52,6 +53,27 @@ fn ranks_or_scores_are_fused_and_clauses_follow() {
     }
     let line = "SEARCH none VSIM @v $q KNN 2 K 2 COMBINE LINEAR 4 ALPHA 0 BETA 1";
     assert_eq!(results("IP", line), "2 __key a __score 2 __key c __score 1.5");
+}
+
+#[test]
+fn tags_select_but_do_not_score() {
+    let options = "SCORER DISMAX VSIM @v $q KNN 2 K 1 COMBINE LINEAR 4 ALPHA 1 BETA 0";
+    for tags in ["@g:{x}", "@g:{w'x*'|z}=>{$weight:2}"] {
+        let found = results("L2", &format!("SEARCH ({tags})(red|blue) {options}"));
+        assert_eq!(found, "3 __key a __score 2 __key c __score 1 __key b __score 0", "{tags}");
+    }
+}
+
+#[test]
+fn a_vector_without_a_cosine_adds_nothing_to_the_score() {
+    let mut index =
+        sandbox("i SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC COSINE");
+    let probe = floats(&[1.0]);
+    index.write(b"zero", &[b"t", b"red", b"v", &floats(&[0.0])]);
+    index.write(b"near", &[b"t", b"red", b"v", &probe]);
+    let line = "SEARCH red SCORER DISMAX VSIM @v $q COMBINE LINEAR 4 ALPHA 1 BETA 1 PARAMS 2 q";
+    let reply = flat(&index.aggregate(&[split(line), vec![&probe]].concat(), true, Version::Resp2));
+    assert!(reply.contains("__key near __score 2 __key zero __score 1 "), "{reply}");
 }
 
 #[test]
