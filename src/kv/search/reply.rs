@@ -8,7 +8,7 @@ use super::numbers::{format_distance, parse_number};
 use super::options::{KEY_NAME, Plan, Property, Returned};
 use super::ranking::Ranked;
 use super::source::Content;
-use super::values::{FieldValue, decode};
+use super::values::{FieldValue, Locator, are_several, decode};
 use crate::kv::json::{Kind, Number, Value};
 use crate::util::resp::{
     CRLF, Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
@@ -257,16 +257,21 @@ impl<'a> ReplyWriter<'a> {
         };
         let is_number = spec.is_some_and(|it| it.kind == FieldKind::Numeric);
         let (name, values) = (&field.name[..], locator.find(content, self.meter).await?);
+        // As in Redis, a `SORTABLE` field with a single value is no array in dialect 3 either.
+        let is_array = || spec.is_none_or(|it| !it.sortable) || are_several(&values);
         match values.first() {
             None => Ok(()),
-            Some(FieldValue::Bytes(bytes)) => match parse_number(bytes).filter(|_| is_number) {
-                Some(number) => self.put_text(name, format_number(number).as_bytes()).await,
-                None => {
-                    self.put_hash_text(name, spec.map_or(name, |it| &it.identifier), bytes).await
+            Some(FieldValue::Bytes(bytes)) => {
+                match (parse_number(bytes).filter(|_| is_number), locator) {
+                    (Some(number), _) => {
+                        self.put_text(name, format_number(number).as_bytes()).await
+                    }
+                    (_, Locator::HashField(field)) => self.put_hash_text(name, field, bytes).await,
+                    (_, Locator::Path(_)) => self.put_text(name, bytes).await,
                 }
-            },
+            }
             Some(FieldValue::Json(value)) if value.kind() == Kind::Null && !shows_null => Ok(()),
-            Some(_) if self.plan.returns_arrays && !spec.is_some_and(|it| it.sortable) => {
+            Some(_) if self.plan.returns_arrays && is_array() => {
                 let mut parts: Vec<&[u8]> = Vec::new();
                 for value in &values {
                     if let FieldValue::Json(value) = value {

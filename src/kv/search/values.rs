@@ -4,7 +4,7 @@ use super::arguments::past_limit;
 use super::definition::KeyType;
 use super::meter::Meter;
 use super::source::Content;
-use crate::kv::json::{Pace, Path, PathRules, Value};
+use crate::kv::json::{Kind, Pace, Path, PathRules, Value};
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,6 +24,11 @@ pub(super) enum Locator {
 pub(super) enum FieldValue<'a> {
     Bytes(&'a [u8]),
     Json(Value<'a>),
+}
+
+/// Whether the matches of a path are several values, or an array of them.
+pub(super) fn are_several(values: &[FieldValue]) -> bool {
+    values.len() > 1 || matches!(values, [FieldValue::Json(only)] if only.kind() == Kind::Array)
 }
 
 impl Locator {

@@ -12,7 +12,7 @@ use crate::kv::search::options::Plan;
 use crate::kv::search::ranking::rank;
 use crate::kv::search::source::Content;
 use crate::kv::search::text::lowercase;
-use crate::kv::search::values::{FieldValue, Locator, decode};
+use crate::kv::search::values::{FieldValue, Locator, are_several, decode};
 use std::rc::Rc;
 
 /// What becomes of the value of a field.
@@ -21,8 +21,19 @@ pub(super) enum Conversion {
     None,
     Number,
     Lowercase,
+    /// A JSON array stands for its first element.
+    FirstElement,
     /// All matches of a path, as the text of a JSON array.
     Array,
+    /// The same, unless the path has a single value.
+    ArrayOfSeveral,
+}
+
+impl Conversion {
+    /// Whether it gives the value by which a field is sorted, and not the one that its key has.
+    pub fn is_for_sorting(self) -> bool {
+        matches!(self, Conversion::Lowercase | Conversion::FirstElement)
+    }
 }
 
 #[derive(Clone)]
@@ -125,8 +136,18 @@ async fn field(
     meter: &Meter,
 ) -> Result<Value, String> {
     let values = locator.find(content, meter).await?;
-    let Some(first) = values.first() else { return Ok(Value::Missing) };
-    if conversion == Conversion::Array {
+    let first = match values.first() {
+        Some(FieldValue::Json(array))
+            if conversion == Conversion::FirstElement && array.kind() == Kind::Array =>
+        {
+            array.child(0, meter).await.map(FieldValue::Json)
+        }
+        first => first.copied(),
+    };
+    let Some(first) = &first else { return Ok(Value::Missing) };
+    if conversion == Conversion::Array
+        || (conversion == Conversion::ArrayOfSeveral && are_several(&values))
+    {
         let mut array = Vec::new();
         for value in &values {
             if array.len() + raw(value).len() > ROW_BYTES_MAX {

@@ -76,9 +76,13 @@ pub(super) fn without_at(name: &[u8]) -> &[u8] {
 /// `is_implied`: no `LOAD` names the field. As in Redis, it then has the value by which it is sorted.
 fn source_of_field(schema: &Schema, number: usize, is_implied: bool) -> Source {
     let field = &schema.definition.fields[number];
+    let is_for_sorting = is_implied && field.sortable;
     let conversion = match field.kind {
+        _ if is_for_sorting && schema.definition.key_type == KeyType::Json => {
+            Conversion::FirstElement
+        }
         FieldKind::Numeric => Conversion::Number,
-        _ if is_implied && field.sortable && !field.unnormalized => Conversion::Lowercase,
+        _ if is_for_sorting && !field.unnormalized => Conversion::Lowercase,
         _ => Conversion::None,
     };
     Source::Field(Place::Indexed(number), conversion)
@@ -129,7 +133,13 @@ impl Pipeline {
             (None, None) => return Ok(None),
         };
         if let Column { source: Some(source), is_loaded: false, .. } = &self.columns[number] {
-            self.load(number, source.clone());
+            let source = match source.clone() {
+                Source::Field(place, _) if self.returns_arrays => {
+                    Source::Field(place, Conversion::FirstElement)
+                }
+                source => source,
+            };
+            self.load(number, source);
         }
         Ok(Some(number))
     }
@@ -186,19 +196,19 @@ impl Pipeline {
             };
             let column = &mut self.columns[number];
             column.is_shown = true;
-            if let Some(Source::Field(_, Conversion::Lowercase)) = column.source {
+            if matches!(column.source, Some(Source::Field(_, it)) if it.is_for_sorting()) {
                 (column.source, column.is_loaded) = (source, false);
             }
         }
         Ok(())
     }
 
-    /// A field that an earlier step has read in lower case gets the value that its key has.
+    /// A field that an earlier step has read as it is sorted gets the value that its key has.
     fn declare_all(&mut self) {
         self.loads_all = true;
         for column in &mut self.columns {
             if let Some(Source::Field(_, conversion)) = &mut column.source
-                && *conversion == Conversion::Lowercase
+                && conversion.is_for_sorting()
             {
                 *conversion = Conversion::None;
                 column.is_loaded = false;
@@ -257,8 +267,12 @@ impl Pipeline {
         for number in 0..self.columns.len() {
             let column = &self.columns[number];
             match column.source.clone().filter(|_| column.is_shown) {
-                Some(Source::Field(place, _)) if self.returns_arrays && !is_sortable(&place) => {
-                    self.load(number, Source::Field(place, Conversion::Array));
+                Some(Source::Field(place, _)) if self.returns_arrays => {
+                    let conversion = match is_sortable(&place) {
+                        true => Conversion::ArrayOfSeveral,
+                        false => Conversion::Array,
+                    };
+                    self.load(number, Source::Field(place, conversion));
                 }
                 Some(source) if !column.is_loaded => self.load(number, source),
                 _ => {}

@@ -192,6 +192,28 @@ fn documents_give_their_first_match_or_in_dialect_3_all() {
 }
 
 #[test]
+fn an_array_counts_as_its_first_element_if_it_is_sortable_or_in_dialect_3() {
+    let mut index = sandbox(
+        "i ON JSON SCHEMA $.n AS n NUMERIC SORTABLE $.n[*] AS each NUMERIC SORTABLE \
+         $.n AS plain NUMERIC",
+    );
+    for (key, document) in [("a", r#"{"n":[10,1]}"#), ("b", r#"{"n":[9]}"#), ("c", r#"{"n":3}"#)] {
+        index.set(key, &[document]);
+    }
+    index.check(&[
+        ("* SORTBY 1 @n", "3 n 3 n 9 n 10"),
+        ("* FILTER @n>9 LOAD 1 n", "1 n [10,1]"),
+        ("* GROUPBY 0 REDUCE SUM 1 @plain AS x DIALECT 3", "1 x 22"),
+        ("* SORTBY 1 @plain DIALECT 3", "3 plain [3] plain [[9]] plain [[10,1]]"),
+        ("* LOAD 2 n each DIALECT 3", "3 n [[10,1]] each [10,1] n [[9]] each 9 n 3"),
+    ]);
+    assert_eq!(
+        index.ask("*", "SORTBY n RETURN 2 n each DIALECT 3"),
+        "3 c n 3 b n [[9]] each 9 a n [[10,1]] each [10,1]"
+    );
+}
+
+#[test]
 fn the_nearest_come_first_and_have_their_distances() {
     let mut index = sandbox("i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
     for (key, place) in [(b"a", 3.0), (b"b", 1.0), (b"c", 2.0)] {

@@ -12,6 +12,8 @@ fn words_stems_and_patterns_are_marked_unless_they_are_negated() {
         ("e\\-mail th*|fo*", "TAGS [ ] RETURN 1 title", "title The Running  [fox], [e\\-mail]"),
         ("*ing -(fox dog)", "RETURN 1 u", "u <b>running</b> fox"),
         ("%fix%", "FIELDS 1 u TAGS ( ) HIGHLIGHT RETURN 1 u", "u running (fox)"),
+        ("fox", "FIELDS 1 u RETURN 3 t AS u", "u The Running  fox, e\\-mail"),
+        ("fox", "RETURN 3 t AS x", "x The Running  <b>fox</b>, e\\-mail"),
     ] {
         assert_eq!(index.ask(query, &format!("HIGHLIGHT {options}")), format!("1 k {expected}"));
     }
