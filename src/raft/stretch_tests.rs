@@ -117,6 +117,20 @@ fn crashed() -> (Cluster, Index) {
     (it, index)
 }
 
+#[test]
+fn the_best_log_wins_without_a_timeout_once_a_worse_one_campaigns() {
+    let mut it = in_stretch();
+    let index = [write(&mut it), write(&mut it)][1];
+    it.settle(&ALL);
+    for (node, kept) in [(0, index - 1), (1, index - 2), (2, index)] {
+        cut_power(&mut it, node, kept);
+    }
+    it.nodes[2].avoid_leadership(true);
+    it.nodes[0].campaign(false);
+    it.settle(&ALL);
+    assert!(it.nodes.iter().all(|node| node.leader() == Some(2) && node.commit_index() > index));
+}
+
 /// The node is left with a snapshot at most.
 fn damage(it: &mut Cluster, node: usize, snapshot: Option<Position>) {
     let before = &it.nodes[node];
