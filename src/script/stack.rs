@@ -29,6 +29,8 @@ use std::rc::Rc;
 
 /// The slots that one call can use, with its arguments.
 pub const SLOTS_MAX: usize = 8000;
+/// The most registers of a function in Lua.
+const REGISTERS_MAX: c_int = 250;
 /// That of Lua's widest types, which are doubles and pointers.
 const ALIGNMENT_BYTES: usize = 8;
 /// One step can enlarge a table, or the table of all strings, to less than so many times the memory in
@@ -524,6 +526,13 @@ impl<'a> Stack<'a> {
         unsafe { ffi::lua_sethook(self.state, Some(hook), ffi::LUA_MASKCOUNT, stride.into()) };
     }
 
+    /// In a hook, Lua 5.1 counts only 20 slots above the top as used. After `f(g())` has called `g`, the
+    /// function may have more registers than that, and a collection would free them with the stack.
+    #[inline]
+    fn keep_registers(&self) -> Result<()> {
+        self.reserve(REGISTERS_MAX - self.top.get())
+    }
+
     /// Replaces what was pushed with the value of an error.
     #[cold]
     fn push_error(&self, error: Error) {
@@ -684,7 +693,11 @@ unsafe extern "C" fn serve(state: *mut lua_State, is_hook: bool) -> c_int {
         let id = (!is_hook).then(|| ffi::lua_tointeger_(state, ffi::lua_upvalueindex(1)) as usize);
         (Stack::new(state, shared), *shared.host.get().cast::<&dyn Host>(), id)
     };
-    let count = match id.map_or_else(|| host.hook(&stack), |id| host.call(id, &stack)) {
+    let result = match id {
+        Some(id) => host.call(id, &stack),
+        None => stack.keep_registers().and_then(|()| host.hook(&stack)),
+    };
+    let count = match result {
         Ok(()) => stack.top.get() - stack.arguments,
         Err(error) => {
             stack.push_error(error);
@@ -754,4 +767,38 @@ unsafe extern "C" fn allocate(
         }
     };
     if block.is_null() { alloc::handle_alloc_error(new) } else { block.cast() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Collector;
+
+    impl Host for Collector {
+        fn call(&self, _: usize, _: &Stack<'_>) -> Result<()> {
+            Ok(())
+        }
+
+        fn hook(&self, stack: &Stack<'_>) -> Result<()> {
+            stack.collect_garbage();
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_collection_amid_nested_calls_leaves_a_function_its_registers() {
+        let names: Vec<_> = (0..190).map(|place| format!("v{place}")).collect();
+        let (listed, values, sum) = (names.join(","), "1,".repeat(189), names.join("+"));
+        let code = format!("assert(assert(assert(1))) local {listed} = {values} 1 return {sum}");
+        Lua::new(200).enter(|stack| {
+            stack.push_nil().unwrap();
+            stack.globals().push_field(b"loadstring").unwrap();
+            stack.push_string(code.as_bytes()).unwrap();
+            assert!(stack.call(&Collector, 1));
+            stack.set_stride(1);
+            assert!(stack.call(&Collector, 0));
+            assert!(stack.take(|sum| matches!(sum, Value::Number(190.0))));
+        });
+    }
 }
