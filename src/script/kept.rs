@@ -69,7 +69,12 @@ impl Keeper {
             Export::LAST + self.count.get()
         });
         let kept = Kept { place, free_places: Rc::clone(&self.free_places) };
-        stack.globals().set_item(place).map(|()| kept)
+        // If Lua gets only a part of the memory for a larger table, it loses items of the old one.
+        let bytes_max = stack.bytes_max();
+        stack.set_bytes_max(usize::MAX);
+        let stored = stack.globals().set_item(place);
+        stack.set_bytes_max(bytes_max);
+        stored.map(|()| kept)
     }
 
     /// Makes garbage of the values whose [`Kept`] was dropped.
@@ -90,5 +95,28 @@ impl Kept {
 impl Drop for Kept {
     fn drop(&mut self) {
         self.free_places.borrow_mut().push(self.place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script::stack::Lua;
+
+    #[test]
+    fn a_value_that_is_kept_near_the_limit_of_memory_hides_no_other() {
+        Lua::new(200).enter(|stack| {
+            let (keeper, mut all) = (Keeper::default(), Vec::new());
+            for _ in 0..100 {
+                stack.push_boolean(true).unwrap();
+                // Enough for the items of a larger table, but not for its fields.
+                stack.set_bytes_max(stack.used_bytes() + 1500);
+                all.extend(keeper.keep(stack).ok());
+                for kept in &all {
+                    kept.push(stack).unwrap();
+                    assert!(stack.take(|value| value.is_true()), "{}", kept.place);
+                }
+            }
+        });
     }
 }
