@@ -268,6 +268,14 @@ fn library_functions_work_near_the_limit_of_memory_and_fail_at_it() {
 }
 
 #[test]
+fn a_traversal_of_a_table_that_has_failed_to_grow_ends() {
+    let text = "local t, ballast = {}, ('a'):rep(6e6) for i = 1, 2^16 + 1 do t[-i] = 1 end \
+        assert(not pcall(function() for i = 1, 2^16 do t[i] = 1 end end)) return table.maxn(t)";
+    let said = reply(text);
+    assert!(said.contains(TOO_LONG), "{said}");
+}
+
+#[test]
 fn a_call_has_as_many_arguments_and_results_as_in_redis() {
     let list = |count: usize| format!("local t = {{}} for i = 1, {count} do t[i] = i end");
     let push = "return redis.call('rpush', KEYS[1], unpack(t))";
