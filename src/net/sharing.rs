@@ -63,10 +63,10 @@ impl SharingOutbox {
         self.next.held() + self.later.as_ref().map_or(0, |later| later.tail.capacity())
     }
 
-    /// The bytes of the pieces that are not sent yet.
+    /// The bytes of the pieces that it keeps in memory. Each stays whole until its last byte is sent.
     #[inline]
     pub fn shared(&self) -> usize {
-        self.later.as_ref().map_or(0, |later| later.left)
+        self.later.as_ref().map_or(0, |later| later.passed + later.left)
     }
 
     /// Writes until everything is written or the writer would block.
@@ -153,5 +153,15 @@ mod tests {
             assert!(outbox.held() < 4096);
         }
         assert!(taker.taken == written);
+    }
+
+    #[test]
+    fn a_piece_counts_whole_until_all_of_it_is_sent() {
+        let mut outbox = SharingOutbox::default();
+        outbox.share(Box::new(vec![0; PART_BYTES]));
+        for (appetite, shared) in [(0, PART_BYTES), (PART_BYTES - 1, PART_BYTES), (1, 0)] {
+            outbox.flush(&mut Taker { appetite, taken: Vec::new() }).unwrap();
+            assert_eq!(outbox.shared(), shared);
+        }
     }
 }
