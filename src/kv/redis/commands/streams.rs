@@ -17,7 +17,6 @@ pub const ROWS: &[Row] = &[
         .needs_level_if(LEVEL_8, has_policy)
         .returns(extent::nothing)
         .supplies(|args| waiting::to_key(args.first(), Type::Stream, 1))
-        .modest()
         .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
               *|id field value [field value ...]",
             "add an entry: its id")
