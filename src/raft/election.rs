@@ -179,7 +179,10 @@ impl Raft {
     /// of the pre-votes, and could begin term after term while the best one waits for its timeout.
     fn may_be_only_winner(&self, candidate_last: Position) -> bool {
         let is_undecided = self.hard_state.voted_for.is_none() && self.leader().is_none();
-        is_undecided && !self.is_sure() && !self.is_up_to_date(candidate_last) && self.may_campaign()
+        is_undecided
+            && !self.is_sure()
+            && !self.is_up_to_date(candidate_last)
+            && self.may_campaign()
     }
 
     pub(super) fn handle_pre_vote_reply(&mut self, from: NodeId, term: Term, granted: bool) {

@@ -155,13 +155,15 @@ impl<'a> Call<'a> {
             return Err(wrong_number(row.name));
         }
         let call = row.call(words);
-        // Only commands on keys meter their work by the number of their arguments.
+        // Only commands on keys meter their work by the number of their arguments, and those of search
+        // have limits of their own.
         // A client that reconnects subscribes to all its channels with one command.
         let takes_many = || {
             let looks_up_names = ["script|exists", "pubsub|numsub", "pubsub|shardnumsub"];
             !row.keys.is_empty()
                 || row.has(Flag::Wraps)
                 || row.has(Flag::Subscribed)
+                || row.categories.contains("search")
                 || looks_up_names.contains(&call.row.name)
         };
         if words.len() > ARGUMENTS_MAX && !takes_many() {

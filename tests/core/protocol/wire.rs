@@ -907,7 +907,7 @@ fn the_limits_are_those_of_the_code() {
     assert!(peers.contains(&format!("has up to {PEER_FRAME_BYTES_MAX} bytes of payload")));
     for row in [
         format!("| line of a text command | {INLINE_BYTES_MAX} bytes |"),
-        format!("| arguments of a text command without keys or channels | {ARGUMENTS_MAX} |"),
+        format!("without keys, channels or a search index | {ARGUMENTS_MAX} |"),
         format!(
             "| arguments of a text command that is skipped | {MULTIBULK_COUNT_MAX}, each up to \
              {SKIP_BYTES_MAX} bytes |"

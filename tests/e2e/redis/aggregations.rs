@@ -87,3 +87,19 @@ fn a_user_needs_the_prefixes_and_has_only_own_cursors_which_end_with_their_index
         (OPEN, "-No such index tickets"),
     ]);
 }
+
+#[test]
+fn searches_and_schemas_have_their_own_limits_of_arguments() {
+    let (_cluster, mut clients) = with_tickets(1);
+    let fields: String = (0..1024).map(|number| format!(" f{number} TAG")).collect();
+    let among =
+        |count| format!("FT.SEARCH tickets * NOCONTENT INKEYS {count}{}", " t:1".repeat(count));
+    let mut ask = |line: &str| {
+        clients[0].send(&Vec::from_iter(line.split(' ')));
+        clients[0].hear()
+    };
+    assert_eq!(ask(&format!("FT.CREATE wide SCHEMA{fields}")), "+OK");
+    assert_eq!(ask(&among(2000)), "[:1 t:1]");
+    let refusal = ask(&among(32 * 1024));
+    assert!(refusal.starts_with('-') && refusal.contains("32768 arguments"), "{refusal}");
+}
