@@ -175,8 +175,8 @@ impl Raft {
         }
     }
 
-    /// If no voter is sure, only the best log wins (`stretch.rs`, rule 3). Yet a worse one gets a majority
-    /// of the pre-votes, and could begin term after term while the best one waits for its timeout.
+    /// If no voter is sure, only the best log wins (`stretch.rs`, rule 3). Yet a worse one gets
+    /// most pre-votes, and could begin term after term while the best one waits for its timeout.
     fn may_be_only_winner(&self, candidate_last: Position) -> bool {
         let is_undecided = self.hard_state.voted_for.is_none() && self.leader().is_none();
         is_undecided
