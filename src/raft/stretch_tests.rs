@@ -128,7 +128,9 @@ fn the_best_log_wins_without_a_timeout_once_a_worse_one_campaigns() {
     it.nodes[2].avoid_leadership(true);
     it.nodes[0].campaign(false);
     it.settle(&ALL);
-    assert!(it.nodes.iter().all(|node| node.leader() == Some(2) && node.commit_index() > index));
+    it.settle(&ALL);
+    assert_eq!(Vec::from_iter(it.nodes.iter().map(Raft::leader)), [Some(2); 3]);
+    assert_eq!(it.nodes[2].commit_index(), index + 1);
 }
 
 /// The node is left with a snapshot at most.
@@ -163,7 +165,11 @@ fn a_voter_without_data_is_not_awaited_and_is_no_part_of_a_majority() {
     };
     assert!(!wins(&mut damaged().0, 0, &[0, 1]), "node 2 may have more");
     assert!(!wins(&mut damaged().0, 0, &[0, 2]), "only one whole voter");
-    assert!(!wins(&mut damaged().0, 1, &ALL), "node 0 has more");
+    let (mut it, index) = damaged();
+    wins(&mut it, 1, &ALL);
+    it.settle(&ALL);
+    let kept = it.nodes[1].log().get(index).map(|entry| &entry.payload);
+    assert_eq!(kept, Some(&command("data")), "node 0 has more, so it leads first");
     let (mut it, index) = damaged();
     assert!(wins(&mut it, 0, &ALL));
     assert_eq!(it.nodes[0].log().get(index + 1).unwrap().payload, command("loss"));

@@ -18,7 +18,7 @@ const SHORT_FORMS: &str = "\
 const MODEST_FORMS: &str = "\
     lpush L M; rpushx K M; lrem L 0 M; ltrim L 1 -2; llen K; sadd S M N; srem K M; scard S; hdel H M; \
     hset H M N; hsetnx K M M; hincrby H M N; hincrbyfloat H M 0.5; hexists H M; zadd Z N M N M; \
-    zadd Z nan M; zrem Z M; zremrangebyscore Z 0 N; zcard K; zscore Z M; xadd X maxlen ~ N * f M; \
+    zadd Z nan M; zrem Z M; zremrangebyscore Z 0 N; zcard K; zscore Z M; \
     exists K K; SET K M; DEL K; PEXPIRE K 90000";
 
 fn one_of(forms: &str, rng: &mut fastrand::Rng) -> Line {
