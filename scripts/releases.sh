@@ -24,6 +24,8 @@ build_release() {
     # The releases share their dependencies with each other and with .ci/install-builds.sh. Without new
     # times, cargo could take one release for another.
     git archive "$2" | tar --extract --touch --directory "$1/source"
+    # A newer compiler finds more than the release's own did.
+    sed -i -E 's/ = "(forbid|deny)"/ = "allow"/' "$1/source/Cargo.toml"
     # The programs run for a minute, and optimising them would take longer.
     CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
         CARGO_BUILD_BUILD_DIR=$TARGET_DIR/unoptimised \
