@@ -130,6 +130,8 @@ CASES = {
     """,
     "indexed documents": """
         0x FT.CREATE second ON JSON SCHEMA $ AS n NUMERIC; 0x FT.DROPINDEX first DD; 0x FT.DROP first
+        0x FT.ALTER first SCHEMA ADD $ AS m NUMERIC
+        0x FT.ALIASADD new first; 0x FT.ALIASUPDATE new first; 0x FT.ALIASDEL old
     """,
     "library": """
         2x FUNCTION LOAD REPLACE {library}; 2x FUNCTION RESTORE {libraries} REPLACE
@@ -144,7 +146,7 @@ NEEDS_MEMORY = (
     *("JSON.DEL ", "JSON.FORGET ", "JSON.CLEAR ", "JSON.ARRPOP ", "JSON.ARRTRIM "),
 )
 POPS_WITH_COUNT = ("LPOP ", "RPOP ", "LMPOP ", "BLMPOP ", "SPOP ", "ZPOPM", "ZMPOP ", "BZMPOP ")
-NOT_IN_DIGEST = ("FUNCTION ", "FT.CREATE ", "LEASE GRANT ")
+NOT_IN_DIGEST = ("FUNCTION ", "FT.CREATE ", "FT.ALTER ", "FT.ALIAS", "LEASE GRANT ")
 LACKS_MEMORY = ("OOM", "ERR the transaction is too much work")
 # With --short, only these writes get large keys, and only in MULTI.
 ALWAYS_LARGE = ("XGROUP DELCONSUMER ", "ZREM ", "LPOP ", "SUNIONSTORE ")
@@ -195,7 +197,11 @@ DATA = {
     "stream": STREAM,
     "delivered stream": STREAM + DELIVERIES,
     "document": ["0x JSON.SET key $ {document}", "JSON.ARRAPPEND key $.a [{n}]"],
-    "indexed documents": ["0x FT.CREATE first ON JSON SCHEMA $ AS n NUMERIC", "JSON.MSET [d{n} $ {n}]"],
+    "indexed documents": [
+        "0x FT.CREATE first ON JSON SCHEMA $ AS n NUMERIC",
+        "0x FT.ALIASADD old first",
+        "JSON.MSET [d{n} $ {n}]",
+    ],
     "library": ["0x FUNCTION LOAD {library}"],
 }
 SOURCES = {
@@ -237,7 +243,7 @@ class Form(Enum):
 
 
 NOT_ALLOWED = {
-    Form.MULTI: ("LEASE ", "FUNCTION FLUSH", "FT.DROP"),
+    Form.MULTI: ("LEASE ", "FUNCTION FLUSH", "FT.DROP", "FT.ALTER ", "FT.ALIAS"),
     Form.SCRIPT: ("LEASE ", "SWAPDB ", "FUNCTION ", "FT."),
 }
 
