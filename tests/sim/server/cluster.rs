@@ -158,9 +158,12 @@ impl Cluster {
         let disk = node.machine.disk.borrow().clone();
         disk.set_queue(fastrand::f64() < self.queues.get());
         let server = simulation::on(node.machine.clone(), || open(&args, disk));
-        node.server.replace(Some(
-            server.unwrap_or_else(|error| panic!("raft-{number} does not start: {error}")),
-        ));
+        let server = server.unwrap_or_else(|error| panic!("raft-{number} does not start: {error}"));
+        // A new process has none of its predecessor's memory.
+        if let Some(model) = self.memory_model {
+            node.machine.resident_bytes.set(model(number, server.node()));
+        }
+        node.server.replace(Some(server));
         node.wakes_at.set(0);
     }
 
