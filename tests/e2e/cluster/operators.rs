@@ -275,6 +275,8 @@ fn a_running_survivor_becomes_a_cluster_when_it_is_told_what_is_lost() {
         cluster.wipe(node);
         cluster.start_node(node);
     }
+    // If raft-2 has led, it steps down only after an election timeout.
+    await_condition("no leader", || cluster.info(2).is_some_and(|it| it["raft_leader"] == "-1"));
     let (status, _, said) = recover(&cluster, 2, "raft-0");
     assert!(status == Some(1) && said.contains("raft-1 would be given up"), "{said}");
     let (status, told, said) = recover(&cluster, 2, "raft-0,raft-1");
