@@ -268,6 +268,18 @@ fn work_and_memory_follow_the_rows_and_no_slice_is_long() {
     );
 }
 
+#[test]
+fn contains_pauses_also_while_one_byte_undoes_a_long_match() {
+    let mut index = sandbox("i SCHEMA n TAG");
+    let part = "a".repeat(200_000);
+    index.set("k", &["n", "1", "part", &part, "whole", &format!("{part}ab{part}")]);
+    index.slices = 0;
+    let line = "* LOAD 2 part whole APPLY contains(@whole,@part) AS n GROUPBY 1 @n";
+    assert_eq!(index.rows(line), "1 n 3");
+    // 600,000 bytes are read, and the `b` takes 200,000 steps.
+    assert!((780..1000).contains(&index.slices), "{}", index.slices);
+}
+
 /// What a cursor over these names of keys gets, in RESP2.
 pub(crate) fn rows_of_keys(names: &str) -> crate::kv::search::Rows {
     let mut index = sandbox("i SCHEMA n TAG");

@@ -44,7 +44,7 @@ static FUNCTIONS: [Function; 30] = [
     row("upper", 1, 1, |args| recase(args, <[u8]>::to_ascii_uppercase)),
     row("strlen", 1, 1, |args| Ok(Value::Number(text(args, 0, "strlen")?.len() as f64))),
     row("startswith", 2, 2, startswith),
-    row("contains", 2, 2, contains),
+    row("contains", 2, 2, |_| unreachable!("it has an instruction of its own, which pauses")),
     row("substr", 3, 3, substr),
     row("format", 1, u16::MAX as usize, format),
     row("split", 1, 3, split),
@@ -87,7 +87,7 @@ fn wrong_type(at: usize, function: &str, expected: &str) -> String {
     format!("Invalid type for argument {at} in function '{function}'. Expected {expected}")
 }
 
-fn text<'a>(args: &'a [Value], at: usize, function: &str) -> Result<&'a [u8], String> {
+pub(super) fn text<'a>(args: &'a [Value], at: usize, function: &str) -> Result<&'a [u8], String> {
     if let Value::Text(text) = &args[at] {
         Ok(text)
     } else {
@@ -129,30 +129,6 @@ fn geodistance(mut args: &[Value]) -> Outcome {
 
 fn startswith(args: &[Value]) -> Outcome {
     Ok(Value::truth(text(args, 0, "startswith")?.starts_with(text(args, 1, "startswith")?)))
-}
-
-/// Counts the occurrences, which may overlap, by the method of Knuth, Morris and Pratt.
-fn contains(args: &[Value]) -> Outcome {
-    let (whole, part) = (text(args, 0, "contains")?, text(args, 1, "contains")?);
-    if part.is_empty() || part.len() > whole.len() {
-        return Ok(Value::Number(if part.is_empty() { whole.len() + 1 } else { 0 } as f64));
-    }
-    let advance = |borders: &[u32], mut matched: usize, byte: u8| {
-        while matched > 0 && part.get(matched) != Some(&byte) {
-            matched = borders[matched - 1] as usize;
-        }
-        matched + usize::from(part[matched] == byte)
-    };
-    let mut borders = vec![0];
-    for (before, byte) in part[1..].iter().enumerate() {
-        borders.push(advance(&borders, borders[before] as usize, *byte) as u32);
-    }
-    let (mut matched, mut count) = (0, 0);
-    for byte in whole {
-        matched = advance(&borders, matched, *byte);
-        count += u32::from(matched == part.len());
-    }
-    Ok(Value::Number(count.into()))
 }
 
 /// A negative offset counts from the end, and so does the end that a negative length gives.

@@ -3,6 +3,7 @@
 
 mod dates;
 mod functions;
+mod occurrences;
 mod parser;
 
 use super::row::Row;
@@ -33,6 +34,7 @@ enum Instruction {
     Not,
     /// With the number of its arguments.
     Call(&'static Function, usize),
+    Contains,
     /// Takes a value, and goes to `target` if it has this truth.
     Branch {
         truth: bool,
@@ -94,6 +96,7 @@ impl Instruction {
                 row.charge(value.bytes())?;
                 value
             }
+            Instruction::Contains => unreachable!("`evaluate` does what pauses"),
             Instruction::Branch { truth, target } => {
                 return Ok((pop().is_true() == *truth).then_some(*target));
             }
@@ -108,7 +111,13 @@ impl Expression {
     pub async fn evaluate(&self, row: &mut Row<'_>) -> Result<Value, String> {
         let (mut stack, mut at) = (Vec::new(), 0);
         while let Some(instruction) = self.0.get(at) {
-            at = instruction.execute(&mut stack, row)?.unwrap_or(at + 1);
+            if let Instruction::Contains = instruction {
+                let args = stack.split_off(stack.len() - 2);
+                stack.push(occurrences::contains(&args, row.meter).await?);
+                at += 1;
+            } else {
+                at = instruction.execute(&mut stack, row)?.unwrap_or(at + 1);
+            }
             row.meter.spend(INSTRUCTION_WORK).await;
         }
         Ok(stack.pop().expect("an expression has a value"))

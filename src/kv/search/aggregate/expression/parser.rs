@@ -219,6 +219,8 @@ impl<'a> Parser<'a> {
             (function.name, &self.instructions[first..])
         {
             self.instructions[first] = Instruction::Exists(*column);
+        } else if function.name == "contains" {
+            self.push(Instruction::Contains);
         } else {
             self.push(Instruction::Call(function, count));
         }
