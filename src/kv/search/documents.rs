@@ -26,6 +26,15 @@ pub(super) struct Document {
     pub top_frequency: u32,
 }
 
+impl Document {
+    /// It decides between the keys of one transaction. Redis has them in the order of their writes,
+    /// which the store does not keep. Shorter names come first, so `item:9` precedes `item:10` too.
+    #[inline]
+    pub fn name_order(&self) -> (usize, &[u8]) {
+        (self.record.key().len(), self.record.key())
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct Page {
     /// A bit for each slot that has a document.

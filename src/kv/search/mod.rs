@@ -16,7 +16,7 @@
 //! 4. `reply.rs` reads their content from the store.
 //!
 //! Nodes number their documents differently. No result depends on those numbers: hits that are otherwise
-//! equal come in the order of their last change, and then of their names.
+//! equal come in the order of their last change, and then of their names, shorter ones first.
 
 mod aggregate;
 mod arguments;

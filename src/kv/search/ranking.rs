@@ -74,7 +74,7 @@ impl Ord for Hit<'_> {
         let (own, partner) = (self.document, other.document);
         let order = (self.key.cmp(&other.key))
             .then(own.modified.cmp(&partner.modified))
-            .then_with(|| own.record.key().cmp(partner.record.key()));
+            .then_with(|| own.name_order().cmp(&partner.name_order()));
         let lacks_key = self.key.is_none().cmp(&other.key.is_none());
         lacks_key.then(if self.is_descending { order.reverse() } else { order })
     }

@@ -48,6 +48,8 @@ pub(super) struct Sandbox {
     pub slice_work: u64,
     /// How many slices all work has taken.
     pub slices: u64,
+    /// Later writes count as one change with the last.
+    pub is_in_transaction: bool,
     writes: u64,
 }
 
@@ -58,7 +60,8 @@ impl Sandbox {
         let canonical: Vec<&[u8]> = canonical.iter().map(Vec::as_slice).collect();
         assert_eq!(Definition::parse(&canonical).as_ref(), Ok(&definition));
         let index = SearchIndex::new(Rc::new(definition));
-        Ok(Sandbox { index, keys: PlainKeys::default(), slice_work, slices: 0, writes: 0 })
+        let keys = PlainKeys::default();
+        Ok(Sandbox { index, keys, slice_work, slices: 0, is_in_transaction: false, writes: 0 })
     }
 
     /// `values` are a JSON text, or the names and values of a hash. If they are neither, the key is
@@ -75,7 +78,7 @@ impl Sandbox {
             }
             _ => None,
         };
-        self.writes += 1;
+        self.writes += u64::from(!self.is_in_transaction);
         self.keys.0.remove(key);
         let state = plain.map(Rc::new).map(|plain| {
             let mut hasher = DefaultHasher::new();

@@ -86,8 +86,11 @@ impl<'a> Hits<'a> {
     }
 
     /// The entry that has last changed its key.
-    pub fn modified(&self, hit: usize) -> u64 {
-        self.reversed[hit].0.modified
+    /// Bytes that have the order in which equal results come.
+    pub fn tie_key(&self, hit: usize) -> Vec<u8> {
+        let document = self.reversed[hit].0;
+        let (len, name) = document.name_order();
+        [&document.modified.to_be_bytes()[..], &len.to_be_bytes(), name].concat()
     }
 
     pub async fn distance(&self, hit: usize, number: usize, meter: &Meter) -> Option<f64> {

@@ -294,7 +294,7 @@ impl Fusion {
         let mut by_key = Table::default();
         for (part, list) in lists.iter().enumerate() {
             for hit in 0..list.reversed.len() {
-                let key = [&list.modified(hit).to_be_bytes(), list.key(hit)].concat();
+                let key = list.tie_key(hit);
                 by_key.push(&key, &(2 * hit + part).to_le_bytes(), meter);
                 meter.spend(100 + key.len()).await;
             }

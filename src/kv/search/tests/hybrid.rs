@@ -99,3 +99,18 @@ fn the_reply_is_a_map_that_gets_its_time() {
         "%4 +total_results :3 +results *1 %1 $1 g $1 y +warnings *0 +execution_time ,1.5 "
     );
 }
+
+#[test]
+fn equal_keys_of_one_transaction_come_in_the_order_of_their_counter() {
+    let mut index = sandbox("i SCHEMA g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
+    let vector = floats(&[1.0]);
+    index.is_in_transaction = true;
+    for key in ["k:2", "k:7", "k:12"] {
+        index.write(key.as_bytes(), &[b"g", b"x", b"v", &vector]);
+    }
+    assert_eq!(index.ask("@g:{x}", "NOCONTENT"), "3 k:2 k:7 k:12");
+    let line = "SEARCH @g:{x} VSIM @v $q COMBINE LINEAR 0 LOAD 1 @__key PARAMS 2 q";
+    let reply =
+        flat(&index.aggregate(&[split(line), vec![&vector]].concat(), true, Version::Resp2));
+    assert!(reply.contains("__key k:2 __key k:7 __key k:12"), "{reply}");
+}
