@@ -18,10 +18,13 @@ use crate::kv::json::{Kind, Value};
 pub(crate) const INDEXED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The most words, stems, tags, numbers and points of one key, with repetitions.
 pub(crate) const INDEXED_TERMS_MAX: usize = 4_000_000;
-/// No phrase reaches from one string of a JSON array into the next.
-const POSITIONS_BETWEEN_STRINGS: u32 = 100;
+/// No phrase reaches from one string of a JSON array into the next. As in Redis, fields follow each
+/// other without a gap.
+const POSITIONS_BETWEEN_STRINGS: u32 = 99;
 /// A stem's share of its field's weight.
 const STEM_WEIGHT: f64 = 0.2;
+/// Buffers begin with room for so many, since growing in small steps is slow.
+const USUAL_TERMS: usize = 64;
 const TERM_WORK: usize = 100;
 const STEM_WORK: usize = 500;
 /// So often at most is the text of an entry in memory until its record is whole. It counts from the
@@ -63,6 +66,7 @@ struct Extraction<'a> {
     /// The most positions that a field has taken, and its number.
     main_field: (u32, u16),
     has_sort_value: bool,
+    has_string: bool,
     read_bytes: usize,
     position: u32,
     length: u32,
@@ -84,6 +88,7 @@ pub(super) async fn extract(
         sketches: SketchWriter::default(),
         main_field: (0, 0),
         has_sort_value: false,
+        has_string: false,
         read_bytes: 0,
         position: 0,
         length: 0,
@@ -124,7 +129,7 @@ impl<'a> Extraction<'a> {
 
     async fn add_field(&mut self, field: usize, values: &[FieldValue<'_>]) -> Result<(), String> {
         self.field = field;
-        self.has_sort_value = false;
+        (self.has_sort_value, self.has_string) = (false, false);
         if values.is_empty() && self.spec().index_missing {
             self.add_term(Class::Missing(field), &[])?;
         }
@@ -169,11 +174,11 @@ impl<'a> Extraction<'a> {
             }
             (Kind::String, FieldKind::Text { .. } | FieldKind::Tag { .. } | FieldKind::Geo) => {
                 self.check_size(value.inside().len())?;
-                self.add_string(&decode(value, self.meter).await).await?;
-                if matches!(self.spec().kind, FieldKind::Text { .. }) {
+                let is_later = std::mem::replace(&mut self.has_string, true);
+                if is_later && matches!(self.spec().kind, FieldKind::Text { .. }) {
                     self.position = self.position.saturating_add(POSITIONS_BETWEEN_STRINGS);
                 }
-                Ok(())
+                self.add_string(&decode(value, self.meter).await).await
             }
             _ => Err(wrong_type(value, self.spec())),
         }

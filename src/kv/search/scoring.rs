@@ -53,7 +53,7 @@ impl Scoring {
             let lacking = self.documents.saturating_sub(having);
             return libm::log(f64::from(1.0 + (lacking as f32 + 0.5) / (having as f32 + 0.5)));
         }
-        (1 + self.documents / having.max(1)).ilog2().into()
+        (1 + (self.documents + 1) / having.max(1)).ilog2().into()
     }
 
     /// How much a document's length lowers the scores of its terms.

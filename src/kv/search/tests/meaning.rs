@@ -259,3 +259,19 @@ fn what_is_left_out_is_refused_by_name() {
         assert!(is_refused(&error, option), "{error}");
     }
 }
+
+#[test]
+fn only_the_strings_of_one_field_lie_far_apart() {
+    let mut index = sandbox("i ON JSON SCHEMA $.a AS a TEXT $.b AS b TEXT");
+    index.set("k", &[r#"{"a":["red","hat"],"b":"shop"}"#]);
+    let mut find = |query, slop| index.find_with(query, &format!("SLOP {slop}"));
+    assert_eq!([find("red hat", 98), find("red hat", 99), find("hat shop", 0)], ["", "k", "k"]);
+}
+
+#[test]
+fn the_rarity_of_the_older_scorers_counts_one_more_key() {
+    let mut index = sandbox("i SCHEMA t TEXT");
+    index.set("a", &["t", "red"]);
+    index.set("b", &["t", "blue"]);
+    assert_eq!(index.ask("red", "NOCONTENT WITHSCORES SCORER TFIDF"), "1 a 2");
+}
