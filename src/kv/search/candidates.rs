@@ -141,6 +141,8 @@ impl Candidates {
             }
         }
         let len = if is_bounded { set.finish(meter).await } else { documents.len() };
+        // So few lie in different windows, where each would wait for memory alone.
+        set.listed().iter().for_each(|number| documents.warm(*number));
         for (at, spans) in spans.iter().enumerate() {
             let Some(lookup) = lookup_at(at).filter(|_| sources[at].is_none()) else { continue };
             sources[at] = if let Some(labels) = few_labels(lookup) {

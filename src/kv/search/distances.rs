@@ -1,5 +1,6 @@
 //! The distances between the vector of a query and documents.
 
+use super::cpu::warm_bytes;
 use super::documents::{Document, Documents};
 use super::meter::Meter;
 use super::query::Distance;
@@ -7,8 +8,8 @@ use super::record::Class;
 use super::records::RECORD_WORK;
 use super::sets::{Mask, number_at};
 
-/// The sketches for about so much work are brought into the CPU's cache together.
-const WARMED_WORK: usize = 1500;
+/// The work on sketches between two chances to pause.
+const PART_WORK: usize = 3000;
 
 impl Distance {
     /// The distance to the document's nearest vector, if that is within the radius.
@@ -33,12 +34,16 @@ impl Distance {
     ) -> Vec<(usize, f64)> {
         let mut bounds = Vec::from_iter(places.places().map(|place| (place, f64::NEG_INFINITY)));
         let Some(probe) = &self.probe.sketch else { return bounds };
-        let sketches_at = |place| documents.sketches_at(number_at(window, place));
-        for part in bounds.chunks_mut(1 + WARMED_WORK / probe.work()) {
-            part.iter().filter_map(|it| sketches_at(it.0)).for_each(|it| probe.warm(it));
-            for (place, bound) in &mut *part {
-                *bound =
-                    sketches_at(*place).and_then(|it| probe.least_distance(it)).unwrap_or(*bound);
+        let sketches =
+            Vec::from_iter(bounds.iter().map(|it| documents.sketches_at(number_at(window, it.0))));
+        let bytes_at = |at: usize| probe.bytes_in(sketches.get(at).copied().flatten());
+        let (ahead, part_len) = (probe.warmed_ahead(), 1 + PART_WORK / probe.work());
+        (0..ahead).for_each(|at| warm_bytes(bytes_at(at)));
+        for (before, part) in bounds.chunks_mut(part_len).enumerate() {
+            for (at, (_, bound)) in (before * part_len..).zip(&mut *part) {
+                let least =
+                    sketches[at].and_then(|it| probe.least_distance(it, bytes_at(at + ahead)));
+                *bound = least.unwrap_or(*bound);
             }
             meter.spend(part.len() * probe.work()).await;
         }

@@ -2,6 +2,7 @@
 //!
 //! A number is that of a free slot, so it differs between nodes, and must decide nothing.
 
+use super::cpu::warm;
 use super::record::Record;
 use super::sets::{Mask, WINDOW_SLOTS};
 use super::sketches::Sketches;
@@ -40,6 +41,8 @@ pub(super) struct Page {
     /// A bit for each slot that has a document.
     used: [u64; PAGE_SLOTS / 64],
     slots: [Option<Document>; PAGE_SLOTS],
+    /// A copy of each document's length. Scores need that of every candidate, and the rest only of hits.
+    lengths: [u32; PAGE_SLOTS],
     /// By slot. Empty until a document has any.
     sketches: Vec<Option<Sketches>>,
 }
@@ -135,6 +138,21 @@ impl Documents {
         page.as_ref().and_then(|it| it.slots[slot].as_ref()).expect("only documents have postings")
     }
 
+    /// The number must be that of a document.
+    #[inline]
+    pub fn length_at(&self, number: u32) -> u32 {
+        let page = self.pages[number as usize / PAGE_SLOTS].as_ref();
+        page.expect("only documents have postings").lengths[number as usize % PAGE_SLOTS]
+    }
+
+    #[inline]
+    pub fn warm(&self, number: u32) {
+        if let Some(page) = &self.pages[number as usize / PAGE_SLOTS] {
+            warm(&page.lengths[number as usize % PAGE_SLOTS]);
+            warm(&page.slots[number as usize % PAGE_SLOTS]);
+        }
+    }
+
     /// Returns what the slot had.
     pub fn replace(
         &mut self,
@@ -148,11 +166,13 @@ impl Documents {
         let page = Rc::make_mut(place.get_or_insert_with(|| {
             self.content_bytes += shared_bytes(size_of::<Page>());
             let (used, sketches) = Default::default();
-            Rc::new(Page { used, slots: [const { None }; PAGE_SLOTS], sketches })
+            let (slots, lengths) = ([const { None }; PAGE_SLOTS], [0; PAGE_SLOTS]);
+            Rc::new(Page { used, slots, lengths, sketches })
         }));
         page.set_sketches(number % PAGE_SLOTS, sketches, &mut self.sketch_bytes);
         if let Some(new) = &new {
             self.len += 1;
+            page.lengths[number % PAGE_SLOTS] = new.length;
             self.total_length += u64::from(new.length);
             self.content_bytes += shared_bytes(new.record.bytes());
         }

@@ -6,11 +6,12 @@ use super::documents::Document;
 use super::geo::{parse_point, point_bytes};
 use super::index::Schema;
 use super::meter::Meter;
-use super::numbers::{parse_number, put_varint, sortable};
+use super::numbers::{first_bytes, parse_number, put_varint, sortable};
 use super::record::{Class, RecordWriter, is_text_label};
 use super::sketches::{SketchWriter, Sketches};
 use super::source::{Content, KeyState};
-use super::text::{STEMMED_BYTES_MIN, is_stop_word, lowercase, put_lowercase, stem, take_word};
+use super::stems::reduce_to_stem;
+use super::text::{STEMMED_BYTES_MIN, is_stop_word, lowercase, put_lowercase, take_word};
 use super::values::{FieldValue, decode};
 use crate::kv::json::{Kind, Value};
 
@@ -82,8 +83,8 @@ pub(super) async fn extract(
         definition: &schema.definition,
         meter,
         field: 0,
-        labels: Vec::new(),
-        terms: Vec::new(),
+        labels: Vec::with_capacity(USUAL_TERMS * 8),
+        terms: Vec::with_capacity(USUAL_TERMS),
         unposted: Vec::new(),
         sketches: SketchWriter::default(),
         main_field: (0, 0),
@@ -241,8 +242,8 @@ impl<'a> Extraction<'a> {
             self.length = self.length.saturating_add(frequency_of(self.spec(), false));
             self.add_term(Class::Word, &word)?;
             if !no_stem && word.len() >= STEMMED_BYTES_MIN {
-                if let Some(stem) = stem(self.definition.language, &word) {
-                    self.add_term(Class::Stem, &stem)?;
+                if reduce_to_stem(self.definition.language, &mut word) {
+                    self.add_term(Class::Stem, &word)?;
                 }
                 self.meter.spend(STEM_WORK).await;
             }
@@ -339,13 +340,19 @@ impl<'a> Extraction<'a> {
     /// Returns the record's entries, and the frequency of its most frequent word.
     async fn write(mut self) -> (RecordWriter, u32) {
         let label = |term: &Term| &self.labels[term.start as usize..term.end as usize];
-        self.meter.sort(&mut self.terms, |one, other| label(one).cmp(label(other))).await;
+        let head = |term: &Term| {
+            first_bytes(&self.labels[term.start as usize..], (term.end - term.start) as usize)
+        };
+        let order = |one: &Term, other: &Term| {
+            head(one).cmp(&head(other)).then_with(|| label(one).cmp(label(other)))
+        };
+        self.meter.sort(&mut self.terms, order).await;
         let (mut writer, mut payload) = (RecordWriter::new(self.main_field.1), Vec::new());
         let (mut top_frequency, mut rest) = (1, &self.terms[..]);
         while let Some(first) = rest.first() {
             let (mut position, mut frequency, mut count) = (0, 0u32, 0);
             payload.clear();
-            while let Some(term) = rest.first().filter(|it| label(it) == label(first)) {
+            while let Some(term) = rest.first().filter(|it| order(it, first).is_eq()) {
                 if is_text_label(label(term)) {
                     put_varint(&mut payload, term.field.into());
                     put_varint(&mut payload, (term.position - position) as usize);

@@ -4,7 +4,7 @@ use super::definition::Definition;
 use super::documents::{Document, Documents, Page};
 use super::extraction::{Unfit, extract};
 use super::meter::Task;
-use super::postings::{POSTING_WORK, Postings, Run};
+use super::postings::{Batch, POSTING_WORK, Postings, Run};
 use super::record::{Class, Record, is_text_label};
 use super::sketches::Sketches;
 use super::source::KeyState;
@@ -84,10 +84,19 @@ impl Reposting {
         let [old, new] = [&self.old, &self.new].map(|it| it.as_ref().map(Record::entries));
         let mut old = old.unwrap_or_default().read_at(self.bookmarks[0]);
         let mut new = new.unwrap_or_default().read_at(self.bookmarks[1]);
-        loop {
+        let mut count_word = |postings: &Postings, label: &[u8], summary: Option<Summary>| match (
+            summary,
+            is_text_label(label).then(|| postings.ranks_of(label).len()),
+        ) {
+            (None, Some(0)) => *words -= 1,
+            (Some(_), Some(1)) => *words += 1,
+            _ => {}
+        };
+        let mut batch = Batch::default();
+        let has_ended = loop {
             let mut spent = POSTING_WORK;
             let order = match (old.posted_label(), new.posted_label()) {
-                (None, None) => return true,
+                (None, None) => break true,
                 (Some(_), _) if old.is_repeated => Ordering::Less,
                 (_, Some(_)) if new.is_repeated => Ordering::Greater,
                 (Some(label), other) if other == Some(label) => {
@@ -95,24 +104,17 @@ impl Reposting {
                     if summary == Summary::of(label, old.payload, schema) {
                         spent = 30;
                     } else {
-                        postings.insert(label, self.number, summary);
+                        batch.add(label, Some(summary));
                     }
                     Ordering::Equal
                 }
                 (Some(label), other) if other.is_none_or(|other| label < other) => {
-                    let may_be_last = postings.remove(label, self.number);
-                    if may_be_last && is_text_label(label) && postings.ranks_of(label).is_empty() {
-                        *words -= 1;
-                    }
+                    batch.add(label, None);
                     Ordering::Less
                 }
                 (_, label) => {
                     let label = label.expect("otherwise the old label comes first");
-                    let summary = Summary::of(label, new.payload, schema);
-                    let may_be_first = postings.insert(label, self.number, summary);
-                    if may_be_first && is_text_label(label) && postings.ranks_of(label).len() == 1 {
-                        *words += 1;
-                    }
+                    batch.add(label, Some(Summary::of(label, new.payload, schema)));
                     Ordering::Greater
                 }
             };
@@ -125,9 +127,14 @@ impl Reposting {
             *work = work.saturating_sub(spent as u64);
             if *work == 0 {
                 self.bookmarks = [old.bookmark(), new.bookmark()];
-                return false;
+                break false;
             }
-        }
+            if batch.is_full() {
+                batch.apply(postings, self.number, &mut count_word);
+            }
+        };
+        batch.apply(postings, self.number, &mut count_word);
+        has_ended
     }
 }
 

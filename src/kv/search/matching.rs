@@ -15,12 +15,13 @@ use super::query::{Lookup, Node, Operator, Proximity};
 use super::records::{Need, RecordReader};
 use super::scoring::Scoring;
 use super::sets::{Mask, WINDOW_SLOTS, number_at};
+use crate::kv::json::Pace;
 
 const NODE_WORK: usize = 60;
 const CURSOR_WORK: usize = 20;
 const NOTES_PER_STEP: usize = 2048;
-/// So many records are brought into the CPU's cache together.
-const WARMED_RECORDS: usize = 16;
+/// So many records are on their way from memory while one is read.
+const WARMED_RECORDS: usize = 4;
 
 /// A node's place in the tree of its query.
 #[derive(Clone, Copy, Default)]
@@ -310,12 +311,12 @@ impl<'a> Matcher<'a> {
             return Ok(());
         }
         let matches = self.stack[self.depth - 1].matches;
-        let mut ahead = matches.places();
-        for (before, place) in matches.places().enumerate() {
-            if before % WARMED_RECORDS == 0 {
-                let next = ahead.by_ref().take(WARMED_RECORDS);
-                next.for_each(|place| self.document(place).record.warm());
-            }
+        let (documents, index) = (&self.snapshot.documents, self.window.index);
+        matches.places().for_each(|place| documents.warm(number_at(index, place)));
+        let mut ahead = matches.places().map(|place| &documents.at(number_at(index, place)).record);
+        ahead.by_ref().take(WARMED_RECORDS).for_each(|record| record.warm());
+        for place in matches.places() {
+            ahead.next().into_iter().for_each(|record| record.warm());
             self.read_positions(at, place).await?;
             if !self.positions.are_near(proximity, self.meter).await {
                 self.stack[self.depth - 1].matches.remove(place);
@@ -344,8 +345,13 @@ impl<'a> Matcher<'a> {
                 } else if let Some(lookup) = self.plan.query.nodes[end].operator.lookup()
                     && lookup.class.is_text()
                 {
-                    let need = Need::Positions(&mut self.positions.all);
-                    self.records.look_up(lookup, document, need).await;
+                    let all = &mut self.positions.all;
+                    match RecordReader::add_few_positions(lookup, document, all) {
+                        Some(work) => self.meter.count_work(work),
+                        None => {
+                            _ = self.records.look_up(lookup, document, Need::Positions(all)).await
+                        }
+                    }
                     self.positions.check_size()?;
                 }
                 self.meter.spend(PLACE_WORK).await;

@@ -22,6 +22,7 @@ mod aggregate;
 mod arguments;
 mod candidates;
 mod cost;
+mod cpu;
 mod create;
 mod definition;
 mod distances;
@@ -52,6 +53,7 @@ mod scoring;
 mod sets;
 mod sketches;
 mod source;
+mod stems;
 mod summary;
 #[cfg(test)]
 mod tests;

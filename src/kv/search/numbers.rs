@@ -67,3 +67,13 @@ pub(super) fn take_varint(bytes: &mut &[u8]) -> usize {
     }
     number
 }
+
+/// Up to 8 of the first `len` bytes, as a number that has their order.
+#[inline]
+pub(super) fn first_bytes(bytes: &[u8], len: usize) -> u64 {
+    let word = match bytes.first_chunk() {
+        Some(chunk) => u64::from_be_bytes(*chunk),
+        None => bytes.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
+    };
+    word & !u64::MAX.unbounded_shr(8 * len as u32)
+}

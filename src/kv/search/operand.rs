@@ -42,7 +42,8 @@ impl Window {
         }
         self.dampings.resize(WINDOW_SLOTS, 0.0);
         for place in self.wanted.places() {
-            self.dampings[place] = scoring.damping(documents.at(number_at(self.index, place)));
+            self.dampings[place] =
+                scoring.damping(documents.length_at(number_at(self.index, place)));
         }
         2 * PLACE_WORK * self.len
     }

@@ -12,7 +12,7 @@ use super::postings::{POSTED_BYTES_MAX, POSTING_WORK};
 use super::query::{Labels, Lookup, Nearest, Operator};
 use super::record::Class;
 use super::records::RECORD_WORK;
-use super::sets::{Marks, number_at};
+use super::sets::{Marks, WINDOW_SLOTS, number_at};
 use super::values::{FieldValue, decode};
 use crate::kv::json::Kind;
 use std::borrow::Cow;
@@ -24,6 +24,8 @@ const PASSED_WORK: usize = 6;
 /// Finding the key by which a hit is sorted.
 const KEY_WORK: usize = RECORD_WORK;
 const WALKED_PART_POSTINGS: usize = 32;
+/// With fewer hits in a window, the CPU cannot guess which documents are read next.
+const SPARSE_HITS_MAX: usize = WINDOW_SLOTS / 4;
 const HEAP_WORK: usize = 200;
 /// A hit keeps a copy of so many bytes of a text that is not `SORTABLE`.
 const COPIED_BYTES_MAX: usize = 4096;
@@ -215,6 +217,9 @@ impl<'a> Ranker<'a> {
                 continue;
             }
             self.meter.spend(PASSED_WORK * len).await;
+            if len < SPARSE_HITS_MAX {
+                hits.places().for_each(|place| documents.warm(number_at(window, place)));
+            }
             let document_at = |place| documents.at(number_at(window, place));
             loop {
                 let last = self.leaders.last().filter(|_| self.plan.sorting.is_none());
@@ -324,6 +329,10 @@ impl<'a> Ranker<'a> {
                     return Ok(true);
                 }
             }
+            let numbers = postings.runs(part.clone()).flat_map(|run| run.postings()).map(|it| it.0);
+            let numbers = Vec::from_iter(numbers.filter(|it| hits.has(*it)));
+            numbers.iter().for_each(|number| documents.warm(*number));
+            numbers.iter().for_each(|number| documents.at(*number).record.warm_sort_values());
             for run in postings.runs(part) {
                 for (number, _) in run.postings().filter(|it| hits.has(it.0)) {
                     let hit =

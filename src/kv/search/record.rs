@@ -12,8 +12,9 @@
 //!
 //! The labels of the first classes are also the key's postings, so a removal needs only the record.
 
-use super::numbers::{put_varint, take_varint};
-use super::postings::{POSTED_BYTES_MAX, partition, posted, warm};
+use super::cpu::warm_bytes;
+use super::numbers::{first_bytes, put_varint, take_varint};
+use super::postings::{POSTED_BYTES_MAX, partition, posted};
 use std::rc::Rc;
 
 const HEAD_BYTES: usize = 10;
@@ -22,6 +23,7 @@ const SHARED_BYTES_MAX: usize = 7;
 /// In the place of the further bytes, it stands for a long label.
 const LONG: usize = 31;
 const WARMED_BYTES_MAX: usize = 1024;
+const WARMED_END_BYTES: usize = 64;
 
 /// The kinds of entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -109,7 +111,7 @@ pub(super) struct RecordWriter {
 
 impl RecordWriter {
     pub fn new(main_field: u16) -> Self {
-        RecordWriter { main_field, ..RecordWriter::default() }
+        RecordWriter { main_field, entries: Vec::with_capacity(1024), ..RecordWriter::default() }
     }
 
     fn put_label(&mut self, label: &[u8]) {
@@ -181,10 +183,17 @@ impl Record {
         vectors.map(|(_, mut rest)| take_varint(&mut rest) / 2).sum()
     }
 
-    /// See [`warm`].
+    /// See [`warm_bytes`].
     #[inline]
     pub fn warm(&self) {
-        warm(&self.0[..self.0.len().min(WARMED_BYTES_MAX)]);
+        warm_bytes(&self.0[..self.0.len().min(WARMED_BYTES_MAX)]);
+    }
+
+    /// They are at its end, unless it has vectors, and its head says where.
+    #[inline]
+    pub fn warm_sort_values(&self) {
+        warm_bytes(&self.0[..self.0.len().min(WARMED_END_BYTES)]);
+        warm_bytes(&self.0[self.0.len().saturating_sub(WARMED_END_BYTES)..]);
     }
 
     #[inline]
@@ -215,12 +224,27 @@ pub(super) struct Entries<'a> {
     bytes: &'a [u8],
 }
 
-/// How much an entry's label shares with the one before, and its further bytes.
+/// How much an entry's label shares with the one before, and how many further bytes it has.
+#[inline]
+fn take_lengths(bytes: &mut &[u8]) -> Option<(usize, usize)> {
+    let first = usize::from(*bytes.split_off_first()?);
+    Some((first >> 5, if first == LONG { take_varint(bytes) } else { first & LONG }))
+}
+
+/// The same with those bytes.
 #[inline]
 fn take_label<'a>(bytes: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
-    let first = usize::from(*bytes.split_off_first()?);
-    let len = if first == LONG { take_varint(bytes) } else { first & LONG };
-    Some((first >> 5, bytes.split_off(..len)?))
+    let (shared, len) = take_lengths(bytes)?;
+    Some((shared, bytes.split_off(..len)?))
+}
+
+#[inline]
+fn take_payload<'a>(rest: &mut &'a [u8], main_field: u16) -> Payload<'a> {
+    let first = take_varint(rest);
+    let single = (first % 2 == 1).then_some((main_field.into(), (first / 2) as u32));
+    let (bytes, later) = rest.split_at(if single.is_some() { 0 } else { first / 2 });
+    *rest = later;
+    Payload { single, bytes }
 }
 
 impl<'a> Entries<'a> {
@@ -270,6 +294,32 @@ impl<'a> Entries<'a> {
         reader
     }
 
+    /// The payload of a posted label. Unlike a reader, it puts no label together.
+    #[inline]
+    pub fn find(&self, label: &[u8]) -> Option<Payload<'a>> {
+        let head = first_bytes(label, label.len());
+        let blocks = partition(self.blocks, |block| {
+            let mut rest = &self.bytes[self.start(block)..];
+            let (_, len) = take_lengths(&mut rest).expect("no block is empty");
+            first_bytes(rest, len).cmp(&head).then_with(|| rest[..len].cmp(label)).is_le()
+        });
+        let end = if blocks < self.blocks { self.start(blocks) } else { self.bytes.len() };
+        let mut rest = &self.bytes[self.start(blocks.checked_sub(1)?)..end];
+        // How many of their first bytes the last entry and the label have in common.
+        let mut common = 0;
+        loop {
+            let (shared, further) = take_label(&mut rest)?;
+            let payload = take_payload(&mut rest, self.main_field);
+            if shared <= common {
+                let pairs = further.iter().zip(&label[shared..]);
+                common = shared + pairs.take_while(|(own, wanted)| own == wanted).count();
+                if common == label.len() && common == shared + further.len() {
+                    return Some(payload);
+                }
+            }
+        }
+    }
+
     /// At the entry where a reader had this [`EntryReader::bookmark`].
     pub fn read_at(&self, bookmark: usize) -> EntryReader<'a> {
         let is_before = |block| self.bytes.len() - self.start(block) > bookmark;
@@ -285,9 +335,11 @@ impl<'a> Entries<'a> {
     pub fn payload(&self, class: Class) -> Option<&'a [u8]> {
         let (prefix, len) = class.prefix();
         let label = &prefix[..len];
-        let block = partition(self.blocks, |block| self.first_of(block).0.iter().lt(label));
-        let (_, mut rest) =
-            (block < self.blocks).then(|| self.first_of(block)).filter(|it| it.0 == label)?;
+        let is_before = |block| self.first_of(block).0.iter().lt(label);
+        // Most records have one such entry, and a bisection would read far from it.
+        let last = self.blocks.checked_sub(1)?;
+        let block = if self.first_of(last).0 == label { last } else { partition(last, is_before) };
+        let (_, mut rest) = Some(self.first_of(block)).filter(|it| it.0 == label)?;
         let payload_bytes = take_varint(&mut rest) / 2;
         Some(&rest[..payload_bytes])
     }
@@ -300,6 +352,10 @@ pub(super) struct Payload<'a> {
 }
 
 impl Payload<'_> {
+    pub fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// The field and the position of each occurrence of a word or a stem.
     #[inline]
     pub fn occurrences(mut self) -> impl Iterator<Item = (usize, u32)> {
@@ -360,10 +416,7 @@ impl EntryReader<'_> {
         self.is_repeated =
             further.len() >= POSTED_BYTES_MAX && posted(further) == posted(self.long);
         self.long = if copied == LONG { further } else { &[] };
-        let first = take_varint(&mut self.rest);
-        let single = (first % 2 == 1).then_some((self.main_field.into(), (first / 2) as u32));
-        let (bytes, rest) = self.rest.split_at(if single.is_some() { 0 } else { first / 2 });
-        (self.payload, self.rest) = (Payload { single, bytes }, rest);
+        self.payload = take_payload(&mut self.rest, self.main_field);
     }
 }
 

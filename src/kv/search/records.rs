@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 pub(super) const RECORD_WORK: usize = 200;
 pub(super) const POSITION_WORK: usize = 5;
 const ENTRY_WORK: usize = 20;
+const FEW_POSITIONS_BYTES_MAX: usize = 256;
 /// A search remembers the rarity of so many terms.
 const REMEMBERED_RARITIES_MAX: usize = 4096;
 
@@ -43,6 +44,11 @@ impl Lookup {
             }
             _ => self.accepts(label, meter).await.into(),
         }
+    }
+
+    #[inline]
+    fn has_field(&self, field: usize) -> bool {
+        self.text_fields.as_ref().is_none_or(|it| it.binary_search(&field).is_ok())
     }
 
     /// The score of each match, unless that depends on its term.
@@ -102,7 +108,7 @@ impl<'a> RecordReader<'a> {
                 let mut score = 0.0;
                 if let Need::Score = need {
                     let (rarity, damping) =
-                        (self.rarity(label).await, self.scoring.damping(document));
+                        (self.rarity(label).await, self.scoring.damping(document.length));
                     score = self.scoring.term(rarity, frequency, damping);
                 }
                 sum = Some(sum.map_or(score, |sum| self.scoring.either(sum, score)));
@@ -110,6 +116,25 @@ impl<'a> RecordReader<'a> {
             entry.advance();
         }
         sum
+    }
+
+    /// The same for the positions of a single word that occurs a few times, as in most phrases. Returns
+    /// the work, or `None` if it has done nothing.
+    #[inline]
+    pub fn add_few_positions(
+        lookup: &Lookup,
+        document: &Document,
+        positions: &mut Vec<u32>,
+    ) -> Option<usize> {
+        let Labels::Listed(labels) = &lookup.labels else { return None };
+        let [label] = &labels[..] else { return None };
+        let payload = document.record.entries().find(label).unwrap_or_default();
+        if payload.bytes() > FEW_POSITIONS_BYTES_MAX {
+            return None;
+        }
+        let occurrences = payload.occurrences().filter(|(field, _)| lookup.has_field(*field));
+        positions.extend(occurrences.map(|(_, position)| position));
+        Some(RECORD_WORK + label.len() + POSITION_WORK * payload.bytes())
     }
 
     async fn rarity(&mut self, label: &[u8]) -> f64 {
@@ -141,7 +166,7 @@ impl<'a> RecordReader<'a> {
         let (mut frequency, mut is_found) = (0u32, false);
         for (field, position) in payload.occurrences() {
             frequency = frequency.saturating_add(frequency_of(&fields[field], is_stem));
-            if lookup.text_fields.as_ref().is_none_or(|it| it.binary_search(&field).is_ok()) {
+            if lookup.has_field(field) {
                 is_found = true;
                 if let Need::Positions(positions) = need {
                     positions.push(position);

@@ -58,8 +58,8 @@ impl Scoring {
 
     /// How much a document's length lowers the scores of its terms.
     #[inline]
-    pub fn damping(&self, document: &Document) -> f64 {
-        let length = f64::from(STANDARD_B * document.length as f32) / self.average_length;
+    pub fn damping(&self, length: u32) -> f64 {
+        let length = f64::from(STANDARD_B * length as f32) / self.average_length;
         f64::from(K1) * (f64::from(1.0 - STANDARD_B) + length)
     }
 

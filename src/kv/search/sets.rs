@@ -141,6 +141,11 @@ impl DocumentSet {
         len
     }
 
+    /// All its numbers while they are few, and otherwise none.
+    pub fn listed(&self) -> &[u32] {
+        &self.listed
+    }
+
     /// The first window from this one on that may have any of the set, with their places.
     pub fn window_from(&self, window: usize) -> Option<(usize, Mask)> {
         if let Some(mask) = self.marks.0.get(window) {

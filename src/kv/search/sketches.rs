@@ -8,8 +8,8 @@
 //! sketch: | field: 2 | dimensions: 2 | scale: f32 | error: f32 | length: f32 | codes: 1 each |
 //! ```
 
+use super::cpu::product;
 use super::definition::{ElementType, Metric, VectorField};
-use super::postings::warm;
 use super::vectors::sum_in_lanes;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -19,6 +19,7 @@ const HEAD_BYTES: usize = 16;
 const DIMENSIONS_MIN: usize = 32;
 /// A document has sketches of so many fields, because a search passes all that come before its own.
 const FIELDS_MAX: usize = 8;
+const WARMED_BYTES: usize = 4096;
 /// With such lengths, the floats of a distance neither overflow nor lose much by underflow.
 const LENGTHS: RangeInclusive<f64> = 1e-10..=1e10;
 
@@ -141,20 +142,25 @@ impl ProbeSketch {
         20 + self.codes.len() / 12
     }
 
-    /// See [`warm`]. It guesses that the wanted sketch comes first, because looking would wait.
-    #[inline]
-    pub fn warm(&self, Sketches(bytes): &Sketches) {
-        warm(&bytes[..bytes.len().min(HEAD_BYTES + self.codes.len())]);
+    /// So many sketches should be on their way from memory while one is read.
+    pub fn warmed_ahead(&self) -> usize {
+        WARMED_BYTES.div_ceil(HEAD_BYTES + self.codes.len())
     }
 
-    /// No more than what `Probe::distance` gives for the sketched vector.
+    /// What a bound will read. It guesses that the wanted sketch comes first, since looking would wait.
     #[inline]
-    pub fn least_distance(&self, sketches: &Sketches) -> Option<f64> {
+    pub fn bytes_in<'a>(&self, sketches: Option<&'a Sketches>) -> &'a [u8] {
+        sketches.map_or(&[], |it| &it.0[..it.0.len().min(HEAD_BYTES + self.codes.len())])
+    }
+
+    /// No more than what `Probe::distance` gives for the sketched vector. Meanwhile `later` is warmed.
+    #[inline]
+    pub fn least_distance(&self, sketches: &Sketches, later: &[u8]) -> Option<f64> {
         let (other, codes) = sketches.of(self.field)?;
         let wide = |it: Rounding| [it.scale, it.error, it.length].map(f64::from);
         let ([own_scale, own_error, own_length], [scale, error, length]) =
             (wide(self.rounding), wide(other));
-        let estimate = own_scale * scale * f64::from(product(&self.codes, codes));
+        let estimate = own_scale * scale * f64::from(product(&self.codes, codes, later));
         // By the inequality of Cauchy and Schwarz.
         let highest = estimate + own_length * error + own_error * (length + error);
         Some(if self.is_l2 {
@@ -164,10 +170,4 @@ impl ProbeSketch {
             1.0 - highest - self.float_error * (1.0 + own_length * length)
         })
     }
-}
-
-/// The compiler makes vector instructions of this.
-#[inline(never)]
-fn product(own: &[i16], other: &[u8]) -> i32 {
-    own.iter().zip(other).map(|(own, other)| i32::from(*own) * i32::from(*other as i8)).sum()
 }

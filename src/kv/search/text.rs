@@ -8,6 +8,7 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
     "no", "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these",
     "they", "this", "to", "was", "will", "with",
 ];
+const DEFAULT_STOP_WORD_BYTES_MAX: usize = 5;
 /// A shorter word of a document is indexed without its stem, as in Redis.
 pub(super) const STEMMED_BYTES_MIN: usize = 4;
 /// No English word is longer. Other scripts take up to three bytes for a letter.
@@ -64,7 +65,8 @@ impl Language {
 pub(super) fn is_stop_word(custom: Option<&[Vec<u8>]>, word: &[u8]) -> bool {
     match custom {
         Some(words) => words.binary_search_by(|it| it[..].cmp(word)).is_ok(),
-        None => DEFAULT_STOP_WORDS.binary_search_by(|it| it.as_bytes().cmp(word)).is_ok(),
+        None if word.len() > DEFAULT_STOP_WORD_BYTES_MAX => false,
+        None => DEFAULT_STOP_WORDS.binary_search_by(|it| it.as_bytes().iter().cmp(word)).is_ok(),
     }
 }
 
@@ -99,8 +101,18 @@ pub(super) fn lowercase(text: &[u8]) -> Vec<u8> {
     lower
 }
 
+#[inline]
 pub(super) fn is_word_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+    /// A table, because the branches of a comparison are hard to predict.
+    static IS_WORD_BYTE: [bool; 256] = {
+        let (mut table, mut byte) = ([true; 256], 0u8);
+        while byte.is_ascii() {
+            table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_';
+            byte += 1;
+        }
+        table
+    };
+    IS_WORD_BYTE[usize::from(byte)]
 }
 
 /// Moves the bytes up to the next separator from `text` to `word`, and passes that separator. A
@@ -108,7 +120,9 @@ pub(super) fn is_word_byte(byte: u8) -> bool {
 /// Returns how many bytes it had in the text.
 pub(super) fn take_word(text: &mut &[u8], word: &mut Vec<u8>) -> usize {
     let len = text.len();
-    word.clear();
+    let plain = text.iter().position(|byte| !is_word_byte(*byte)).unwrap_or(len);
+    text[..plain].clone_into(word);
+    *text = &text[plain..];
     while let Some(&byte) = text.split_off_first() {
         if byte == b'\\' {
             word.extend(text.split_off_first());

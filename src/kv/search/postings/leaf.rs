@@ -8,7 +8,9 @@
 //!
 //! So a posting takes 3 bytes, and is found by bisection, which differences in varints would not allow.
 
-use super::{make_space, partition, vector_bytes, warm};
+use super::{make_space, partition, vector_bytes};
+use crate::kv::search::cpu::{warm, warm_bytes};
+use crate::kv::search::numbers::first_bytes;
 use crate::kv::search::summary::Summary;
 use std::hint::select_unpredictable;
 use std::ops::Range;
@@ -18,16 +20,6 @@ type Entry = [u8; 3];
 #[inline]
 fn low_half(entry: &Entry) -> u16 {
     u16::from_le_bytes([entry[0], entry[1]])
-}
-
-/// Up to 8 of the first `len` bytes, as a number that has their order.
-#[inline]
-fn first_bytes(bytes: &[u8], len: usize) -> u64 {
-    let word = match bytes.first_chunk() {
-        Some(chunk) => u64::from_be_bytes(*chunk),
-        None => bytes.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
-    };
-    word & !u64::MAX.unbounded_shr(8 * len as u32)
 }
 
 /// Neighbouring postings of one value, in the order of their numbers.
@@ -133,10 +125,22 @@ impl Leaf {
         }
     }
 
+    #[inline]
+    pub fn warm_groups(&self) {
+        warm_bytes(&self.values);
+        warm(&self.groups[..]);
+    }
+
+    /// Those that a change of this posting searches or moves. An insertion mostly ends its group.
+    pub fn warm_entries(&self, value: &[u8], number: u32, is_insertion: bool) {
+        let group = self.find_group(value, number).map(|it| it + usize::from(is_insertion));
+        let start = usize::from(self.before(group.unwrap_or_else(|it| it)).entries_end);
+        warm_bytes(self.entries[start.saturating_sub(1)..].as_flattened());
+    }
+
     /// The group of a posting, or where that would be.
     #[inline]
     fn find_group(&self, value: &[u8], number: u32) -> Result<usize, usize> {
-        warm(&self.values);
         let wanted = (first_bytes(value, value.len()), (number >> 16) as u16);
         let order = |group: usize| {
             let Group { value_end, high_half, .. } = self.groups[group];
@@ -165,15 +169,19 @@ impl Leaf {
         if ranks.is_empty() || low_half(&self.entries[ranks.end - 1]) < low {
             return Err(ranks.end);
         }
-        warm(self.entries[ranks.clone()].as_flattened());
         let found = self.entries[ranks.clone()].binary_search_by_key(&low, low_half);
         found.map(|at| ranks.start + at).map_err(|at| ranks.start + at)
     }
 
     /// How many postings come before this one.
     pub fn rank(&self, value: &[u8], number: u32) -> usize {
+        self.warm_groups();
         match self.find_group(value, number) {
-            Ok(group) => self.find_entry(group, number).unwrap_or_else(|rank| rank),
+            Ok(group) if number as u16 == 0 => self.ranks(group).start,
+            Ok(group) => {
+                warm_bytes(self.entries[self.ranks(group)].as_flattened());
+                self.find_entry(group, number).unwrap_or_else(|rank| rank)
+            }
             Err(group) => self.before(group).entries_end.into(),
         }
     }

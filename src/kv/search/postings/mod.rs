@@ -5,12 +5,15 @@
 //! A removal takes effect at once. Marks for a later sweep would be cheaper, but scores depend on how
 //! many documents have a word, and must be alike at all nodes.
 
+mod batch;
 mod leaf;
 mod reading;
 
+pub(super) use batch::Batch;
 pub(super) use leaf::Run;
 pub(super) use reading::{Cursor, Runs};
 
+use super::cpu::warm;
 use super::summary::Summary;
 use crate::kv::collections::{allocation_bytes, shared_bytes};
 use leaf::Leaf;
@@ -22,8 +25,9 @@ pub(super) const POSTED_BYTES_MAX: usize = 256;
 /// The work of one insertion, removal or search.
 pub(super) const POSTING_WORK: usize = 700;
 const NODE_WEIGHT_MAX: usize = 2048;
+const CHILDREN_MAX: usize = 32;
 /// What a child weighs in an inner node. A leaf weighs its bytes.
-const CHILD_WEIGHT: usize = NODE_WEIGHT_MAX / 32;
+const CHILD_WEIGHT: usize = NODE_WEIGHT_MAX / CHILDREN_MAX;
 /// Two neighbours that weigh no more than this become one node.
 const JOINED_WEIGHT_MAX: usize = NODE_WEIGHT_MAX * 3 / 4;
 const HEAD_BYTES: usize = 15;
@@ -70,13 +74,6 @@ fn vector_bytes<T>(items: &Vec<T>) -> usize {
     allocation_bytes(items.capacity() * size_of::<T>())
 }
 
-/// Reads a byte of each cache line. Those loads miss the cache at the same time, whereas the steps of a
-/// bisection miss it one after the other. Safe Rust has no instruction that prefetches.
-#[inline]
-pub(super) fn warm(bytes: &[u8]) {
-    std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all | byte));
-}
-
 /// A place among the postings. Most comparisons need only `head` and `number`, and so read no other
 /// memory. The fields are in the order in which they decide.
 #[derive(Clone, Default)]
@@ -108,20 +105,21 @@ struct Child {
     tree: Postings,
 }
 
+impl Child {
+    /// Whether this place is in this child or in a later one.
+    #[inline]
+    fn is_reached_by(&self, wanted: &Bound<&[u8]>) -> bool {
+        let (own, head) = (u128::from_be_bytes(self.bound.head), u128::from_be_bytes(wanted.head));
+        if wanted.tail.is_none() {
+            return own < head + u128::from(self.bound.number <= wanted.number);
+        }
+        (own, self.bound.tail.as_deref(), self.bound.number) <= (head, wanted.tail, wanted.number)
+    }
+}
+
 #[inline]
 fn child_for(children: &[Child], wanted: &Bound<&[u8]>) -> usize {
-    let (head, tail, number) = (u128::from_be_bytes(wanted.head), wanted.tail, wanted.number);
-    if tail.is_none() {
-        // A bisection would wait for one miss of the CPU's cache after the other.
-        let is_passed = |Child { bound, .. }: &&Child| {
-            u128::from_be_bytes(bound.head) < head + u128::from(bound.number <= number)
-        };
-        return children[1..].iter().filter(is_passed).count();
-    }
-    children[1..].partition_point(|Child { bound, .. }| {
-        (u128::from_be_bytes(bound.head), bound.tail.as_deref(), bound.number)
-            <= (head, tail, number)
-    })
+    children[1..].partition_point(|child| child.is_reached_by(wanted))
 }
 
 #[derive(Clone)]
@@ -201,6 +199,16 @@ struct Change<'a> {
     summary: Option<Summary>,
     /// It has begun or ended a group of its leaf.
     is_alone: bool,
+    /// The children that it takes next, as far as they are known.
+    path: &'a [u8],
+    /// A node was split, joined or removed, so paths from before are wrong.
+    has_moved_children: bool,
+}
+
+impl<'a> Change<'a> {
+    fn new(value: &'a [u8], bound: Bound<&'a [u8]>, summary: Option<Summary>) -> Self {
+        Change { value, bound, summary, is_alone: false, path: &[], has_moved_children: false }
+    }
 }
 
 #[derive(Clone)]
@@ -250,21 +258,20 @@ impl Postings {
         self.heap_bytes
     }
 
-    /// A posting that exists gets the new summary. Returns false if the value surely had postings.
-    pub fn insert(&mut self, value: &[u8], number: u32, summary: Summary) -> bool {
-        self.change(posted(value), number, Some(summary))
+    /// A posting that exists gets the new summary.
+    pub fn insert(&mut self, value: &[u8], number: u32, summary: Summary) {
+        let value = posted(value);
+        self.change(&mut Change::new(value, Bound::at(value, number), Some(summary)));
     }
 
-    /// Does nothing if the posting does not exist. Returns false if it surely was not the last of its
-    /// value.
-    pub fn remove(&mut self, value: &[u8], number: u32) -> bool {
-        self.change(posted(value), number, None)
+    /// Does nothing if the posting does not exist.
+    pub fn remove(&mut self, value: &[u8], number: u32) {
+        let value = posted(value);
+        self.change(&mut Change::new(value, Bound::at(value, number), None));
     }
 
-    fn change(&mut self, value: &[u8], number: u32, summary: Option<Summary>) -> bool {
-        let mut change =
-            Change { value, bound: Bound::at(value, number), summary, is_alone: false };
-        if let Some(upper) = self.change_below(&mut change) {
+    fn change(&mut self, change: &mut Change) {
+        if let Some(upper) = self.change_below(change) {
             let lower = Child { bound: Bound::default(), tree: self.clone() };
             *self = Postings::of(Node::Inner(vec![lower, upper]));
         }
@@ -273,7 +280,6 @@ impl Postings {
         {
             *self = children.first().map(|only| only.tree.clone()).unwrap_or_default();
         }
-        change.is_alone
     }
 
     /// Returns the upper half of a node that has become too heavy.
@@ -287,7 +293,9 @@ impl Postings {
                 }
             }
             Node::Inner(children) => {
-                let at = child_for(children, &change.bound);
+                let known = change.path.split_off_first().map(|at| usize::from(*at));
+                let at = known.unwrap_or_else(|| child_for(children, &change.bound));
+                debug_assert_eq!(at, child_for(children, &change.bound));
                 let tree = &mut children[at].tree;
                 let others = (self.len - tree.len, self.heap_bytes - tree.heap_bytes);
                 let upper = tree.change_below(change);
@@ -298,9 +306,11 @@ impl Postings {
                 } else if change.summary.is_some() || !rebalance(children, at) {
                     return None;
                 }
+                change.has_moved_children = true;
             }
         }
         let upper = (node.weight() > NODE_WEIGHT_MAX).then(|| node.split());
+        change.has_moved_children |= upper.is_some();
         self.recount();
         upper
     }
@@ -312,6 +322,7 @@ impl Postings {
             match &*tree.node {
                 Node::Leaf(leaf) => return before + leaf.rank(value, number),
                 Node::Inner(children) => {
+                    warm(&children[..]);
                     let at = child_for(children, &wanted);
                     before += children[..at].iter().map(|child| child.tree.len).sum::<usize>();
                     tree = &children[at].tree;

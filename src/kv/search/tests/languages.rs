@@ -2,6 +2,7 @@
 
 use super::{flat, sandbox};
 use crate::kv::search::Language;
+use crate::kv::search::stems::reduce_to_stem;
 use crate::kv::search::text::stem;
 use crate::util::resp::Version;
 
@@ -61,5 +62,18 @@ fn no_word_makes_a_stemmer_panic() {
             stems += usize::from(stem(language, word.as_bytes()).is_some());
         }
         assert!(stems > 0, "{}", language.name());
+    }
+}
+
+#[test]
+fn a_remembered_stem_is_that_of_its_word_and_its_language() {
+    let rng = &mut fastrand::Rng::with_seed(1);
+    let languages = [&b"english"[..], b"german", b"french"].map(|it| Language::named(it).unwrap());
+    let parts = ["kind", "run", "ern", "ing", "s", "aux", "é", "\0", "ation"];
+    for _ in 0..50_000 {
+        let word = String::from_iter((0..rng.usize(..6)).map(|_| parts[rng.usize(..parts.len())]));
+        let (language, mut reduced) = (languages[rng.usize(..3)], word.clone().into_bytes());
+        let found = reduce_to_stem(language, &mut reduced).then_some(reduced);
+        assert_eq!(found, stem(language, word.as_bytes()), "{word:?} in {language:?}");
     }
 }

@@ -1,11 +1,14 @@
 //! What a search skips must change no result, and must save work.
 
 use super::{floats, sandbox};
+use crate::kv::search::cpu::{plain_product, product};
 use crate::kv::search::definition::{Algorithm, ELEMENT_TYPES, METRICS, VectorField};
+use crate::kv::search::record::{Class, RecordWriter};
 use crate::kv::search::sandbox::Sandbox;
 use crate::kv::search::sketches::SketchWriter;
 use crate::kv::search::vectors::Probe;
 use fastrand::Rng;
+use std::collections::BTreeSet;
 
 fn word(rng: &mut Rng) -> String {
     (0..rng.usize(2..6)).map(|_| ['b', 'd', 'o', 'u', 'é'][rng.usize(..5)]).collect()
@@ -150,6 +153,37 @@ fn the_work_of_a_short_page_is_far_below_that_of_reading_its_hits() {
 }
 
 #[test]
+fn a_record_finds_its_labels_and_no_others() {
+    let rng = &mut Rng::with_seed(6);
+    let mut label = |longest| {
+        let len = rng.usize(..longest);
+        Class::Word
+            .label(&Vec::from_iter((0..len).map(|at| if at % 5 < 3 { 0 } else { rng.u8(..2) })))
+    };
+    for longest in [6, 15, 50].repeat(20) {
+        let labels = BTreeSet::from_iter((0..40).map(|_| label(longest)));
+        let mut writer = RecordWriter::new(0);
+        labels.iter().zip(1..).for_each(|(label, position)| writer.put_single(label, position));
+        let record = writer.finish(b"k");
+        for wanted in (0..100).map(|_| label(longest)).chain(labels.iter().cloned()) {
+            let found = record.entries().find(&wanted).and_then(|it| it.occurrences().next());
+            let rank = labels.iter().position(|it| *it == wanted);
+            assert_eq!(found, rank.map(|it| (0, it as u32 + 1)), "{wanted:?} in {labels:?}");
+        }
+    }
+}
+
+#[test]
+fn the_instructions_of_this_cpu_give_the_plain_product() {
+    let rng = &mut Rng::with_seed(3);
+    for len in 0..500 {
+        let own = Vec::from_iter((0..len).map(|_| rng.i16(-i16::MAX..)));
+        let other = Vec::from_iter((0..len).map(|_| rng.i8(-127..) as u8));
+        assert_eq!(product(&own, &other, &other[len / 2..]), plain_product(&own, &other), "{len}");
+    }
+}
+
+#[test]
 fn a_sketch_never_claims_more_than_the_distance() {
     let (rng, mut bounds) = (&mut Rng::with_seed(4), 0);
     for ((_, element), (_, metric)) in ELEMENT_TYPES.iter().flat_map(|it| METRICS.map(|m| (*it, m)))
@@ -175,7 +209,7 @@ fn a_sketch_never_claims_more_than_the_distance() {
             let probe = Probe::new(0, &shape, &own).unwrap();
             if let Some((own, other)) = probe.sketch.as_ref().zip(writer.finish()) {
                 let (bound, distance) =
-                    (own.least_distance(&other).unwrap(), probe.distance(&stored));
+                    (own.least_distance(&other, &[]).unwrap(), probe.distance(&stored));
                 assert!(bound <= distance, "{shape:?} of size {size}: {bound} for {distance}");
                 bounds += 1;
             }

@@ -3,7 +3,7 @@
 use crate::kv::search::definition::{Algorithm, ELEMENT_TYPES, ElementType, Metric, VectorField};
 use crate::kv::search::meter::Task;
 use crate::kv::search::numbers::{format_distance, from_sortable, sortable};
-use crate::kv::search::postings::{Cursor, Postings, Run};
+use crate::kv::search::postings::{Batch, Cursor, Postings, Run};
 use crate::kv::search::summary::Summary;
 use crate::kv::search::vectors::Probe;
 use fastrand::Rng;
@@ -58,6 +58,30 @@ fn postings_are_a_sorted_set_whose_clones_stay_as_they_were() {
             assert!(postings.heap_bytes() <= 4096 + 2 * all.len() * (8 + value_bytes));
         }
         assert_eq!(postings.len(), 0);
+    }
+}
+
+#[test]
+fn a_batch_does_what_its_changes_do_one_by_one() {
+    for value_bytes in [4, 15, 16, 200] {
+        let (mut batched, mut plain) = (Postings::default(), Postings::default());
+        for is_insertion in [true, false] {
+            for number in 0..1500 {
+                let summary = is_insertion.then_some(Summary((number % 251) as u8));
+                let (rng, mut batch) = (&mut Rng::with_seed(number.into()), Batch::default());
+                while !batch.is_full() {
+                    let value = format!("{:0value_bytes$}", rng.u32(..3000)).into_bytes();
+                    batch.add(&value, summary);
+                    match summary {
+                        Some(summary) => plain.insert(&value, number, summary),
+                        None => plain.remove(&value, number),
+                    }
+                }
+                batch.apply(&mut batched, number, |_, _, _| {});
+                assert!(number % 100 > 0 || listed(&batched) == listed(&plain), "{number}");
+            }
+        }
+        assert_eq!(batched.len(), 0);
     }
 }
 
