@@ -42,6 +42,12 @@ fn operand_count(node: &Node) -> usize {
     }
 }
 
+/// The node whose operands' distance lowers a score: the root, or what that only makes optional.
+fn spread_node(nodes: &[Node]) -> usize {
+    let is_plain = |node: &Node| !matches!(node.operator, Operator::Optional);
+    nodes.iter().rposition(is_plain).expect("an optional node has an operand")
+}
+
 fn links_of(nodes: &[Node], needs_scores: bool) -> Vec<Link> {
     let (mut links, mut stack) = (Vec::<Link>::new(), Vec::<usize>::new());
     for (at, node) in nodes.iter().enumerate() {
@@ -69,7 +75,8 @@ pub(super) struct Matcher<'a> {
     scoring: Scoring,
     /// Otherwise every score is 0.
     needs_scores: bool,
-    /// Scores fall with the distance between the root's operands.
+    /// Scores fall with the distance between the operands of [`spread_node`]. As in Redis, those of the
+    /// nearest vectors do not.
     minds_distance: bool,
     candidates: Candidates,
     /// For each node.
@@ -100,8 +107,10 @@ impl<'a> Matcher<'a> {
         let is_scored = |at: usize| links[at].is_scored;
         let (candidates, sources) =
             Candidates::find(plan, snapshot, scoring, &is_scored, meter).await;
-        let minds_distance =
-            needs_scores && scoring.minds_distance() && operand_count(&nodes[nodes.len() - 1]) > 1;
+        let minds_distance = needs_scores
+            && scoring.minds_distance()
+            && plan.query.nearest.is_none()
+            && operand_count(&nodes[spread_node(nodes)]) > 1;
         let has_proximity = nodes.iter().any(
             |node| matches!(node.operator, Operator::And { proximity, .. } if proximity.is_set()),
         );
@@ -166,7 +175,7 @@ impl<'a> Matcher<'a> {
         }
         let mut distance = 1;
         if self.minds_distance {
-            self.read_positions(self.links.len() - 1, place).await?;
+            self.read_positions(spread_node(&self.plan.query.nodes), place).await?;
             distance = self.positions.distance(self.meter).await;
         }
         Ok(self.scoring.total(self.stack[0].scores[place], distance, self.document(place)))

@@ -275,3 +275,16 @@ fn the_rarity_of_the_older_scorers_counts_one_more_key() {
     index.set("b", &["t", "blue"]);
     assert_eq!(index.ask("red", "NOCONTENT WITHSCORES SCORER TFIDF"), "1 a 2");
 }
+
+#[test]
+fn the_distance_of_words_counts_in_an_optional_query_and_not_before_knn() {
+    let mut index =
+        sandbox("i SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
+    let vector = floats(&[1.0]);
+    index.write(b"a", &[b"t", b"red old fox hat", b"v", &vector]);
+    index.write(b"b", &[b"t", b"dog", b"v", &vector]);
+    let mut ask = |query| index.ask_near(query, &vector, "NOCONTENT WITHSCORES SCORER TFIDF");
+    assert_eq!(ask("red|hat"), "1 a 1.3333333333333333");
+    assert_eq!(ask("~(red|hat)"), "2 a 1.3333333333333333 b 0");
+    assert_eq!(ask("(red|hat)=>[KNN 1 @v $q]"), "1 a 4");
+}
