@@ -50,7 +50,7 @@ def takes_writes(port: int) -> bool:
 
 
 @contextmanager
-def server(build: Path | None) -> Iterator[int]:
+def server(build: Path | None, appendfsync: str = "everysec") -> Iterator[int]:
     """Starts this build of raftkv, or else Valkey, and yields its port."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
@@ -59,7 +59,7 @@ def server(build: Path | None) -> Iterator[int]:
         if build:
             program.symlink_to(build.resolve())
         flags = ["--bind", "127.0.0.1", "--port", str(port), "--dir", directory, "--appendonly", "yes", "--save", ""]
-        flags += ["--appendfsync", "everysec"]
+        flags += ["--appendfsync", appendfsync]
         quiet = subprocess.DEVNULL
         process = subprocess.Popen([program if build else "valkey-server", *flags], stdout=quiet, stderr=quiet)
         try:
@@ -68,11 +68,10 @@ def server(build: Path | None) -> Iterator[int]:
                 if process.poll() is not None or time.monotonic() > deadline:
                     raise SystemExit(f"standard.py: {build or 'valkey-server'} does not serve")
                 time.sleep(0.05)
-            # FCALL calls the function that this test leaves behind.
-            benchmark(port, "-n 1 -c 1 -t function_load")
             yield port
         finally:
-            process.kill()
+            # A build that counts for a profile writes its counts when it exits.
+            process.terminate()
             process.wait()
 
 
@@ -80,12 +79,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("builds", nargs="+", type=Path)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--appendfsync", default="everysec")
     options = parser.parse_args()
     # For each row and round, the rate of Valkey and then those of the builds.
     rates: dict[str, list[list[float]]] = {row: [] for row in ROWS}
     for number in range(options.rounds):
         with ExitStack() as stack:
-            ports = [stack.enter_context(server(build)) for build in [None, *options.builds]]
+            ports = [stack.enter_context(server(build, options.appendfsync)) for build in [None, *options.builds]]
+            for port in ports:
+                # FCALL calls the function that this test leaves behind.
+                benchmark(port, "-n 1 -c 1 -t function_load")
             order = -1 if number % 2 else 1
             for row, arguments in ROWS.items():
                 rates[row].append([benchmark(port, arguments) for port in ports[::order]][::order])

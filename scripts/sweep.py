@@ -83,10 +83,17 @@ class Server:
         return took / count / 1000
 
 
+def lines() -> list[str]:
+    return [it for it in Path(__file__).with_suffix(".txt").read_text().splitlines() if it and not it.startswith("#")]
+
+
+def commands_of(line: str, size: int) -> list[Command]:
+    return [command.split() for command in line.replace("MIDDLE", str(size // 2)).split(";")]
+
+
 def measure(both: list[Server], line: str, size: int) -> list[tuple[float, float]]:
     """For each way, the median ratio and Valkey's time."""
-    commands = [command.split() for command in line.replace("MIDDLE", str(size // 2)).split(";")]
-    cells = []
+    commands, cells = commands_of(line, size), []
     for way in WAYS.values():
         for each in both:
             each.check(way(commands))
@@ -100,14 +107,13 @@ def main() -> None:
     parser.add_argument("build", type=Path)
     parser.add_argument("--only", default="", help="only the lines with one of these words")
     options = parser.parse_args()
-    lines = [it for it in Path(__file__).with_suffix(".txt").read_text().splitlines() if it and not it.startswith("#")]
     rows = []
     with server(options.build) as ours, server(None) as peer:
         both = [Server(ours), Server(peer)]
         for name, size in SIZES.items():
             for each in both:
                 each.check(list(keys_of(size)))
-            chosen = (it for it in lines if any(word in it for word in options.only.split(",")))
+            chosen = (it for it in lines() if any(word in it for word in options.only.split(",")))
             rows += [(line, name, measure(both, line, size)) for line in chosen]
     print("| commands | keys | Valkey alone, us |" + "".join(f" {way} |" for way in WAYS))
     print("|---|---|---:|" + "---:|" * len(WAYS))
