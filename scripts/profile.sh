@@ -7,14 +7,17 @@
 # The counts depend on timing, so two such builds of one commit differ.
 #
 # It needs redis-benchmark, redis-cli, h2load, and the llvm-profdata of rustc's LLVM: `rustup component add
-# llvm-tools`, or name it in LLVM_PROFDATA. RAFTKV_BENCH names a benchmark that is built already.
+# llvm-tools`, or name it in LLVM_PROFDATA. Its python3 needs the packages of
+# tests/interop/redis/queues/requirements.txt. RAFTKV_BENCH names a benchmark that is built already.
 
 set -euo pipefail
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # shellcheck source=scripts/common.sh
 source "$ROOT/scripts/common.sh"
 
-need_tools cargo redis-benchmark redis-cli h2load
+need_tools cargo redis-benchmark redis-cli h2load python3
+python3 -c 'import bullmq, celery, rq' ||
+    die "the queue libraries are missing" "pip install -r tests/interop/redis/queues/requirements.txt"
 profdata=${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}
 "$profdata" --version >/dev/null || die "llvm-profdata is missing" "rustup component add llvm-tools"
 
@@ -70,6 +73,7 @@ train_as_redis() (
     done
 )
 train_as_redis >&2
+LLVM_PROFILE_FILE=$work/counts/%p.profraw python3 "$ROOT/scripts/training.py" "$counting/srvraft" >&2
 
 # A node that the benchmark has killed leaves an empty file.
 find "$work/counts" -name '*.profraw' -size +0 -exec "$profdata" merge --output "$work/counts/all" {} +

@@ -46,7 +46,9 @@ jobs:
       # The size of the programs depends on the compiler, so this is that of ci.yml.
       - run: rustup toolchain install 1.100 --component llvm-tools && rustup default 1.100
       - run: |
-          RAFTKV_BIN=$(scripts/profile.sh)
+          python3 -m venv target/queues
+          target/queues/bin/pip install --requirement tests/interop/redis/queues/requirements.txt
+          RAFTKV_BIN=$(PATH=$PWD/target/queues/bin:$PATH scripts/profile.sh)
           RAFTKV_BIN=$RAFTKV_BIN scripts/package.sh
           install -D --target-directory target/programs "$RAFTKV_BIN"/{srvraft,cltraft}
       - name: Build and try the images, with the programs of the packages
