@@ -3,7 +3,7 @@
 use super::{Data, EventClass, Held, Key, Store, Stored};
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
-use crate::kv::{EXPIRED_PER_ENTRY_MAX, EntryMoment};
+use crate::kv::{EXPIRED_PER_ENTRY_MAX, EntryMoment, LOOK_AHEAD_KEYS};
 
 /// The most due keys or fields that one read looks at, to find out whether its answer depends on them.
 const EXAMINED_ITEMS_MAX: usize = 10_000;
@@ -99,6 +99,10 @@ impl Store {
                     store.remove_uncounted(&key, at.index);
                     store.note_event(EventClass::Expired, "expired", &key);
                     (left, keys) = (left - 1, keys + 1);
+                    if (keys as usize).is_multiple_of(LOOK_AHEAD_KEYS) {
+                        store.strings.look_ahead_at_due();
+                        store.collections.look_ahead_at_due();
+                    }
                 } else {
                     store.remove_due_fields(&key, &mut left, at);
                 }

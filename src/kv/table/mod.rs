@@ -372,6 +372,16 @@ impl Table {
         if self.due.len() == 0 { None } else { self.by_due_time(0).next()?.due_at() }
     }
 
+    /// [`Table::look_ahead`] for the keys that expire next. Only their records have their names.
+    pub(super) fn look_ahead_at_due(&self) {
+        if self.is_worth_prefetching() {
+            let places = || self.due.iter(0..LOOK_AHEAD_KEYS);
+            black_box(places().fold(0, |read, place| read ^ self.segments.slot(place)[0]));
+            let hashes = places().map(|place| scan_hash(self.segments.key(place)));
+            black_box(hashes.fold(0, |read, hash| read ^ self.hashes.touch(hash)));
+        }
+    }
+
     pub(super) fn keys_of_lease(&self, id: LeaseId) -> Option<&BTreeSet<Key>> {
         self.leased.get(&id)
     }
