@@ -199,6 +199,16 @@ impl Scripts {
         Ok((name, registered))
     }
 
+    /// The variables of all libraries start over.
+    pub(crate) fn reset_libraries(&mut self) {
+        self.libraries.clear();
+    }
+
+    /// The same for the library of the function with this name in lower case.
+    pub(crate) fn reset_library_of(&mut self, name: &str) {
+        self.libraries.retain(|_, compiled| !compiled.callbacks.contains_key(name));
+    }
+
     /// The callback of the function with this name in lower case.
     pub(super) fn callback(
         &mut self,

@@ -32,8 +32,6 @@ const STRINGS_PER_LOOK: i32 = 64;
 const ERROR_BYTES_MAX: usize = 16 * 1024;
 /// However low the limit of values is, a reply may have so many bytes. A job may have several values.
 const REPLY_BYTES_MIN: usize = 8 * 1024 * 1024;
-/// What Lua says when an allocation fails.
-const NO_MEMORY: &str = "not enough memory";
 /// The first byte of compiled Lua, which the virtual machine would trust blindly.
 const BYTECODE: u8 = 0x1b;
 /// The global variables with the keys and the arguments of a script.
@@ -138,9 +136,11 @@ impl Interpreter {
         let seed = fastrand::Rng::with_seed(now_ms << 20 ^ self.runs).u32(..);
         self.runs += 1;
         let run = Run::new(Meter::new(&clock, pulse), seed, Job::Script(&send));
-        let begin = reply.len();
+        let (begin, mut lacks_memory) = (reply.len(), false);
         let result = self.lua.enter(|stack| {
-            call_script(stack, &run, (script, function), inputs, memory_bytes)?;
+            let called = call_script(stack, &run, (script, function), inputs, memory_bytes);
+            lacks_memory = stack.has_refused();
+            if lacks_memory { Err(no_memory(memory_bytes)) } else { called }?;
             let mut writer = ReplyWriter {
                 out: reply,
                 meter: &run.meter,
@@ -156,11 +156,8 @@ impl Interpreter {
             Ok(()) => return false,
             Err(error) => error.into_parts(),
         };
-        if error == NO_MEMORY {
+        if lacks_memory {
             clock.end_for_memory();
-            error += &format!(
-                ": a script may take {memory_bytes} bytes now (--memory-limit); nothing was done"
-            );
         }
         if !has_code {
             error.insert_str(0, "ERR ");
@@ -175,6 +172,13 @@ impl Interpreter {
         put_error(reply, &error);
         true
     }
+}
+
+#[cold]
+fn no_memory(bytes: usize) -> Error {
+    Error::new(format!(
+        "not enough memory: a script may take {bytes} bytes now (--memory-limit); nothing was done"
+    ))
 }
 
 /// Calls the function that lies between the error handler and so many arguments, and leaves its result.

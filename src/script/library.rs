@@ -108,7 +108,6 @@ static NATIVES: &[(&str, Native)] = &[
     ("unpack_list", |call, _| tables::unpack(call)),
     ("insert", |call, _| tables::insert(call)),
     ("remove", |call, _| tables::remove(call)),
-    ("maxn", |call, _| tables::highest_place(call)),
     ("concat", |call, _| strings::concat(call)),
     ("find", |call, _| strings::find(call)),
     ("match", |call, _| strings::first_match(call)),
@@ -148,7 +147,9 @@ static NATIVES: &[(&str, Native)] = &[
     // Only `prelude.lua` sees the rest.
     ("int", |call, _| call.push_number(call.int(1)?)),
     ("look", |call, _| call.meter.look(call.stack)),
-    ("is_over", |call, _| call.stack.push_boolean(call.meter.is_over())),
+    ("is_over", |call, _| {
+        call.stack.push_boolean(call.meter.is_over() || call.stack.has_refused())
+    }),
     ("fail", |call, _| Err(call.error(String::from_utf8_lossy(&call.text(1)?)))),
     ("next_piece", |call, run| if let Job::Compile(push) = run.job { push(call) } else { Ok(()) }),
     ("note_line", |call, run| {

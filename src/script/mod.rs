@@ -387,6 +387,10 @@ impl Scripts {
         if has_failed || failure.is_some() {
             scratch.undo_script(&mark);
         }
+        // The library may keep a damaged table (`Stack::has_refused`).
+        if let Some(name) = script.function_name().filter(|_| scratch.clock.lacks_memory()) {
+            self.reset_library_of(name);
+        }
         drop(function);
         self.tidy();
         Ok(failure.filter(|_| !has_failed).map_or(reply, |failure| error_reply(&failure)))

@@ -52,7 +52,7 @@ local function rawget(...)
     return raw_get(contents_of[front] or front, key)
 end
 
--- The error that was caught, as Redis would show it. A script whose time is over must not go on.
+-- The error that was caught, as Redis would show it. A script without time or memory must not go on.
 local function caught(why)
     if is_over() then error(why, 0) end
     -- In Redis, the library is in C, and has no lines.
@@ -161,9 +161,9 @@ function strings.gsub(...)
     return concat(parts), count
 end
 
-local lists = allow({concat = concat}, table, 'getn')
+local lists = allow({concat = concat}, table, 'getn maxn')
 allow(lists, tables, 'foreach foreachi')
-allow(lists, native, 'insert maxn remove')
+allow(lists, native, 'insert remove')
 lists.sort = tables.sort
 
 local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge

@@ -113,6 +113,7 @@ pub struct Frame {
 struct Shared {
     used_bytes: Cell<usize>,
     bytes_max: Cell<usize>,
+    has_refused: Cell<bool>,
     /// A `longjmp` would now reach a `lua_pcall` without crossing a destructor.
     may_raise: Cell<bool>,
     /// Points to the `&dyn Host` of [`Stack::call`], while that runs.
@@ -131,6 +132,7 @@ impl Lua {
         let shared = Rc::new(Shared {
             used_bytes: Cell::new(0),
             bytes_max: Cell::new(usize::MAX),
+            has_refused: Cell::new(false),
             may_raise: Cell::new(false),
             host: Cell::new(ptr::null()),
         });
@@ -171,6 +173,7 @@ impl Lua {
             ffi::lua_settop(self.state, 0);
             Stack::new(self.state, &self.shared)
         };
+        self.shared.has_refused.set(false);
         let result = work(&mut stack);
         stack.truncate(stack.floor.get());
         result
@@ -509,6 +512,12 @@ impl<'a> Stack<'a> {
         self.shared.bytes_max.set(bytes);
     }
 
+    /// Whether an allocation has failed since [`Lua::enter`]. If a table was growing, it has lost items,
+    /// and its traversal may never end. So no script may use its tables again.
+    pub fn has_refused(&self) -> bool {
+        self.shared.has_refused.get()
+    }
+
     pub fn collect_garbage(&self) {
         // SAFETY: it frees nothing that is pinned, and does not raise (rule 3).
         unsafe { ffi::lua_gc(self.state, ffi::LUA_GCCOLLECT, 0) };
@@ -748,6 +757,7 @@ unsafe extern "C" fn allocate(
     let shared = unsafe { &*shared.cast::<Shared>() };
     let used_bytes = (shared.used_bytes.get() - old_bytes).saturating_add(new_bytes);
     if new_bytes > old_bytes && used_bytes > shared.bytes_max.get() && shared.may_raise.get() {
+        shared.has_refused.set(true);
         return ptr::null_mut();
     }
     shared.used_bytes.set(used_bytes);

@@ -261,18 +261,27 @@ fn library_functions_work_near_the_limit_of_memory_and_fail_at_it() {
             &format!("{ballast} {grow}"),
             &format!("{ballast} return #('d'):rep(6e6)"),
             &format!("{ballast} cjson.decode('[' .. ('[],'):rep(1e5) .. '1]')"),
+            &format!("{ballast} pcall(string.rep, 'd', 6e6)"),
         ],
     );
-    let caught = "local _, why = pcall(string.rep, 'd', 6e6) return {why, #('d'):rep(9)}";
-    assert_eq!(reply(&format!("{ballast} {caught}")), "*2 $17 not enough memory :9");
 }
 
 #[test]
-fn a_traversal_of_a_table_that_has_failed_to_grow_ends() {
-    let text = "local t, ballast = {}, ('a'):rep(6e6) for i = 1, 2^16 + 1 do t[-i] = 1 end \
-        assert(not pcall(function() for i = 1, 2^16 do t[i] = 1 end end)) return table.maxn(t)";
-    let said = reply(text);
-    assert!(said.contains(TOO_LONG), "{said}");
+fn no_script_goes_on_with_a_table_that_has_failed_to_grow() {
+    let table = "local t, ballast = {}, ('a'):rep(6e6) for i = 1, 2^16 + 1 do t[-i] = 1 end";
+    let grow = "function() for i = 1, 2^16 do t[i] = 1 end end";
+    let insert = "function() for i = 1, 2^16 do table.insert(t, 1) end end";
+    check_errors(
+        "not enough memory",
+        &[
+            &format!("{table} pcall({grow}) return table.maxn(t)"),
+            &format!("{table} pcall({insert}) return table.maxn(t)"),
+            &format!("{table} pcall(pcall, {grow}) return table.maxn(t)"),
+            &format!("{table} xpcall({grow}, function() return table.maxn(t) end)"),
+            &format!("{table} xpcall(error, {grow}) return table.maxn(t)"),
+        ],
+    );
+    assert_eq!(reply("pcall(error, 'not enough memory', 0) return 1"), ":1");
 }
 
 #[test]

@@ -47,6 +47,23 @@ fn assert_begins(said: &str, start: &str) {
 }
 
 #[test]
+fn a_library_starts_over_after_its_function_was_refused_memory() {
+    let (_cluster, mut client) = with_jobs(&["--memory-limit", "128MiB"]);
+    let code = "#!lua name=greedy
+        local calls = 0
+        redis.register_function('count', function() calls = calls + 1 return calls end)
+        redis.register_function('grow', function()
+            local s = ('a'):rep(1e6)
+            pcall(function() while true do s = s .. s .. s .. s .. s .. s end end)
+        end)";
+    assert_eq!(load(&mut client, code), "greedy");
+    client.expect(&[("FCALL count 0", ":1"), ("FCALL count 0", ":2")]);
+    let said = client.ask("FCALL grow 0");
+    assert!(said.starts_with('-') && said.contains("not enough memory"), "{said}");
+    client.expect(&[("FCALL count 0", ":1")]);
+}
+
+#[test]
 fn a_function_runs_as_a_script_does_and_obeys_its_flags() {
     let (_cluster, mut client) = with_jobs(&["--store-bytes-max", "1MiB"]);
     let read_only = "-ERR Write commands are not allowed from read-only scripts.";
