@@ -64,7 +64,7 @@ impl ScriptRunner {
         call: &Call<'_>,
         context: &mut RunnerContext<'_>,
     ) -> Option<EarlyRun> {
-        // A dropped run would leave the variables of a function's library changed, perhaps half way.
+        // A dropped run would cost a function the variables of its library (`libraries.rs`).
         if script.function_name().is_some()
             || self.declares_unexecuted_key(call)
             || host::now() >= context.until

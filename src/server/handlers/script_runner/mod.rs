@@ -20,6 +20,7 @@ mod at_once;
 mod attempt;
 mod backlog;
 mod builders;
+mod libraries;
 mod notes;
 mod replay;
 mod transaction;
@@ -45,6 +46,7 @@ use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
 use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
 use backlog::Backlog;
+use libraries::{LibraryVariables, reset_libraries_of};
 use notes::{NodeAnswers, NodeQuestion};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -122,6 +124,7 @@ pub struct ScriptRunner {
     last_ticket: Ticket,
     unapplied: Unapplied,
     scratch: Store,
+    variables: LibraryVariables,
     /// The scripts in flight that write nothing and have no entry, but could get one.
     reads: BTreeMap<RequestSource, Vec<Ticket>>,
     /// Pipelined scripts wait for this one. It is the newest whose entry may do nothing, or whose
@@ -152,6 +155,7 @@ impl ScriptRunner {
             last_ticket: FIRST_TICKET,
             unapplied: Unapplied::default(),
             scratch: Store::recording_scratch(),
+            variables: LibraryVariables::default(),
             reads: BTreeMap::new(),
             barrier: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
@@ -347,6 +351,7 @@ impl ScriptRunner {
         if std::mem::replace(&mut self.site, site) == site {
             return;
         }
+        self.variables.void();
         // A leader that begins a transfer still answers its reads.
         let led = node.raft().is_leader().then(|| node.raft().term());
         let is_void =
@@ -440,6 +445,7 @@ impl ScriptRunner {
             job.met_due_key_at = Some(node.now_ms());
             if node.remove_due(due).is_err() {
                 refuse(node, job, "the leader cannot remove the script's expired keys now");
+                reset_libraries_of(&call, context.scripts);
                 return Vec::new();
             }
             self.note_removals(seen, node);
@@ -452,6 +458,7 @@ impl ScriptRunner {
         } else {
             return self.conclude(job, &call, attempt, term, node);
         }
+        reset_libraries_of(&call, context.scripts);
         self.queue.push_front(job);
         Vec::new()
     }
@@ -494,6 +501,10 @@ impl ScriptRunner {
         if is_in_doubt {
             self.barrier = ticket;
         }
+        let calls_function = attempt.effects.has_read_functions;
+        if calls_function && (needs_entry || attempt.effects.seen.iter().any(is_unapplied)) {
+            self.variables.note_entry(last.index + Index::from(needs_entry));
+        }
         let awaits = if needs_entry {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(call, id.unwrap_or_default(), is_unapplied, node);
@@ -519,12 +530,12 @@ impl ScriptRunner {
             }
             Awaited::Entry(id)
         } else {
-            let watched = || attempt.effects.seen.iter().filter(|seen| seen.is_unapplied);
-            let db = watched().next().map(|seen| seen.db);
-            let after = if db.is_some() || call.is_pipelined { last.index } else { 0 };
-            let (keys, versions) = watched().map(|seen| (seen.key.share(), seen.version)).unzip();
-            let scope = Scope { db: db.unwrap_or(0), ..Scope::default() };
-            let read = Request::Read(scope.read_here(ReadOp::Versions(keys)));
+            let (read, versions) = read_of_unapplied(&attempt.effects.seen);
+            let after = match calls_function {
+                _ if !versions.is_empty() || call.is_pipelined => last.index,
+                true => self.variables.awaited_entry(last.index),
+                false => 0,
+            };
             node.read_for_script(ticket, read, after);
             if !is_in_doubt && !node.machine().has_one_writer() {
                 self.reads.entry(source).or_default().push(ticket);
@@ -608,6 +619,7 @@ impl ScriptRunner {
         let Some(end) = end else {
             // The scripts behind it may have built on it, and further ones must not build on those.
             self.unapplied.invalidate();
+            self.variables.void();
             self.run_again(job, node);
             return Vec::new();
         };
@@ -651,6 +663,7 @@ impl ScriptRunner {
         time: Duration,
         context: &mut RunnerContext<'_>,
     ) -> Option<Attempt> {
+        self.variables.reset_if_void(context.scripts);
         let node = &mut *context.node;
         let site = Site {
             seed: self.next_ticket().rotate_left(32) ^ node.now_ms(),
@@ -678,6 +691,14 @@ impl ScriptRunner {
 
 fn is_unapplied(seen: &Seen) -> bool {
     seen.is_unapplied
+}
+
+/// The read that must find these versions of the keys that a script has taken from unapplied entries.
+fn read_of_unapplied(seen: &[Seen]) -> (Request, Vec<Index>) {
+    let watched = || seen.iter().filter(|seen| seen.is_unapplied);
+    let (keys, versions) = watched().map(|seen| (seen.key.share(), seen.version)).unzip();
+    let scope = Scope { db: watched().next().map_or(0, |seen| seen.db), ..Scope::default() };
+    (Request::Read(scope.read_here(ReadOp::Versions(keys))), versions)
 }
 
 /// The due keys that the attempt has met. A script may find further keys in each run, so after a few

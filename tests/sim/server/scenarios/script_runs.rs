@@ -91,6 +91,49 @@ fn a_slow_function_changes_the_variables_of_its_library_once() {
     client.expect(&[("FCALL fill 0", "[:1 :5000]"), ("FCALL fill 0", "[:2 :5000]")]);
 }
 
+fn load(client: &mut Resp, code: &str) {
+    client.send(&["FUNCTION", "LOAD", &format!("#!lua name=lib\n{code}")]);
+    assert_eq!(client.hear(), "lib");
+}
+
+#[test]
+fn a_run_that_does_not_count_leaves_nothing_in_the_variables_of_its_library() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let code = "local is_prepared, settings
+        redis.register_function('prepare', function()
+            if not is_prepared then is_prepared = true redis.call('incr', 'preparations') end
+            return #redis.call('info', 'server') > 0
+        end)
+        redis.register_function('setting', function()
+            settings = settings or {redis.pcall('hget', 'settings', 'a')}
+            return settings[1]
+        end)";
+    load(&mut client, code);
+    client.expect(&[("FCALL prepare 0", ":1"), ("GET preparations", "1")]);
+    assert_eq!(client.pipeline(&["HSET settings a 7", "FCALL setting 0"]), [":1", "7"]);
+}
+
+/// Promise: no reader sees an uncommitted write, also not in the variables of a library.
+#[test]
+fn a_function_shows_what_another_has_written_only_after_the_commit() {
+    let cluster = Cluster::start(3, &["--lease-reads", "on"]);
+    cluster.await_voters(&[0, 1, 2]);
+    let leader = cluster.await_leader();
+    let [mut writer, mut reader] = [(); 2].map(|()| Resp::connect(&cluster, leader));
+    let code = "local last
+        redis.register_function('put', function(_, a) last = a[1] redis.call('set', 'a', last) end)
+        redis.register_function('last', function() return last end)";
+    load(&mut writer, code);
+    writer.expect(&[("FCALL put 0 old", "(nil2)"), ("FCALL last 0", "old")]);
+    for other in [1, 2] {
+        cluster.delay_link((leader + other) % 3, leader, std::time::Duration::from_millis(20));
+    }
+    writer.send_at_once(&["FCALL put 0 new"]);
+    await_condition("the function shows it", || reader.ask("FCALL last 0") == "new");
+    assert_eq!(reader.ask("GET a"), "new");
+}
+
 #[test]
 fn each_script_of_a_run_is_counted_and_shown() {
     let cluster = Cluster::start(1, &[]);
