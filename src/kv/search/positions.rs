@@ -50,7 +50,7 @@ impl Positions {
     }
 
     /// Whether one position of each operand can be chosen so that few enough words lie between them.
-    /// It uses up the lists.
+    /// As in Redis, they must not all be the same. It uses up the lists.
     pub async fn are_near(&mut self, proximity: Proximity, meter: &Meter) -> bool {
         let Positions { all, lists, .. } = self;
         if lists.len() < 2 {
@@ -70,7 +70,7 @@ impl Positions {
             meter.spend(lists.len() * LIST_WORK).await;
             let earliest =
                 lists.iter_mut().min_by_key(|list| all[list.start]).expect("there are two lists");
-            if (last - all[earliest.start]) as usize <= width_max {
+            if (1..=width_max).contains(&((last - all[earliest.start]) as usize)) {
                 return true;
             }
             earliest.start += 1;

@@ -23,6 +23,8 @@ pub(super) enum Conversion {
     Lowercase,
     /// A JSON array stands for its first element.
     FirstElement,
+    /// The same for a `SORTABLE` field, which has no value if it is `null`.
+    SortableJson,
     /// All matches of a path, as the text of a JSON array.
     Array,
     /// The same, unless the path has a single value.
@@ -32,7 +34,7 @@ pub(super) enum Conversion {
 impl Conversion {
     /// Whether it gives the value by which a field is sorted, and not the one that its key has.
     pub fn is_for_sorting(self) -> bool {
-        matches!(self, Conversion::Lowercase | Conversion::FirstElement)
+        matches!(self, Conversion::Lowercase | Conversion::FirstElement | Conversion::SortableJson)
     }
 }
 
@@ -140,8 +142,14 @@ async fn field(
 ) -> Result<Value, String> {
     let values = locator.find(content, meter).await?;
     let first = match values.first() {
+        Some(FieldValue::Json(value))
+            if conversion == Conversion::SortableJson && value.kind() == Kind::Null =>
+        {
+            None
+        }
         Some(FieldValue::Json(array))
-            if conversion == Conversion::FirstElement && array.kind() == Kind::Array =>
+            if matches!(conversion, Conversion::FirstElement | Conversion::SortableJson)
+                && array.kind() == Kind::Array =>
         {
             array.child(0, meter).await.map(FieldValue::Json)
         }

@@ -79,7 +79,7 @@ fn source_of_field(schema: &Schema, number: usize, is_implied: bool) -> Source {
     let is_for_sorting = is_implied && field.sortable;
     let conversion = match field.kind {
         _ if is_for_sorting && schema.definition.key_type == KeyType::Json => {
-            Conversion::FirstElement
+            Conversion::SortableJson
         }
         FieldKind::Numeric => Conversion::Number,
         _ if is_for_sorting && !field.unnormalized => Conversion::Lowercase,
@@ -134,7 +134,9 @@ impl Pipeline {
         };
         if let Column { source: Some(source), is_loaded: false, .. } = &self.columns[number] {
             let source = match source.clone() {
-                Source::Field(place, _) if self.returns_arrays => {
+                Source::Field(place, how)
+                    if self.returns_arrays && how != Conversion::SortableJson =>
+                {
                     Source::Field(place, Conversion::FirstElement)
                 }
                 source => source,

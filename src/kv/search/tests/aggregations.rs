@@ -214,6 +214,19 @@ fn an_array_counts_as_its_first_element_if_it_is_sortable_or_in_dialect_3() {
 }
 
 #[test]
+fn a_sortable_field_with_null_has_no_value() {
+    let mut index = sandbox("i ON JSON SCHEMA $.n AS n NUMERIC SORTABLE");
+    for (key, document) in [("a", r#"{"n":2}"#), ("b", r#"{"n":null}"#), ("c", r#"{"n":1}"#)] {
+        index.set(key, &[document]);
+    }
+    index.check(&[
+        ("* SORTBY 1 @n", "3 n 1 n 2"),
+        ("* FILTER exists(@n) GROUPBY 0 REDUCE COUNT 0 AS x", "1 x 2"),
+        ("* FILTER exists(@n) GROUPBY 0 REDUCE COUNT 0 AS x DIALECT 3", "1 x 2"),
+    ]);
+}
+
+#[test]
 fn the_nearest_come_first_and_have_their_distances() {
     let mut index = sandbox("i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
     for (key, place) in [(b"a", 3.0), (b"b", 1.0), (b"c", 2.0)] {

@@ -269,6 +269,17 @@ fn only_the_strings_of_one_field_lie_far_apart() {
 }
 
 #[test]
+fn a_word_is_not_near_to_itself() {
+    let mut index = sandbox("i SCHEMA t TEXT");
+    for (key, text) in [("1", "red"), ("2", "red blue"), ("3", "red red")] {
+        index.set(key, &["t", text]);
+    }
+    let found =
+        ["red red", "re* red", "red red blue"].map(|it| index.find_with(it, "SLOP 0 DIALECT 2"));
+    assert_eq!(found, ["3", "3", "2"]);
+}
+
+#[test]
 fn the_rarity_of_the_older_scorers_counts_one_more_key() {
     let mut index = sandbox("i SCHEMA t TEXT");
     index.set("a", &["t", "red"]);
