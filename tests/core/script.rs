@@ -268,9 +268,11 @@ fn library_functions_work_near_the_limit_of_memory_and_fail_at_it() {
 
 #[test]
 fn no_script_goes_on_with_a_table_that_has_failed_to_grow() {
-    let table = "local t, ballast = {}, ('a'):rep(6e6) for i = 1, 2^16 + 1 do t[-i] = 1 end";
-    let grow = "function() for i = 1, 2^16 do t[i] = 1 end end";
-    let insert = "function() for i = 1, 2^16 do table.insert(t, 1) end end";
+    // Its next key needs an array, which fits, and then another hash part, which does not.
+    let table = "local t = {} for i = 1, 2^16 + 1 do t[-i] = 1 end \
+        for i = 1, 2^16 - 1 do t[i] = 1 end local ballast = ('a'):rep(6e6)";
+    let (grow, insert) = ("function() t[2^16] = 1 end", "table.insert, t, 1");
+    assert_eq!(reply(&format!("{table} return #t")), ":65535");
     check_errors(
         "not enough memory",
         &[
