@@ -43,6 +43,7 @@
 mod bulk_load;
 pub(crate) mod collections;
 mod costs;
+mod cpu;
 pub(crate) mod entry;
 pub mod etcd;
 mod history;

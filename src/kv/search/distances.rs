@@ -1,12 +1,12 @@
 //! The distances between the vector of a query and documents.
 
-use super::cpu::warm_bytes;
 use super::documents::{Document, Documents};
 use super::meter::Meter;
 use super::query::Distance;
 use super::record::Class;
 use super::records::RECORD_WORK;
 use super::sets::{Mask, number_at};
+use crate::kv::cpu::warm_bytes;
 
 /// The work on sketches between two chances to pause.
 const PART_WORK: usize = 3000;

@@ -2,11 +2,11 @@
 //!
 //! A number is that of a free slot, so it differs between nodes, and must decide nothing.
 
-use super::cpu::warm;
 use super::record::Record;
 use super::sets::{Mask, WINDOW_SLOTS};
 use super::sketches::Sketches;
 use crate::kv::collections::{allocation_bytes, shared_bytes};
+use crate::kv::cpu::warm;
 use std::rc::Rc;
 
 const PAGE_SLOTS: usize = 128;

@@ -22,7 +22,6 @@ mod aggregate;
 mod arguments;
 mod candidates;
 mod cost;
-mod cpu;
 mod create;
 mod definition;
 mod distances;

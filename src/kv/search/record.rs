@@ -12,9 +12,9 @@
 //!
 //! The labels of the first classes are also the key's postings, so a removal needs only the record.
 
-use super::cpu::warm_bytes;
 use super::numbers::{first_bytes, put_varint, take_varint};
 use super::postings::{POSTED_BYTES_MAX, partition, posted};
+use crate::kv::cpu::warm_bytes;
 use std::rc::Rc;
 
 const HEAD_BYTES: usize = 10;

@@ -8,9 +8,9 @@
 //! sketch: | field: 2 | dimensions: 2 | scale: f32 | error: f32 | length: f32 | codes: 1 each |
 //! ```
 
-use super::cpu::product;
 use super::definition::{ElementType, Metric, VectorField};
 use super::vectors::sum_in_lanes;
+use crate::kv::cpu::product;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 

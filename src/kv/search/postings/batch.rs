@@ -4,7 +4,7 @@
 //! a row. A batch first goes down to all its leaves, a level at a time, and so waits for them at once.
 
 use super::{Bound, CHILDREN_MAX, Change, Child, Node, Postings, posted};
-use crate::kv::search::cpu::warm;
+use crate::kv::cpu::warm;
 use crate::kv::search::summary::Summary;
 use std::hint::select_unpredictable;
 

@@ -9,7 +9,7 @@
 //! So a posting takes 3 bytes, and is found by bisection, which differences in varints would not allow.
 
 use super::{make_space, partition, vector_bytes};
-use crate::kv::search::cpu::{warm, warm_bytes};
+use crate::kv::cpu::{warm, warm_bytes};
 use crate::kv::search::numbers::first_bytes;
 use crate::kv::search::summary::Summary;
 use std::hint::select_unpredictable;

@@ -13,9 +13,9 @@ pub(super) use batch::Batch;
 pub(super) use leaf::Run;
 pub(super) use reading::{Cursor, Runs};
 
-use super::cpu::warm;
 use super::summary::Summary;
 use crate::kv::collections::{allocation_bytes, shared_bytes};
+use crate::kv::cpu::warm;
 use leaf::Leaf;
 use std::ops::Range;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! What a search skips must change no result, and must save work.
 
 use super::{floats, sandbox};
-use crate::kv::search::cpu::{plain_product, product};
+use crate::kv::cpu::{plain_product, product};
 use crate::kv::search::definition::{Algorithm, ELEMENT_TYPES, METRICS, VectorField};
 use crate::kv::search::record::{Class, RecordWriter};
 use crate::kv::search::sandbox::Sandbox;

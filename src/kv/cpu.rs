@@ -1,4 +1,4 @@
-//! The instructions that only some CPUs have. They change the time of a search, and not its result.
+//! The instructions that only some CPUs have. They change the time of a request, and not its result.
 
 #[cfg(target_arch = "x86_64")]
 use fearless_simd::{Level, SimdFrom, i16x16, i32x8, u8x16};
