@@ -1,5 +1,7 @@
 //! Numbers as text, and as bytes that sort like them.
 
+use crate::kv::store::ordered::head_of;
+
 /// A longer text is no number. The exact decimal form of every `f64` is shorter.
 const NUMBER_BYTES_MAX: usize = 2048;
 /// Redis prints a distance with so many significant digits.
@@ -71,9 +73,5 @@ pub(super) fn take_varint(bytes: &mut &[u8]) -> usize {
 /// Up to 8 of the first `len` bytes, as a number that has their order.
 #[inline]
 pub(super) fn first_bytes(bytes: &[u8], len: usize) -> u64 {
-    let word = match bytes.first_chunk() {
-        Some(chunk) => u64::from_be_bytes(*chunk),
-        None => bytes.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
-    };
-    word & !u64::MAX.unbounded_shr(8 * len as u32)
+    head_of(bytes) & !u64::MAX.unbounded_shr(8 * len as u32)
 }

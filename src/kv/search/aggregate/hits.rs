@@ -87,7 +87,6 @@ impl<'a> Hits<'a> {
         self.reversed[hit].0.record.key()
     }
 
-    /// The entry that has last changed its key.
     /// Bytes that have the order in which equal results come.
     pub fn tie_key(&self, hit: usize) -> Vec<u8> {
         let document = self.reversed[hit].0;

@@ -693,11 +693,14 @@ fn is_unapplied(seen: &Seen) -> bool {
     seen.is_unapplied
 }
 
+fn unapplied(seen: &[Seen]) -> impl Iterator<Item = &Seen> {
+    seen.iter().filter(|seen| is_unapplied(seen))
+}
+
 /// The read that must find these versions of the keys that a script has taken from unapplied entries.
 fn read_of_unapplied(seen: &[Seen]) -> (Request, Vec<Index>) {
-    let watched = || seen.iter().filter(|seen| seen.is_unapplied);
-    let (keys, versions) = watched().map(|seen| (seen.key.share(), seen.version)).unzip();
-    let scope = Scope { db: watched().next().map_or(0, |seen| seen.db), ..Scope::default() };
+    let (keys, versions) = unapplied(seen).map(|seen| (seen.key.share(), seen.version)).unzip();
+    let scope = Scope { db: unapplied(seen).next().map_or(0, |seen| seen.db), ..Scope::default() };
     (Request::Read(scope.read_here(ReadOp::Versions(keys))), versions)
 }
 
@@ -718,7 +721,7 @@ fn due_keys(attempt: &Attempt, runs: u32, node: &Node) -> Option<DueKeys> {
 /// Whether one entry, or one read, cannot check all that the attempt has taken from unapplied entries.
 /// Once the log is applied, it needs to check nothing.
 fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
-    let watched = || attempt.effects.seen.iter().filter(|seen| seen.is_unapplied);
+    let watched = || unapplied(&attempt.effects.seen);
     let first_db = watched().next().map(|seen| seen.db);
     let (count, steps) = (watched().count(), attempt.effects.steps.steps().count());
     attempt.effects.needs_applied_log

@@ -12,21 +12,24 @@ use crate::kv::search::geo::parse_point;
 const SPLIT_PARTS_MAX: usize = 1024;
 
 type Outcome = Result<Value, String>;
+pub(super) type Plain = fn(&[Value]) -> Outcome;
 
 pub(super) struct Function {
     pub name: &'static str,
     arguments_min: usize,
     arguments_max: usize,
-    pub call: fn(&[Value]) -> Outcome,
+    pub body: Body,
 }
 
-const fn row(
-    name: &'static str,
-    min: usize,
-    max: usize,
-    call: fn(&[Value]) -> Outcome,
-) -> Function {
-    Function { name, arguments_min: min, arguments_max: max, call }
+#[derive(Clone, Copy)]
+pub(super) enum Body {
+    Plain(Plain),
+    /// Its search can take long, so it pauses.
+    Contains,
+}
+
+const fn row(name: &'static str, min: usize, max: usize, call: Plain) -> Function {
+    Function { name, arguments_min: min, arguments_max: max, body: Body::Plain(call) }
 }
 
 static FUNCTIONS: [Function; 30] = [
@@ -44,7 +47,7 @@ static FUNCTIONS: [Function; 30] = [
     row("upper", 1, 1, |args| recase(args, <[u8]>::to_ascii_uppercase)),
     row("strlen", 1, 1, |args| Ok(Value::Number(text(args, 0, "strlen")?.len() as f64))),
     row("startswith", 2, 2, startswith),
-    row("contains", 2, 2, |_| unreachable!("it has an instruction of its own, which pauses")),
+    Function { name: "contains", arguments_min: 2, arguments_max: 2, body: Body::Contains },
     row("substr", 3, 3, substr),
     row("format", 1, u16::MAX as usize, format),
     row("split", 1, 3, split),

@@ -10,7 +10,7 @@ use super::row::Row;
 use super::value::Value;
 use crate::kv::json::Pace;
 use crate::kv::search::arguments::quoted;
-use functions::Function;
+use functions::Plain;
 use std::cmp::Ordering;
 
 const INSTRUCTION_WORK: usize = 20;
@@ -33,7 +33,7 @@ enum Instruction {
     Binary(Operator),
     Not,
     /// With the number of its arguments.
-    Call(&'static Function, usize),
+    Call(Plain, usize),
     Contains,
     /// Takes a value, and goes to `target` if it has this truth.
     Branch {
@@ -91,7 +91,7 @@ impl Instruction {
             Instruction::Call(function, count) => {
                 let first = stack.len() - count;
                 row.meter.count_work(stack[first..].iter().map(|it| 50 + 2 * it.bytes()).sum());
-                let value = (function.call)(&stack[first..])?;
+                let value = function(&stack[first..])?;
                 stack.truncate(first);
                 row.charge(value.bytes())?;
                 value

@@ -1,7 +1,7 @@
 //! Parses an expression. From the loosest to the tightest, the operators are `||`, `&&`, `!`,
 //! comparisons, `+ -`, `* / %` and `^`.
 
-use super::functions::Function;
+use super::functions::{Body, Function};
 use super::{Expression, Instruction, Operator};
 use crate::kv::search::aggregate::value::Value;
 use crate::kv::search::arguments::{past_limit, quoted};
@@ -219,10 +219,11 @@ impl<'a> Parser<'a> {
             (function.name, &self.instructions[first..])
         {
             self.instructions[first] = Instruction::Exists(*column);
-        } else if function.name == "contains" {
-            self.push(Instruction::Contains);
         } else {
-            self.push(Instruction::Call(function, count));
+            self.push(match function.body {
+                Body::Plain(call) => Instruction::Call(call, count),
+                Body::Contains => Instruction::Contains,
+            });
         }
         Ok(())
     }
