@@ -9,8 +9,8 @@ use crate::takeover::JournalSource;
 use crate::wal::{Disk, SnapshotFile};
 use std::time::Instant;
 
-/// One step per turn keeps up with the log of a busy node.
-const JOURNAL_STEP_BYTES: usize = 1 << 20;
+/// About the most that one record of the journal has.
+const JOURNAL_RECORD_BYTES: usize = 1 << 20;
 
 impl<D: Disk> Server<D> {
     /// Whether a save or a transfer can go on without further input.
@@ -79,19 +79,19 @@ impl<D: Disk> JournalSource for Replica<D> {
     }
 
     fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>> {
-        self.wal().read_kept_snapshot(position, offset, JOURNAL_STEP_BYTES)
+        self.wal().read_kept_snapshot(position, offset, JOURNAL_RECORD_BYTES)
     }
 
     fn read_applied(&self, first: Index, each: &mut dyn FnMut(&Entry)) {
         let (log, applied) = (self.node().raft().log(), JournalSource::applied(self));
         if log.get(first).is_none() {
-            let entries = self.wal().read_kept_entries(first..=applied, JOURNAL_STEP_BYTES);
+            let entries = self.wal().read_kept_entries(first..=applied, JOURNAL_RECORD_BYTES);
             return entries.unwrap_or_default().iter().for_each(each);
         }
         let mut bytes = 0;
         for entry in log.iter_from(first).take_while(|entry| entry.index <= applied) {
             bytes += entry.cost_bytes();
-            if bytes > JOURNAL_STEP_BYTES && entry.index > first {
+            if bytes > JOURNAL_RECORD_BYTES && entry.index > first {
                 return;
             }
             each(entry);

@@ -24,9 +24,8 @@ const HEAD_BYTES: usize = 13;
 const PIECE: u8 = 1;
 const END_OF_SNAPSHOT: u8 = 2;
 const ENTRIES: u8 = 3;
-/// The buffer of a record begins with room for these, so that it rarely moves.
-const EXPECTED_ENTRY_BYTES: usize = 128;
-const EXPECTED_ENTRIES_MAX: Index = 8192;
+/// The buffer of a record gets room for entries like its first one, up to this, so that it rarely moves.
+const EXPECTED_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) enum JournalRecord {
     Piece(Vec<u8>),
@@ -69,9 +68,12 @@ pub(super) fn encode_end_of_snapshot(index: Index) -> Vec<u8> {
 
 /// The record of the next entries, and the last of them. `None`: the source lacks the first.
 pub(super) fn encode_entries(source: &dyn JournalSource, first: Index) -> Option<(Vec<u8>, Index)> {
-    let count = source.applied().saturating_sub(first).min(EXPECTED_ENTRIES_MAX) as usize;
-    let (mut out, mut last) = (begin_record(ENTRIES, count * EXPECTED_ENTRY_BYTES), None);
+    let count = (source.applied() + 1).saturating_sub(first) as usize;
+    let (mut out, mut last) = (begin_record(ENTRIES, 0), None);
     source.read_applied(first, &mut |entry| {
+        if last.is_none() {
+            out.reserve(count.saturating_mul(entry.cost_bytes()).min(EXPECTED_BYTES_MAX));
+        }
         put_u64(&mut out, entry.term);
         put_sized(&mut out, |out| put_payload(out, &entry.payload));
         last = Some(entry.index);

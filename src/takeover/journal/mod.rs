@@ -13,6 +13,8 @@
 mod format;
 mod increment;
 mod synced;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 pub(crate) use format::{JournalReader, JournalRecord};
@@ -131,7 +133,7 @@ impl Journal {
         }
     }
 
-    /// Takes one short step. `is_changed` tells whether the base lacks anything.
+    /// Takes one step, in proportion to the new log. `is_changed` tells whether the base lacks anything.
     pub fn go_on(
         &mut self,
         place: &JournalPlace<'_>,
@@ -166,6 +168,10 @@ impl Journal {
         }
         self.append(place, source, now)?;
         self.renew(place, source)
+    }
+
+    fn newly_logged_bytes(&self, source: &dyn JournalSource) -> u64 {
+        self.seen.map_or(0, |(bytes, _)| source.logged_bytes() - bytes)
     }
 
     /// The journal is gone, or cannot go on.
@@ -244,8 +250,9 @@ impl Journal {
         source: &dyn JournalSource,
         now: Instant,
     ) -> io::Result<()> {
+        let logged_bytes = self.newly_logged_bytes(source);
         let Some(writer) = &mut self.present else { return Ok(()) };
-        let progress = writer.go_on(source, place.reserved_bytes)?;
+        let progress = writer.go_on(source, logged_bytes, place.reserved_bytes)?;
         if progress == Progress::Gap {
             self.begin_anew(place);
             return Ok(());
@@ -264,10 +271,11 @@ impl Journal {
     }
 
     fn renew(&mut self, place: &JournalPlace<'_>, source: &dyn JournalSource) -> io::Result<()> {
+        let logged_bytes = self.newly_logged_bytes(source);
         let Some(writer) = &mut self.next else { return self.begin_next(place, source) };
         let Some(result) = writer.syncs.poll() else { return Ok(()) };
         result?;
-        match writer.go_on(source, place.reserved_bytes)? {
+        match writer.go_on(source, logged_bytes, place.reserved_bytes)? {
             Progress::Gap if self.present.is_some() => self.abandon_next(place),
             Progress::Gap => {
                 return Err(io::Error::other("the node's snapshots have overtaken it"));

@@ -68,8 +68,25 @@ impl Writer {
         Ok(found.ino() == self.inode && found.len() == self.bytes)
     }
 
-    /// Appends one record, if one is due. Fails unless that leaves `reserved_bytes` to the node.
+    /// Appends what is due, until that is more than `logged_bytes`, which the log has taken since the
+    /// last step. So the file gains on the log under any load. Fails unless it leaves `reserved_bytes` to
+    /// the node.
     pub fn go_on(
+        &mut self,
+        source: &dyn JournalSource,
+        logged_bytes: u64,
+        reserved_bytes: u64,
+    ) -> io::Result<Progress> {
+        let bytes_before = self.bytes;
+        loop {
+            let progress = self.append_record(source, reserved_bytes)?;
+            if progress != Progress::Behind || self.bytes - bytes_before > logged_bytes {
+                return Ok(progress);
+            }
+        }
+    }
+
+    fn append_record(
         &mut self,
         source: &dyn JournalSource,
         reserved_bytes: u64,
