@@ -13,6 +13,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 use std::sync::LazyLock;
+use twox_hash::XxHash3_64;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// Part of the replicated digest: a change needs a feature level. With its two reference counts, a block
@@ -57,7 +58,8 @@ pub(in crate::kv) struct Rope {
 
 /// Zeros add nothing, so that a write far beyond the end costs no more than any other.
 fn hash_of_block(number: usize, bytes: &[u8]) -> u64 {
-    let hash = if bytes.len() == BLOCK_BYTES { xxh3_64(bytes) } else { xxh3_64(&padded(bytes)) };
+    let block = if bytes.len() == BLOCK_BYTES { bytes } else { &padded(bytes) };
+    let hash = XxHash3_64::oneshot(block);
     hash.wrapping_sub(*HASH_OF_ZEROS).wrapping_mul(xxh3_64(&(number as u64).to_be_bytes()) | 1)
 }
 

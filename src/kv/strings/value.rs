@@ -10,7 +10,8 @@ use std::cell::OnceCell;
 use std::fmt;
 use std::ops::{Deref, Range};
 use std::rc::Rc;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+use twox_hash::XxHash3_64;
+use xxhash_rust::xxh3::Xxh3;
 
 /// A value of at least this many bytes is long. A shorter one lies in its key's record, and is copied,
 /// which takes less than a microsecond. Part of the log's format: a change needs a feature level.
@@ -124,7 +125,9 @@ impl Value {
 
     /// The same hash as `xxh3_64_with_seed`. `None`: that would have to read a whole rope.
     pub(in crate::kv) fn hash(&self, seed: u64) -> Option<u64> {
-        let Some(rope) = self.rope() else { return Some(xxh3_64_with_seed(self, seed)) };
+        let Some(rope) = self.rope() else {
+            return Some(XxHash3_64::oneshot_with_seed(seed, self));
+        };
         rope.running_hash.borrow().as_ref().filter(|it| it.0 == seed).map(|it| it.1.digest())
     }
 
@@ -230,6 +233,7 @@ impl fmt::Debug for Value {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use xxhash_rust::xxh3::xxh3_64_with_seed;
 
     const SEED: u64 = 7;
 
