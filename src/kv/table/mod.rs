@@ -35,6 +35,7 @@ pub(crate) use record::KeyRecord;
 pub(super) use watch::Watch;
 
 use super::collections::{Collection, Digests, Slot};
+use super::cpu::warm_bytes;
 use super::store::evacuation::Evacuation;
 use super::store::ordered::head_of;
 use super::store::scan_hash::{ScanHash, scan_hash};
@@ -58,9 +59,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// when the last of these keys is written.
 pub const LOOK_AHEAD_KEYS: usize = 32;
 
-/// The length of a cache line in bytes, and how many lines of each record are prefetched.
-const LINE_BYTES: usize = 64;
-const LOOK_AHEAD_LINES: usize = 8;
+/// How much of each record is prefetched.
+const LOOK_AHEAD_BYTES: usize = 512;
 /// A smaller table stays in the cache anyway.
 const PREFETCHED_BYTES_MIN: usize = 512 * 1024;
 
@@ -284,8 +284,7 @@ impl Table {
                 *place = table.hashes.places(*hash).next();
             }
             for slot in places[..count].iter().flatten().map(|place| table.segments.slot(*place)) {
-                let lines = slot.chunks(LINE_BYTES).take(LOOK_AHEAD_LINES);
-                black_box(lines.fold(slot[slot.len() - 1], |read, line| read ^ line[0]));
+                warm_bytes(&slot[..slot.len().min(LOOK_AHEAD_BYTES)]);
             }
         }
         count
