@@ -108,6 +108,7 @@ static NATIVES: &[(&str, Native)] = &[
     ("unpack_list", |call, _| tables::unpack(call)),
     ("insert", |call, _| tables::insert(call)),
     ("remove", |call, _| tables::remove(call)),
+    ("maxn", |call, _| tables::highest_place(call)),
     ("concat", |call, _| strings::concat(call)),
     ("find", |call, _| strings::find(call)),
     ("match", |call, _| strings::first_match(call)),

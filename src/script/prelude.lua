@@ -161,9 +161,9 @@ function strings.gsub(...)
     return concat(parts), count
 end
 
-local lists = allow({concat = concat}, table, 'getn maxn')
+local lists = allow({concat = concat}, table, 'getn')
 allow(lists, tables, 'foreach foreachi')
-allow(lists, native, 'insert remove')
+allow(lists, native, 'insert maxn remove')
 lists.sort = tables.sort
 
 local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge

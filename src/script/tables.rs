@@ -80,6 +80,19 @@ pub fn remove(call: &Call<'_>) -> Result<()> {
     list.set_item(last)
 }
 
+/// `table.maxn`. If the keys collide, a traversal takes quadratic time.
+pub fn highest_place(call: &Call<'_>) -> Result<()> {
+    let (table, mut highest) = (call.table(1)?, 0.0_f64);
+    call.spend_on_traversal()?;
+    table.for_each(|key, _| {
+        if let Value::Number(number) = key {
+            highest = highest.max(number);
+        }
+        call.spend(ITEM_WORK).map(|()| true)
+    })?;
+    call.push_number(highest)
+}
+
 fn copy(call: &Call<'_>, list: Table<'_>, from: i32, to: i32) -> Result<()> {
     call.spend(ITEM_WORK)?;
     list.push_item(from)?;

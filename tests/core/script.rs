@@ -150,6 +150,15 @@ fn a_library_call_ends_with_the_time_of_its_script() {
     );
 }
 
+/// So few instructions would not read the clock, so the function has to.
+#[test]
+fn a_search_for_the_highest_place_counts_its_work() {
+    let table = "local t = {} for i = 1, 1e5 do t[i] = 1 end";
+    assert_eq!(reply(&format!("{table} return table.maxn(t)")), ":100000");
+    let said = reply(&format!("{table} {}", "table.maxn(t) ".repeat(100)));
+    assert!(said.contains(TOO_LONG), "{said}");
+}
+
 #[test]
 fn a_loop_of_expensive_instructions_ends() {
     check_errors(
