@@ -74,10 +74,6 @@ impl Clock {
         self.next_look.set(self.began);
     }
 
-    pub(super) fn lacks_memory(&self) -> bool {
-        self.lacks_memory.get()
-    }
-
     /// True once [`Clock::has_time`] has said no.
     pub fn is_over(&self) -> bool {
         self.is_over.get()

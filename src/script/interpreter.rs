@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 /// With this much garbage, the interpreter removes it after a script.
 const TIDY_BYTES: usize = 2 * 1024 * 1024;
-/// What the compiled scripts may take together.
+/// What the compiled scripts and the variables of libraries may take together.
 const COMPILED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How much memory scripts use, in percent of what is not garbage, before garbage is looked for. With
 /// more, the collector runs less often, but new objects miss the cache.

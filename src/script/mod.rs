@@ -231,8 +231,11 @@ impl Scripts {
         }
     }
 
+    /// Forgets the scripts. Libraries keep their variables, and so the interpreter.
     pub fn flush(&mut self) {
-        *self = Scripts::default();
+        let Scripts { interpreter, libraries, .. } = std::mem::take(self);
+        self.interpreter = interpreter.filter(|_| !libraries.is_empty());
+        self.libraries = libraries;
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -384,11 +387,12 @@ impl Scripts {
         let commands = Commands { scratch, host, db: arguments.db, may_write, may_grow };
         let has_failed = interpreter.run((script, &function), arguments, commands, &mut reply);
         let failure = scratch.take_failure();
-        if has_failed || failure.is_some() {
-            scratch.undo_script(&mark);
-        }
-        // The library may keep a damaged table (`Stack::has_refused`).
-        if let Some(name) = script.function_name().filter(|_| scratch.clock.lacks_memory()) {
+        let has_lost_effects = (has_failed || failure.is_some()) && scratch.undo_script(&mark);
+        // The library's variables must not tell of what was undone or cut short. After refused memory
+        // they may also have a damaged table (`Stack::has_refused`).
+        if let Some(name) = script.function_name()
+            && (has_lost_effects || failure.is_some() || scratch.clock.is_over())
+        {
             self.reset_library_of(name);
         }
         drop(function);

@@ -290,12 +290,14 @@ impl<'a> Scratch<'a> {
         self.failure.take()
     }
 
-    /// A script that fails writes and publishes nothing.
-    pub(super) fn undo_script(&mut self, mark: &Mark) {
+    /// A script that fails writes and publishes nothing. Returns whether it had tried to.
+    pub(super) fn undo_script(&mut self, mark: &Mark) -> bool {
+        let has_effects = self.steps.mark() != mark.steps || self.published.len() > mark.published;
         self.keys.roll_back(&|| self.clock.keep_pulse(self.pulse));
         self.steps.truncate(mark.steps);
         self.published.truncate(mark.published);
         self.used = mark.used;
+        has_effects
     }
 
     /// As [`Store::watched_version`].

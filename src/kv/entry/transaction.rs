@@ -85,7 +85,7 @@ pub struct StepBuffer {
 }
 
 /// The end of a [`StepBuffer`] at some time.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct StepMark {
     count: u32,
     bytes: usize,

@@ -64,6 +64,33 @@ fn a_library_starts_over_after_its_function_was_refused_memory() {
 }
 
 #[test]
+fn a_library_starts_over_after_its_transaction_was_dropped() {
+    let (_cluster, mut client) = with_jobs(&["--script-timeout", "200ms"]);
+    let code = "#!lua name=counter
+        local calls = 0
+        redis.register_function('count', function() calls = calls + 1 return calls end)";
+    assert_eq!(load(&mut client, code), "counter");
+    client.expect(&[("FCALL count 0", ":1"), ("MULTI", "+OK"), ("FCALL count 0", "+QUEUED")]);
+    assert_eq!(ask(&mut client, &["EVAL", "while true do end", "0"]), "+QUEUED");
+    let said = client.ask("EXEC");
+    assert!(said.starts_with('-') && said.contains("not done"), "{said}");
+    client.expect(&[("FCALL count 0", ":1")]);
+}
+
+#[test]
+fn a_monitor_sees_only_the_run_of_a_script_that_counts() {
+    let (cluster, mut client) = with_jobs(&[]);
+    let mut monitor = Resp::connect(&cluster, 0);
+    monitor.expect(&[("MONITOR", "+OK")]);
+    let script = "redis.call('incr', 'a') redis.call('info', 'server') return 1";
+    assert_eq!(ask(&mut client, &["EVAL", script, "0"]), ":1");
+    client.expect(&[("ECHO end", "end")]);
+    let lines: Vec<String> =
+        std::iter::repeat_with(|| monitor.hear()).take_while(|it| !it.contains("ECHO")).collect();
+    assert_eq!(lines.iter().filter(|it| it.contains(" lua] ")).count(), 2, "{lines:?}");
+}
+
+#[test]
 fn a_function_runs_as_a_script_does_and_obeys_its_flags() {
     let (_cluster, mut client) = with_jobs(&["--store-bytes-max", "1MiB"]);
     let read_only = "-ERR Write commands are not allowed from read-only scripts.";

@@ -72,16 +72,20 @@ impl ScriptRunner {
             return None;
         }
         let time = self.time_max(context.node).min(AT_ONCE_TIME_MAX);
+        let monitored = context.monitors.mark();
         let attempt = self.attempt(call, Some(script), &Default::default(), time, context)?;
         if attempt.is_over {
             self.queues_until = Some(host::now() + QUEUEING_TIME);
-            return None;
         }
-        let counts = attempt.question.is_none()
+        let counts = !attempt.is_over
+            && attempt.question.is_none()
             && !attempt.effects.needs_replay
             && !attempt.effects.lacks_space
             && due_keys(&attempt, 1, context.node).is_none()
             && !must_see_applied_log(&attempt, attempt.needs_entry(call));
+        if !counts {
+            context.monitors.take_back(monitored);
+        }
         counts.then(|| EarlyRun { attempt, last: context.node.raft().log().last() })
     }
 

@@ -1,6 +1,7 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
 use super::UNAPPLIED_KEYS_MAX;
+use super::libraries::reset_libraries_of;
 use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
 use super::transaction;
 use crate::kv::redis::{Db, RedisOp, Writing};
@@ -71,6 +72,8 @@ pub struct Attempt {
     pub question: Option<Box<NodeQuestion>>,
     /// It has used up its time or its memory.
     pub is_over: bool,
+    /// An error has replaced all that it has done.
+    has_failed: bool,
 }
 
 /// What an attempt runs on.
@@ -292,13 +295,17 @@ impl Attempt {
         let (is_over, mut effects) = (scratch.is_over(), scratch.finish());
         let published = std::mem::take(&mut effects.published);
         let end = ScriptEnd { published, notes: host.notes, ..ScriptEnd::default() };
-        let mut attempt = Attempt { end, effects, question: host.question, is_over };
+        let mut attempt =
+            Attempt { end, effects, question: host.question, is_over, has_failed: false };
         match reply {
             Ok(reply) => attempt.end.reply = reply,
             Err(error) => attempt.fail(call, &error),
         }
         attempt.check_memory(call, node);
         attempt.check_leases(call, &mut host.login, node);
+        if attempt.has_failed {
+            reset_libraries_of(call, scripts);
+        }
         if call.wanted.reads {
             attempt.end.notes.reads = host.read_keys.with_versions(&attempt.effects.seen);
             attempt.end.notes.has_entry = attempt.effects.steps.steps().count() > 0;
@@ -309,7 +316,7 @@ impl Attempt {
     /// It has no effect.
     fn fail(&mut self, call: &Call<'_>, error: &str) {
         (self.effects.steps, self.effects.written, self.end.published) = Default::default();
-        self.effects.recorded = None;
+        (self.effects.recorded, self.has_failed) = (None, true);
         self.end.reply = ReplyForm::of(call).of_resp(error_reply(error));
     }
 
@@ -441,16 +448,19 @@ impl ScriptEnd {
         ScriptEnd { reply, ..ScriptEnd::default() }
     }
 
-    /// The session has remembered `outcome`. If that comes from an earlier attempt, its reply counts,
-    /// and its messages are not sent again. `None`: the request with this number was no script.
-    pub fn in_session(self, id: AttemptId, outcome: &Outcome, form: ReplyForm) -> Option<Self> {
-        let Outcome::Transaction(Some(steps)) = outcome else { return None };
-        let [StepOutcome::Found(Found::Values(values))] = &steps[..] else { return None };
-        let (first, reply) = values.first()?.as_ref()?.split_first_chunk()?;
-        Some(match form {
-            _ if *first == id => self,
-            ReplyForm::Resp(version) => ScriptEnd::of_reply(convert_reply(reply, version)),
-            ReplyForm::Outcome => ScriptEnd::of_reply(reply.to_vec()),
+    /// The reply of an earlier attempt counts, and its messages are not sent again.
+    pub fn of_earlier_attempt(reply: &[u8], form: ReplyForm) -> Self {
+        ScriptEnd::of_reply(match form {
+            ReplyForm::Resp(version) => convert_reply(reply, version),
+            ReplyForm::Outcome => reply.to_vec(),
         })
     }
+}
+
+/// The attempt that a session remembers in this `outcome`, with its reply. `None`: the request with this
+/// number was no script.
+pub fn remembered_attempt(outcome: &Outcome) -> Option<(&AttemptId, &[u8])> {
+    let Outcome::Transaction(Some(steps)) = outcome else { return None };
+    let [StepOutcome::Found(Found::Values(values))] = &steps[..] else { return None };
+    values.first()?.as_ref()?.split_first_chunk()
 }

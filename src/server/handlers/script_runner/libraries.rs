@@ -29,6 +29,11 @@ impl LibraryVariables {
         self.are_void = true;
     }
 
+    /// An entry has not done what its run has. That concerns the variables if the run was a function's.
+    pub fn note_lost_entry(&mut self, calls_function: bool) {
+        self.are_void |= calls_function;
+    }
+
     /// Call this before each run.
     #[inline]
     pub fn reset_if_void(&mut self, scripts: &mut Scripts) {

@@ -44,7 +44,7 @@ use crate::script::{Effects, PULSE_EVERY, Pulse, Script, Scripts, Seen, Unapplie
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
-use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
+use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command, remembered_attempt};
 use backlog::Backlog;
 use libraries::{LibraryVariables, reset_libraries_of};
 use notes::{NodeAnswers, NodeQuestion};
@@ -103,6 +103,7 @@ struct InFlight {
     form: ReplyForm,
     bytes: usize,
     awaits: Awaited,
+    calls_function: bool,
 }
 
 #[derive(Debug)]
@@ -429,6 +430,7 @@ impl ScriptRunner {
             self.queue.push_front(job);
             return Vec::new();
         }
+        let monitored = context.monitors.mark();
         let Some((mut job, mut attempt)) = self.begin(job, &call, context) else {
             return Vec::new();
         };
@@ -459,6 +461,7 @@ impl ScriptRunner {
             return self.conclude(job, &call, attempt, term, node);
         }
         reset_libraries_of(&call, context.scripts);
+        context.monitors.take_back(monitored);
         self.queue.push_front(job);
         Vec::new()
     }
@@ -545,7 +548,7 @@ impl ScriptRunner {
         // A follower answers the reads before a script when it applies the script's entry.
         let may_follow_reads = call.is_pipelined && source.0.is_some();
         let (end, form) = (attempt.end, ReplyForm::of(call));
-        self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits });
+        self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits, calls_function });
         if may_follow_reads {
             self.log_reads_of(source, node);
         }
@@ -584,7 +587,9 @@ impl ScriptRunner {
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
     pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Messages {
         self.forget_applied(node);
-        let Some(InFlight { job, end, form, awaits, .. }) = self.remove_in_flight(ticket) else {
+        let Some(InFlight { job, end, form, awaits, calls_function, .. }) =
+            self.remove_in_flight(ticket)
+        else {
             return Vec::new();
         };
         let end = match (awaits, &answer) {
@@ -606,10 +611,17 @@ impl ScriptRunner {
                 Some(end)
             }
             (Awaited::Entry(id), Answer::Written { outcome, .. }) => {
-                let remembered = id.and_then(|id| end.in_session(id, outcome, form));
-                Some(remembered.unwrap_or_else(|| in_resp(&answer, form)))
+                let remembered = id.zip(remembered_attempt(outcome));
+                let is_own = remembered.is_some_and(|(id, (first, _))| id == *first);
+                self.variables.note_lost_entry(calls_function && !is_own);
+                Some(match remembered {
+                    _ if is_own => end,
+                    Some((_, (_, reply))) => ScriptEnd::of_earlier_attempt(reply, form),
+                    None => in_resp(&answer, form),
+                })
             }
             (Awaited::Entry(_), _) => {
+                self.variables.note_lost_entry(calls_function);
                 if !node.has_repeated_script(ticket) {
                     node.answer_script(job.request, answer);
                 }

@@ -114,6 +114,24 @@ fn a_run_that_does_not_count_leaves_nothing_in_the_variables_of_its_library() {
     assert_eq!(client.pipeline(&["HSET settings a 7", "FCALL setting 0"]), [":1", "7"]);
 }
 
+#[test]
+fn a_library_forgets_writes_that_were_undone_and_otherwise_keeps_its_variables() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let code = "local calls = 0
+        redis.register_function('count', function() calls = calls + 1 return calls end)
+        redis.register_function('add', function(keys, amounts)
+            calls = calls + 1
+            for i, key in ipairs(keys) do redis.call('incrby', key, amounts[i]) end
+        end)";
+    load(&mut client, code);
+    client.expect(&[("FCALL count 0", ":1"), ("SCRIPT FLUSH", "+OK"), ("FCALL count 0", ":2")]);
+    assert!(client.ask("FCALL add 1 a x").starts_with("-ERR"));
+    assert_eq!(client.ask("FCALL count 0"), ":4");
+    assert!(client.ask("FCALL add 2 a b 1 x").starts_with("-ERR"));
+    client.expect(&[("EXISTS a", ":0"), ("FCALL count 0", ":1")]);
+}
+
 /// Promise: no reader sees an uncommitted write, also not in the variables of a library.
 #[test]
 fn a_function_shows_what_another_has_written_only_after_the_commit() {

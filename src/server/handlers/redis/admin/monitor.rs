@@ -50,6 +50,16 @@ impl Monitors {
         }
     }
 
+    /// For [`Monitors::take_back`].
+    pub fn mark(&self) -> usize {
+        self.lines.len()
+    }
+
+    /// Forgets the lines of a script that has just run, and will run again.
+    pub fn take_back(&mut self, mark: usize) {
+        self.lines.truncate(mark);
+    }
+
     fn takes_lines(&self) -> bool {
         !self.is_empty() && self.lines.len() <= MONITOR_BYTES_PER_TICK
     }
