@@ -5,7 +5,7 @@
 # What is found to be interesting stays in fuzz/grown/TARGET, for the next run to go on from. An input that fails
 # is left in fuzz/artifacts/TARGET, with the command that repeats it on the screen.
 #
-# SANITIZER=address also watches memory: slower, and it needs RUSTC_BOOTSTRAP=1 or a nightly Rust.
+# SANITIZER=address also watches memory, and is slower.
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -37,6 +37,13 @@ shift "$(($# < 2 ? $# : 2))"
 [[ $target == all || -f fuzz_targets/$target.rs ]] || fail "no target '$target'; there are:" "$(targets)"
 cargo fuzz --version >/dev/null 2>&1 || fail "cargo-fuzz is missing: cargo install cargo-fuzz --locked"
 ln --symbolic --force manifest.toml Cargo.toml
+
+if [[ ${SANITIZER-} == address ]]; then
+    # Most accesses to Lua's stack are in Lua's own C code, which cargo-fuzz does not instrument.
+    export RUSTC_BOOTSTRAP=1 CFLAGS="${CFLAGS-} -fsanitize=address"
+    # The default would keep half of the limit of memory in freed blocks.
+    export ASAN_OPTIONS=quarantine_size_mb=64:${ASAN_OPTIONS-}
+fi
 
 if [[ $target != all ]]; then
     run "$target" "$seconds" "$@"
