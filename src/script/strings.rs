@@ -7,6 +7,9 @@ use super::pattern::{Capture, Matcher};
 use super::stack::{Result, Value};
 use std::ops::Range;
 
+/// `string.rep` looks at the clock after so much.
+const REPEATED_PIECE_BYTES: usize = 1 << 20;
+
 /// Without one of these, a pattern is plain text.
 const SPECIALS: &[u8] = b"^$*+?.([%-";
 /// A long string is read in pieces of this size, with a look at the meter after each.
@@ -142,8 +145,17 @@ pub fn char(call: &Call<'_>) -> Result<()> {
 /// `string.rep`
 pub fn rep(call: &Call<'_>) -> Result<()> {
     let (text, count) = (call.text(1)?, call.int(2)?.max(0) as usize);
-    call.check_length(text.len().saturating_mul(count))?;
-    call.push_string(&text.repeat(count))
+    let bytes = text.len().saturating_mul(count);
+    call.check_length(bytes)?;
+    let mut out = Vec::with_capacity(bytes);
+    out.extend_from_slice(&text[..text.len().min(bytes)]);
+    while out.len() < bytes {
+        let start = out.len() % text.len();
+        let length = (out.len() - start).min(bytes - out.len()).min(REPEATED_PIECE_BYTES);
+        out.extend_from_within(start..start + length);
+        call.spend(length)?;
+    }
+    call.push_string(&out)
 }
 
 /// `table.concat`

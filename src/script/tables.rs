@@ -85,8 +85,10 @@ pub fn highest_place(call: &Call<'_>) -> Result<()> {
     let (table, mut highest) = (call.table(1)?, 0.0_f64);
     call.spend_on_traversal()?;
     table.for_each(|key, _| {
-        if let Value::Number(number) = key {
-            highest = highest.max(number);
+        if let Value::Number(number) = key
+            && number > highest
+        {
+            highest = number;
         }
         call.spend(ITEM_WORK).map(|()| true)
     })?;

@@ -150,9 +150,16 @@ fn a_library_call_ends_with_the_time_of_its_script() {
     );
 }
 
+#[test]
+fn a_long_repetition_keeps_its_period_across_pieces() {
+    let text = "local s = ('abcdefg'):rep(4e5) return {#s, s:sub(8) == s:sub(1, -8), s:sub(-7)}";
+    assert_eq!(reply(text), "*3 :2800000 :1 $7 abcdefg");
+}
+
 /// So few instructions would not read the clock, so the function has to.
 #[test]
 fn a_search_for_the_highest_place_counts_its_work() {
+    assert_eq!(reply("return tostring(table.maxn({[-0] = 1}))"), "$1 0");
     let table = "local t = {} for i = 1, 1e5 do t[i] = 1 end";
     assert_eq!(reply(&format!("{table} return table.maxn(t)")), ":100000");
     let said = reply(&format!("{table} {}", "table.maxn(t) ".repeat(100)));
