@@ -57,6 +57,11 @@ impl Interpreter {
         self.lua.used_bytes()
     }
 
+    /// Scripts were dropped, so [`Interpreter::tidy`] must not take their memory for live.
+    pub fn forget_live_bytes(&mut self) {
+        self.live_bytes = 0;
+    }
+
     /// Removes garbage if there is much. Returns false if the compiled scripts take too much memory.
     pub fn tidy(&mut self) -> bool {
         self.lua.enter(|stack| {

@@ -233,9 +233,11 @@ impl Scripts {
 
     /// Forgets the scripts. Libraries keep their variables, and so the interpreter.
     pub fn flush(&mut self) {
-        let Scripts { interpreter, libraries, .. } = std::mem::take(self);
-        self.interpreter = interpreter.filter(|_| !libraries.is_empty());
-        self.libraries = libraries;
+        let libraries = std::mem::take(&mut self.libraries);
+        let interpreter = self.interpreter.take().filter(|_| !libraries.is_empty());
+        *self = Scripts { interpreter, libraries, ..Scripts::default() };
+        self.interpreter.iter_mut().for_each(Interpreter::forget_live_bytes);
+        self.tidy();
     }
 
     pub(crate) fn count(&self) -> usize {

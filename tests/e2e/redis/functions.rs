@@ -78,6 +78,39 @@ fn a_library_starts_over_after_its_transaction_was_dropped() {
 }
 
 #[test]
+fn a_retry_in_a_session_resets_only_its_own_library() {
+    let (_cluster, mut client) = with_jobs(&[]);
+    for name in ["one", "other"] {
+        let code = format!(
+            "#!lua name={name}
+            local calls = 0
+            redis.register_function('{name}', function() calls = calls + 1 return calls end)"
+        );
+        assert_eq!(load(&mut client, &code), name);
+    }
+    let retried = format!("SESSION {} 1 FCALL one 0", client.ask("SESSION OPEN").trim_matches(':'));
+    client.expect(&[("FCALL other 0", ":1"), (&retried, ":1"), (&retried, ":1")]);
+    client.expect(&[("FCALL other 0", ":2"), ("FCALL one 0", ":1")]);
+}
+
+#[test]
+fn a_flush_frees_the_scripts_beside_a_library() {
+    let (_cluster, mut client) = with_jobs(&[]);
+    client.expect(&[("FCALL push 1 jobs a", ":1")]);
+    let used_bytes = |client: &mut Resp| -> usize {
+        let info = client.ask("INFO memory");
+        let (_, rest) = info.split_once("used_memory_scripts:").unwrap();
+        rest.split(|it: char| !it.is_ascii_digit()).next().unwrap().parse().unwrap()
+    };
+    for number in 0..35 {
+        ask(&mut client, &["SCRIPT", "LOAD", &format!("return '{number}{}'", "x".repeat(100_000))]);
+    }
+    assert!(used_bytes(&mut client) > 3_000_000);
+    client.expect(&[("SCRIPT FLUSH", "+OK")]);
+    assert!(used_bytes(&mut client) < 500_000);
+}
+
+#[test]
 fn a_monitor_sees_only_the_run_of_a_script_that_counts() {
     let (cluster, mut client) = with_jobs(&[]);
     let mut monitor = Resp::connect(&cluster, 0);

@@ -1,10 +1,11 @@
 //! A library of functions keeps its variables between calls, outside of the log. They must show neither
 //! a run that does not count, nor an entry that is not committed.
 
-use crate::protocol::binary::scripts::{Body, Call, Part};
+use crate::protocol::binary::scripts::{Body, Call, Eval, Part};
 use crate::protocol::redis::FUNCTION_PREFIX;
 use crate::raft::Index;
 use crate::script::Scripts;
+use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(super) struct LibraryVariables {
@@ -12,6 +13,8 @@ pub(super) struct LibraryVariables {
     seen_upto: Index,
     /// They may depend on an entry that has had no effect.
     are_void: bool,
+    /// The same only for the libraries of these functions.
+    void_functions: BTreeSet<String>,
 }
 
 impl LibraryVariables {
@@ -29,9 +32,11 @@ impl LibraryVariables {
         self.are_void = true;
     }
 
-    /// An entry has not done what its run has. That concerns the variables if the run was a function's.
-    pub fn note_lost_entry(&mut self, calls_function: bool) {
-        self.are_void |= calls_function;
+    /// The entry of this encoded call has not done what its run has.
+    #[cold]
+    pub fn note_lost_entry(&mut self, call: &[u8]) {
+        let call = Call::decode(call).expect("it has run");
+        for_each_function(&call, |name| _ = self.void_functions.insert(name.to_owned()));
     }
 
     /// Call this before each run.
@@ -40,23 +45,26 @@ impl LibraryVariables {
         if std::mem::take(&mut self.are_void) {
             scripts.reset_libraries();
         }
+        while let Some(name) = self.void_functions.pop_first() {
+            scripts.reset_library_of(&name);
+        }
     }
 }
 
 /// The last run of this call does not count. The next one must not skip what that has noted as done.
 #[cold]
 pub(super) fn reset_libraries_of(call: &Call<'_>, scripts: &mut Scripts) {
-    let mut reset = |hash: &str| {
-        if let Some(function) = hash.strip_prefix(FUNCTION_PREFIX) {
-            scripts.reset_library_of(function);
-        }
-    };
+    for_each_function(call, |name| scripts.reset_library_of(name));
+}
+
+fn for_each_function(call: &Call<'_>, mut each: impl FnMut(&str)) {
+    let mut visit = |eval: &Eval<'_>| eval.hash.strip_prefix(FUNCTION_PREFIX).map(&mut each);
     match &call.body {
-        Body::Script(eval) => reset(eval.hash),
+        Body::Script(eval) => _ = visit(eval),
         Body::Transaction { parts, .. } => {
             for part in parts {
                 if let Part::Script(eval) = part {
-                    reset(eval.hash);
+                    visit(eval);
                 }
             }
         }

@@ -103,7 +103,6 @@ struct InFlight {
     form: ReplyForm,
     bytes: usize,
     awaits: Awaited,
-    calls_function: bool,
 }
 
 #[derive(Debug)]
@@ -548,7 +547,7 @@ impl ScriptRunner {
         // A follower answers the reads before a script when it applies the script's entry.
         let may_follow_reads = call.is_pipelined && source.0.is_some();
         let (end, form) = (attempt.end, ReplyForm::of(call));
-        self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits, calls_function });
+        self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits });
         if may_follow_reads {
             self.log_reads_of(source, node);
         }
@@ -587,9 +586,7 @@ impl ScriptRunner {
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
     pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Messages {
         self.forget_applied(node);
-        let Some(InFlight { job, end, form, awaits, calls_function, .. }) =
-            self.remove_in_flight(ticket)
-        else {
+        let Some(InFlight { job, end, form, awaits, .. }) = self.remove_in_flight(ticket) else {
             return Vec::new();
         };
         let end = match (awaits, &answer) {
@@ -613,7 +610,9 @@ impl ScriptRunner {
             (Awaited::Entry(id), Answer::Written { outcome, .. }) => {
                 let remembered = id.zip(remembered_attempt(outcome));
                 let is_own = remembered.is_some_and(|(id, (first, _))| id == *first);
-                self.variables.note_lost_entry(calls_function && !is_own);
+                if !is_own {
+                    self.variables.note_lost_entry(&job.request.call);
+                }
                 Some(match remembered {
                     _ if is_own => end,
                     Some((_, (_, reply))) => ScriptEnd::of_earlier_attempt(reply, form),
@@ -621,7 +620,7 @@ impl ScriptRunner {
                 })
             }
             (Awaited::Entry(_), _) => {
-                self.variables.note_lost_entry(calls_function);
+                self.variables.note_lost_entry(&job.request.call);
                 if !node.has_repeated_script(ticket) {
                     node.answer_script(job.request, answer);
                 }
