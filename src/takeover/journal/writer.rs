@@ -69,8 +69,8 @@ impl Writer {
     }
 
     /// Appends what is due, until that is more than `logged_bytes`, which the log has taken since the
-    /// last step. So the file gains on the log under any load. Fails unless it leaves `reserved_bytes` to
-    /// the node.
+    /// last step. So the file gains on the log under any load. Fails unless it leaves `reserved_bytes`
+    /// to the node.
     pub fn go_on(
         &mut self,
         source: &dyn JournalSource,
