@@ -58,6 +58,19 @@ impl World {
         self.core = core;
     }
 
+    /// The others would only cost a client time: nodes outside the core, and those that wait in vain for
+    /// an operator to admit them.
+    pub fn nodes_worth_asking(&self) -> Vec<Number> {
+        let membership = self.judge.committed_membership();
+        let may_serve = |id: &Number| {
+            let is_member =
+                membership.zip(self.node_of(*id)).is_some_and(|(it, me)| it.contains(me));
+            self.swarm.auto_members || is_member
+        };
+        let serving: Vec<Number> = self.core.iter().copied().filter(may_serve).collect();
+        if serving.is_empty() { self.core.clone() } else { serving }
+    }
+
     /// Stops or isolates a node that need not recover.
     fn leave_out(&mut self, id: Number) {
         if self.nemesis.bool() {

@@ -380,8 +380,7 @@ impl World {
     }
 
     fn attempt(&mut self, id: usize) {
-        // The nodes outside the core would only cost the client time.
-        let ids = if self.is_healed { self.core.clone() } else { self.ids().collect() };
+        let ids = if self.is_healed { self.nodes_worth_asking() } else { self.ids().collect() };
         let clients = &mut self.clients;
         clients.last_ticket += 1;
         let ticket = clients.last_ticket << 8 | id as u64;
