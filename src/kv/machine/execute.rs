@@ -66,18 +66,13 @@ impl Store {
                 report.outcome(matches && store.delete_key(key, at), old)
             }
             Op::SetMany(pairs) => {
-                let keys = pairs.pairs().map(|(key, _)| key);
-                store.write_each(keys, pairs.pairs(), |store, (key, value)| {
-                    store.set_string(key, value, Stay::FOREVER, at);
-                });
+                pairs
+                    .pairs()
+                    .for_each(|(key, value)| store.set_string(key, value, Stay::FOREVER, at));
                 Outcome::Put
             }
             Op::RemoveMany(keys) => {
-                let mut removed = 0;
-                store.write_each(keys.iter(), keys.iter(), |store, key| {
-                    removed += i64::from(store.delete_key(key, at));
-                });
-                Outcome::Counter(removed)
+                Outcome::Counter(keys.iter().filter(|key| store.delete_key(key, at)).count() as i64)
             }
             Op::Increment { key, delta } => store.increment(key, delta, at),
             Op::Append { key, value, bytes_max } => store.append(key, value, bytes_max, at),

@@ -40,7 +40,7 @@ use super::bulk_load::Intake;
 use super::costs::units::{BYTES_PER_WORK, OP_WORK};
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
 use super::store::ordered::head_of;
-use super::table::{Garbage, Item, KeyBounds, KeyRecord, LOOK_AHEAD_KEYS, Meta, Table};
+use super::table::{Garbage, Item, KeyBounds, KeyRecord, Meta, Table};
 use super::{FeatureLevel, History, Key, KeyStat, LeaseId, Leases, Stay, Value};
 use crate::kv::rules::{LEASES_OF_ANY_SIZE, ORDERED_DIGEST};
 use crate::raft::Index;
@@ -198,22 +198,6 @@ impl Store {
     /// See [`super::Machine::look_ahead`].
     pub(super) fn look_ahead(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
         Table::look_ahead([&self.strings, &self.collections], keys)
-    }
-
-    /// Passes each of the `items` to `write`, and prefetches their `keys` in batches.
-    pub(super) fn write_each<'k, T>(
-        &mut self,
-        mut keys: impl Iterator<Item = &'k [u8]>,
-        items: impl Iterator<Item = T>,
-        mut write: impl FnMut(&mut Store, T),
-    ) {
-        let is_large = self.is_worth_prefetching();
-        for (place, item) in items.enumerate() {
-            if is_large && place.is_multiple_of(LOOK_AHEAD_KEYS) {
-                self.look_ahead(&mut keys);
-            }
-            write(self, item);
-        }
     }
 
     /// Copies of the keys with their values, from `start` on and before `end`.
