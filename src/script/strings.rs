@@ -7,12 +7,9 @@ use super::pattern::{Capture, Matcher};
 use super::stack::{Result, Value};
 use std::ops::Range;
 
-/// `string.rep` looks at the clock after so much.
-const REPEATED_PIECE_BYTES: usize = 1 << 20;
-
 /// Without one of these, a pattern is plain text.
 const SPECIALS: &[u8] = b"^$*+?.([%-";
-/// A long string is read in pieces of this size, with a look at the meter after each.
+/// A long string is read or made in pieces of this size, with a look at the meter after each.
 pub const PIECE_BYTES: usize = 64 * 1024;
 
 /// `string.find`
@@ -151,7 +148,7 @@ pub fn rep(call: &Call<'_>) -> Result<()> {
     out.extend_from_slice(&text[..text.len().min(bytes)]);
     while out.len() < bytes {
         let start = out.len() % text.len();
-        let length = (out.len() - start).min(bytes - out.len()).min(REPEATED_PIECE_BYTES);
+        let length = (out.len() - start).min(bytes - out.len()).min(PIECE_BYTES);
         out.extend_from_within(start..start + length);
         call.spend(length)?;
     }
