@@ -20,6 +20,10 @@ const SILENCE_MIN: Duration = Duration::from_millis(500);
 /// script can fill about a megabyte meanwhile.
 const UNMEASURED: Duration = Duration::from_micros(500);
 
+/// Lua's slowest and fastest steps pass so many bytes of an object in a millisecond.
+const SLOW_BYTES_PER_MS: usize = 64 * 1024;
+const FAST_BYTES_PER_MS: usize = 4 * 1024 * 1024;
+
 /// It gets the time for which the node may be silent from now on.
 pub(crate) type Pulse<'a> = &'a dyn Fn(Duration);
 
@@ -32,6 +36,8 @@ pub struct Clock {
     /// The CPU time of this thread at which the script ends. Time that other processes get does not
     /// count, so a busy machine fails no script.
     cpu_deadline: Cell<Option<Duration>>,
+    /// What one step on the largest object may take.
+    longest_step: Cell<Duration>,
     is_over: Cell<bool>,
     pub(super) memory: MemoryBudget,
     lacks_memory: Cell<bool>,
@@ -45,13 +51,14 @@ impl Clock {
     pub(super) fn with_memory(time_max: Duration, memory: MemoryBudget) -> Self {
         let began = host::now();
         let (next_look, next_pulse) = (Cell::new(began + UNMEASURED), Cell::new(began));
-        let (cpu_deadline, is_over, lacks_memory) = Default::default();
+        let (cpu_deadline, longest_step, is_over, lacks_memory) = Default::default();
         Clock {
             time_max,
             began,
             next_look,
             next_pulse,
             cpu_deadline,
+            longest_step,
             is_over,
             memory,
             lacks_memory,
@@ -72,6 +79,22 @@ impl Clock {
         self.lacks_memory.set(true);
         self.is_over.set(true);
         self.next_look.set(self.began);
+    }
+
+    /// Call this before a step on so many bytes that cannot be interrupted. Ends the script if all its
+    /// time is too short for that step. Returns whether it goes on.
+    #[cold]
+    pub(super) fn expect_step(&self, bytes: usize, pulse: Pulse<'_>) -> bool {
+        let time_at = |bytes_per_ms| Duration::from_millis((bytes / bytes_per_ms) as u64);
+        if time_at(FAST_BYTES_PER_MS) > self.time_max {
+            self.cpu_deadline.set(Some(Duration::ZERO));
+            self.is_over.set(true);
+            self.next_look.set(self.began);
+            return false;
+        }
+        self.longest_step.update(|step| step.max(time_at(SLOW_BYTES_PER_MS)));
+        self.announce(host::now(), pulse);
+        true
     }
 
     /// True once [`Clock::has_time`] has said no.
@@ -104,9 +127,9 @@ impl Clock {
 
     /// Making the entry, and freeing what the script has used, take the longer the longer it has run.
     fn announce(&self, now: Instant, pulse: Pulse<'_>) {
-        let elapsed = now - self.began;
-        if elapsed >= PULSE_EVERY {
-            pulse(SILENCE_MIN + elapsed / 2);
+        let (elapsed, step) = (now - self.began, self.longest_step.get());
+        if elapsed + step >= PULSE_EVERY {
+            pulse(SILENCE_MIN + elapsed / 2 + step);
         }
     }
 

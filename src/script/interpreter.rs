@@ -65,7 +65,7 @@ impl Interpreter {
     /// Removes garbage if there is much. Returns false if the compiled scripts take too much memory.
     pub fn tidy(&mut self) -> bool {
         self.lua.enter(|stack| {
-            // If the next script freed a large object, the meter could miss that it makes another.
+            // The next script would get a large string again without an allocation, and so unmetered.
             let has_garbage = stack.used_bytes() > self.live_bytes + TIDY_BYTES;
             if has_garbage || Meter::has_seen_large_objects(stack) {
                 if self.keeper.release(stack).is_err() {
@@ -161,7 +161,7 @@ impl Interpreter {
             Ok(()) => return false,
             Err(error) => error.into_parts(),
         };
-        if lacks_memory {
+        if lacks_memory && !clock.is_over() {
             clock.end_for_memory();
         }
         if !has_code {
@@ -334,5 +334,45 @@ fn without_own_line(error: &str) -> &str {
     match line.and_then(|rest| rest.split_once(": ")) {
         Some((line, message)) if line.parse::<u16>().is_ok() => message,
         _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// It needs fewer instructions than lie between two calls of the hook.
+    const MAKES_16_MIB: &str = "local s = 'xxxxxxxxxxxxxxxx' for _ = 1, 5 do
+        s = s..s..s..s..s..s..s..s..s..s..s..s..s..s..s..s end";
+
+    /// Whether the code has succeeded, and the stride at its end.
+    fn run(code: &str, clock: &Clock, pulse: &dyn Fn(Duration)) -> (bool, usize) {
+        Interpreter::new().lua.enter(|stack| {
+            compile(stack, SCRIPT_SOURCE, code.as_bytes(), &Clock::start(Duration::MAX)).unwrap();
+            let run = Run::new(Meter::new(clock, pulse), 0, Job::Prelude);
+            (call(stack, &run, 0, (1 << 30, 0)).is_ok(), stack.stride())
+        })
+    }
+
+    #[test]
+    fn a_long_concatenation_is_announced_before_it_begins() {
+        let (clock, silence) = (Clock::start(Duration::MAX), Cell::new(Duration::ZERO));
+        assert_eq!(run(MAKES_16_MIB, &clock, &|it| silence.set(it)), (true, 1));
+        assert!(silence.get() >= Duration::from_millis(756), "{silence:?}");
+    }
+
+    #[test]
+    fn a_loop_that_keeps_making_large_strings_ends_with_its_time() {
+        let clock = Clock::start(Duration::from_millis(10));
+        let code = "local s = ('x'):rep(3e5) for i = 1, 1e5 do local _ = s .. i end";
+        assert!(!run(code, &clock, &|_| {}).0 && clock.is_over());
+    }
+
+    #[test]
+    fn a_string_that_no_machine_could_make_in_time_is_refused() {
+        let clock = Clock::start(Duration::from_millis(3));
+        assert_eq!(run(MAKES_16_MIB, &clock, &|_| {}), (false, 1));
+        assert!(clock.is_over() && clock.error().contains("takes too long"));
     }
 }

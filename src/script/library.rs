@@ -87,6 +87,10 @@ impl Host for Run<'_> {
     fn hook(&self, stack: &Stack<'_>) -> Result<()> {
         self.meter.look(stack)
     }
+
+    fn admit_block(&self, bytes: usize) -> Option<u16> {
+        self.meter.admit_object(bytes)
+    }
 }
 
 type Native = fn(&Call<'_>, &Run<'_>) -> Result<()>;

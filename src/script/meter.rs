@@ -4,18 +4,17 @@
 //! wrote report their work as they go. Both look at the same clock.
 //!
 //! One instruction can be as expensive as the largest object is long, for example a comparison of two
-//! strings. A large object shows as a jump in the memory of the interpreter. So the hook runs more often
-//! after such a jump, in the end after every instruction.
+//! strings. So the allocator reports large objects. The hook then runs more often, in the end after
+//! every instruction, and the clock expects steps of that length.
 
 use super::clock::{Clock, Pulse, TOO_LONG};
-use super::stack::{Error, Result, Stack};
+use super::stack::{Error, Result, SMALL_BLOCK_BYTES_MAX, Stack};
 use std::cell::Cell;
 
-/// Instructions between two calls of the hook, while all objects are small. One concatenation can make
-/// a string of megabytes, and the rest of the stride can then compare it unmetered.
+/// Instructions between two calls of the hook, while all objects are small.
 const STRIDE: usize = 128;
 /// The stride times the size of the largest object stays below this, as far as possible.
-const STRIDE_BYTES: usize = 32 * 1024 * 1024;
+const STRIDE_BYTES: usize = STRIDE * SMALL_BLOCK_BYTES_MAX;
 /// Units of work in a library function between two looks at the clock. A unit is a byte that is copied,
 /// or a step of similar cost.
 const WORK_PER_LOOK: usize = 4096;
@@ -51,10 +50,18 @@ impl<'a> Meter<'a> {
         // It is built outside of the interpreter, and then copied.
         self.string_bytes_max.set(bytes / 2);
         // Lua's count goes on otherwise, so that even a series of short scripts reaches the hook.
-        if stack.stride() != usize::from(stride_for(longest)) {
-            stack.set_stride(stride_for(longest));
+        let stride = self.admit_object(longest).unwrap_or(1);
+        if stack.stride() != usize::from(stride) {
+            stack.set_stride(stride);
         }
         stack.set_bytes_max(memory + bytes);
+    }
+
+    /// The stride for an object of this size. `None`: the script has no time for it, and is over.
+    #[inline]
+    pub fn admit_object(&self, bytes: usize) -> Option<u16> {
+        (bytes <= SMALL_BLOCK_BYTES_MAX || self.clock.expect_step(bytes, self.pulse))
+            .then(|| stride_for(bytes))
     }
 
     pub fn stop(&self, stack: &Stack<'_>) {
@@ -88,6 +95,7 @@ impl<'a> Meter<'a> {
         self.work.set(0);
         self.check_time()?;
         let memory = stack.used_bytes();
+        // A jump in memory may be garbage, which only the hook can collect in time.
         let jump = memory.saturating_sub(self.memory.replace(memory));
         if usize::from(stride_for(jump)) < stack.stride() {
             stack.set_stride(stride_for(jump));
@@ -130,7 +138,7 @@ impl<'a> Meter<'a> {
 
 #[inline]
 fn stride_for(object_bytes: usize) -> u16 {
-    if object_bytes <= STRIDE_BYTES / STRIDE {
+    if object_bytes <= SMALL_BLOCK_BYTES_MAX {
         return STRIDE as u16;
     }
     (STRIDE_BYTES / object_bytes).max(1) as u16

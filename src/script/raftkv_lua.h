@@ -38,6 +38,20 @@ static unsigned int hash_words(const char *text, size_t length) {
 #define step STEP(__COUNTER__)
 #endif
 
+/* `<` compares two strings in one pass. Lua would call `strcoll` again after each zero byte, which is far
+ * slower, and gives the same order in the C locale. Only `l_strcmp` calls it. That has the lengths `ll`
+ * and `lr`, and finds equal strings equal at once if nothing is left of them. */
+#ifdef lvm_c
+static int compare_whole(const char **left, size_t *ll, const char *right, size_t *lr) {
+    int order = memcmp(*left, right, *ll < *lr ? *ll : *lr);
+    if (order == 0) order = (*ll > *lr) - (*ll < *lr);
+    *left = "", *ll = *lr = 0;
+    return order;
+}
+
+#define strcoll(left, right) compare_whole(&left, &ll, right, &lr)
+#endif
+
 /* A static glibc has these functions once for each generation of CPUs, each time with its tables, which
  * takes over 200 KB. Their extended forms are a few instructions. As between C libraries, the last bit of
  * about one result in a thousand differs. */

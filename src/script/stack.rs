@@ -13,7 +13,7 @@
 //!    finalizer. That leaves invalid keys, which are ruled out beforehand, and allocations. The
 //!    allocator refuses one only inside of `lua_pcall`, and not while a [`Host`] runs. The error of a
 //!    `Host` is raised after it has returned.
-//! 4. **No panic unwinds through C.** It aborts the process in [`serve`].
+//! 4. **No panic unwinds through C.** It aborts the process in [`serve`] and [`allocate`].
 //!
 //! Lua's own library is trusted. Some of it is not safe for scripts, such as `load` with compiled code,
 //! and `prelude.lua` keeps that from them.
@@ -38,6 +38,8 @@ const ALIGNMENT_BYTES: usize = 8;
 const GROWTH_MAX: usize = 4;
 /// Below this size, no table reaches the 2^26 nodes at which Lua raises "table overflow".
 const UNPROTECTED_BYTES_MAX: usize = 1 << 31;
+/// The host learns of each allocation of more bytes.
+pub const SMALL_BLOCK_BYTES_MAX: usize = 256 * 1024;
 /// The places in Lua's registry of [`run_step`], and of the text of `LUA_ERRERR`.
 const RUN_STEP: c_int = 1;
 const HANDLER_ERROR: c_int = 2;
@@ -74,6 +76,9 @@ pub trait Host {
     fn call(&self, id: usize, stack: &Stack<'_>) -> Result<()>;
     /// Runs after each [`Stack::stride`] instructions.
     fn hook(&self, stack: &Stack<'_>) -> Result<()>;
+    /// Runs before Lua gets a large block. Returns the longest stride from then on. `None` refuses the
+    /// block, where Lua may fail.
+    fn admit_block(&self, bytes: usize) -> Option<u16>;
 }
 
 #[derive(Clone, Copy)]
@@ -118,6 +123,29 @@ struct Shared {
     may_raise: Cell<bool>,
     /// Points to the `&dyn Host` of [`Stack::call`], while that runs.
     host: Cell<*const c_void>,
+    state: Cell<*mut lua_State>,
+}
+
+impl Shared {
+    /// See [`Host::admit_block`].
+    #[cold]
+    fn admit_block(&self, bytes: usize) -> bool {
+        // SAFETY: `Stack::call` keeps its host alive for as long as the pointer is set.
+        let Some(host) = (unsafe { self.host.get().cast::<&dyn Host>().as_ref() }) else {
+            return true;
+        };
+        let (admitted, state) = (host.admit_block(bytes), self.state.get());
+        let stride = admitted.unwrap_or(1).into();
+        // SAFETY: the state is open during a call. The host has no `Stack`, and so has not used it.
+        // These functions only use fields of the state, which Lua allows at any time.
+        unsafe {
+            // Setting a stride starts its count again, so a loop could put off the hook for ever.
+            if stride < ffi::lua_gethookcount(state) {
+                ffi::lua_sethook(state, Some(hook), ffi::LUA_MASKCOUNT, stride);
+            }
+        }
+        admitted.is_some()
+    }
 }
 
 /// A state with the libraries `base`, `table`, `string` and `math`.
@@ -135,6 +163,7 @@ impl Lua {
             has_refused: Cell::new(false),
             may_raise: Cell::new(false),
             host: Cell::new(ptr::null()),
+            state: Cell::new(ptr::null_mut()),
         });
         // SAFETY: `shared` outlives the state. No allocation fails, so the state is not null and nothing
         // raises. At most one of the 20 free slots is used.
@@ -157,6 +186,7 @@ impl Lua {
             ffi::lua_gc(state, ffi::LUA_GCSETPAUSE, pause_percent);
             state
         };
+        shared.state.set(state);
         Lua { state, shared }
     }
 
@@ -756,7 +786,11 @@ unsafe extern "C" fn allocate(
     // SAFETY: Lua passes the pointer of `Lua::new`, which outlives the state.
     let shared = unsafe { &*shared.cast::<Shared>() };
     let used_bytes = (shared.used_bytes.get() - old_bytes).saturating_add(new_bytes);
-    if new_bytes > old_bytes && used_bytes > shared.bytes_max.get() && shared.may_raise.get() {
+    let is_admitted = || {
+        used_bytes <= shared.bytes_max.get()
+            && (new_bytes <= SMALL_BLOCK_BYTES_MAX || shared.admit_block(new_bytes))
+    };
+    if new_bytes > old_bytes && !is_admitted() && shared.may_raise.get() {
         shared.has_refused.set(true);
         return ptr::null_mut();
     }
@@ -793,6 +827,10 @@ mod tests {
         fn hook(&self, stack: &Stack<'_>) -> Result<()> {
             stack.collect_garbage();
             Ok(())
+        }
+
+        fn admit_block(&self, _: usize) -> Option<u16> {
+            Some(1)
         }
     }
 

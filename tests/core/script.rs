@@ -558,3 +558,14 @@ fn a_full_cache_of_large_scripts_stays_and_leaves_space_for_thousands_of_argumen
     assert!(said.contains("Wrong number of args") || said.contains("7601 arg"), "{said}");
     assert!(cached.iter().all(|script| scripts.find(&script.hash).is_some()));
 }
+
+#[test]
+fn strings_compare_by_their_bytes_also_after_a_zero() {
+    let script = r"local sorted =
+        {'', '\0', '\0\0', '\0a', '\0b', 'B', 'a', 'a\0', 'a\0\200', 'ab', '\200'}
+        for i, left in ipairs(sorted) do for j, right in ipairs(sorted) do
+            if (left < right) ~= (i < j) or (left <= right) ~= (i <= j) then return {i, j} end
+        end end
+        return #sorted";
+    assert_eq!(reply(script), ":11");
+}
