@@ -1,4 +1,4 @@
-//! Runs a short script of one of the leader's own clients when its command is read, if nothing waits
+//! Runs a script of one of the leader's own clients when its command is read, if nothing waits
 //! before it (`redis/scripts/runs.rs`).
 //!
 //! If the script only reads the applied state, and the node needs no further proof that it leads, its
@@ -15,7 +15,8 @@ use crate::script::Script;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The node has no pulse meanwhile (`script/clock.rs`), so a longer script is given up and queued.
+/// The node has no pulse meanwhile (`script/clock.rs`). So if other members wait for one, a longer script
+/// is given up and queued.
 const AT_ONCE_TIME_MAX: Duration = Duration::from_millis(5);
 /// All scripts are queued for so long after that, which bounds the time that is lost.
 const QUEUEING_TIME: Duration = Duration::from_secs(1);
@@ -26,6 +27,8 @@ pub(crate) struct EarlyRun {
     attempt: Attempt,
     /// The end of the log that it has seen.
     last: Position,
+    /// The entry that the variables of its library may show.
+    awaited: Index,
 }
 
 impl EarlyRun {
@@ -38,7 +41,7 @@ impl EarlyRun {
             && end.published.is_empty()
             && end.notes == Notes::default()
             && !effects.seen.iter().any(is_unapplied)
-            && (!effects.has_read() || node.admit_read_at_once(after));
+            && (!effects.has_read() || node.admit_read_at_once(after.max(self.awaited)));
         is_final.then(|| std::mem::take(&mut end.reply))
     }
 }
@@ -64,20 +67,24 @@ impl ScriptRunner {
         call: &Call<'_>,
         context: &mut RunnerContext<'_>,
     ) -> Option<EarlyRun> {
-        // A dropped run would cost a function the variables of its library (`libraries.rs`).
-        if script.function_name().is_some()
+        let (is_function, has_full_time) =
+            (script.function_name().is_some(), context.node.leads_alone());
+        // A function that is given up loses the variables of its library (`libraries.rs`).
+        if (is_function && !has_full_time)
             || self.declares_unexecuted_key(call)
             || host::now() >= context.until
         {
             return None;
         }
-        let time = self.time_max(context.node).min(AT_ONCE_TIME_MAX);
+        let time = self.time_max(context.node);
+        let time = if has_full_time { time } else { time.min(AT_ONCE_TIME_MAX) };
         let monitored = context.monitors.mark();
         let attempt = self.attempt(call, Some(script), &Default::default(), time, context)?;
-        if attempt.is_over {
+        let is_given_up = attempt.is_over && !has_full_time;
+        if is_given_up {
             self.queues_until = Some(host::now() + QUEUEING_TIME);
         }
-        let counts = !attempt.is_over
+        let counts = !is_given_up
             && attempt.question.is_none()
             && !attempt.effects.needs_replay
             && !attempt.effects.lacks_space
@@ -85,8 +92,12 @@ impl ScriptRunner {
             && !must_see_applied_log(&attempt, attempt.needs_entry(call));
         if !counts {
             context.monitors.take_back(monitored);
+            self.variables.note_dropped_run(call);
+            return None;
         }
-        counts.then(|| EarlyRun { attempt, last: context.node.raft().log().last() })
+        let last = context.node.raft().log().last();
+        let awaited = if is_function { self.variables.awaited_entry(last.index) } else { 0 };
+        Some(EarlyRun { attempt, last, awaited })
     }
 
     /// The connection has just submitted the call of this run. The node may have refused or delayed it.
@@ -105,7 +116,10 @@ impl ScriptRunner {
                 job.runs = 1;
                 self.conclude(job, call, run.attempt, term, node)
             }
-            _ => Vec::new(),
+            _ => {
+                self.variables.note_dropped_run(call);
+                Vec::new()
+            }
         }
     }
 }

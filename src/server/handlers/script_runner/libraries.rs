@@ -35,8 +35,13 @@ impl LibraryVariables {
     /// The entry of this encoded call has not done what its run has.
     #[cold]
     pub fn note_lost_entry(&mut self, call: &[u8]) {
-        let call = Call::decode(call).expect("it has run");
-        for_each_function(&call, |name| _ = self.void_functions.insert(name.to_owned()));
+        self.note_dropped_run(&Call::decode(call).expect("it has run"));
+    }
+
+    /// The last run of this call does not count.
+    #[cold]
+    pub fn note_dropped_run(&mut self, call: &Call<'_>) {
+        for_each_function(call, |name| _ = self.void_functions.insert(name.to_owned()));
     }
 
     /// Call this before each run.

@@ -41,6 +41,7 @@ use crate::protocol::redis::DisabledCommands;
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Script, Scripts, Seen, Unapplied};
+use crate::server::admission::Admission;
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
@@ -138,8 +139,6 @@ pub struct ScriptRunner {
     queues_until: Option<Instant>,
     tick: Duration,
     heartbeat: Duration,
-    /// The time that long scripts have taken.
-    excused: Duration,
     time_max: Duration,
     /// The first script in the queue waits for the answer.
     question: Option<Box<NodeQuestion>>,
@@ -163,7 +162,6 @@ impl ScriptRunner {
             queues_until: None,
             tick: config.tick(),
             heartbeat: config.heartbeat,
-            excused: Duration::ZERO,
             time_max: config.redis.script_timeout,
             question: None,
         }
@@ -185,11 +183,6 @@ impl ScriptRunner {
         if let Some(job) = self.queue.front_mut() {
             job.answers.add(question, reply);
         }
-    }
-
-    /// It rises with each long script.
-    pub fn excused(&self) -> Duration {
-        self.excused
     }
 
     /// Whether the answer with this ticket is for [`ScriptRunner::answer`].
@@ -232,7 +225,7 @@ impl ScriptRunner {
     }
 
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
-    pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
+    pub fn run(&mut self, context: &mut RunnerContext<'_>, admission: &mut Admission) -> Messages {
         let (began, mut published) = (host::now(), Vec::new());
         self.share_time(began);
         self.take_arrived(context.node);
@@ -265,22 +258,32 @@ impl ScriptRunner {
                 return published;
             }
         }
-        // Without a pause, a series of slow scripts would leave other clients one turn between two of
-        // them, and a request needs several.
-        let ended = host::now();
-        if ended - began >= PULSE_EVERY.max(self.tick) {
-            self.excused += ended - began;
-            // The waiting writes must not get expiry times that have passed meanwhile.
-            context.node.advance_time(host::since_boot().as_millis() as u64);
-        }
-        let excess = (ended - began).checked_sub(self.tick);
-        self.paused_until = excess.map(|excess| ended + excess.min(self.heartbeat));
+        self.account_for_time(began, context.node, admission);
         // Writes advance the log's time, which must not keep a script from ever running.
         match self.queue.front() {
             Some(Job { met_due_key_at: Some(_), runs: 2.., .. }) => context.node.defer_writes(),
             _ => self.unblock_lanes(context.node),
         }
         published
+    }
+
+    /// Scripts have run since `began`, and their entries are proposed. Without a pause, a series of slow
+    /// ones would leave other clients one turn between two of them, and a request needs several.
+    #[inline]
+    pub(crate) fn account_for_time(
+        &mut self,
+        began: Instant,
+        node: &mut Node,
+        admission: &mut Admission,
+    ) {
+        let ended = host::now();
+        if ended - began >= PULSE_EVERY.max(self.tick) {
+            admission.excuse_delay();
+            // The waiting writes must not get expiry times that have passed meanwhile.
+            node.advance_time(host::since_boot().as_millis() as u64);
+        }
+        let excess = (ended - began).checked_sub(self.tick);
+        self.paused_until = excess.map(|excess| ended + excess.min(self.heartbeat));
     }
 
     fn take_arrived(&mut self, node: &mut Node) {

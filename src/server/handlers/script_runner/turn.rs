@@ -24,10 +24,7 @@ impl Handlers {
         admission: &mut Admission,
     ) {
         let (runner, mut context) = self.runner(node, is_backlogged, pulse, until);
-        let (excused, published) = (runner.excused(), runner.run(&mut context));
-        if runner.excused() > excused {
-            admission.excuse_delay();
-        }
+        let published = runner.run(&mut context, admission);
         self.redis.publish_for_scripts(published, admission);
     }
 

@@ -1,7 +1,9 @@
 //! The leader runs the scripts of its own clients when it reads them. They act like queued scripts.
 
-use crate::support::processes::{Cluster, await_condition};
+use crate::support::processes::{Cluster, await_condition, unix_time};
 use crate::support::resp::Resp;
+use crate::world::MS;
+use std::time::Duration;
 
 const GET: &str = "EVAL return(redis.call('get',KEYS[1])) 1 a";
 const INCR: &str = "EVAL return(redis.call('incr',KEYS[1])) 1 a";
@@ -11,6 +13,9 @@ const FAIL: &str =
     "EVAL redis.call('del','a','m')return(redis.error_reply(redis.call('incr','l'))) 0";
 const LIBRARY: &str =
     "#!lua name=lib\nredis.register_function('echo',function(_,a)return(a[1])end)";
+const REMEMBERS: &str = "local last
+    redis.register_function('put', function(_, a) last = a[1] redis.call('set', 'a', last) end)
+    redis.register_function('last', function() return last end)";
 
 #[test]
 fn a_pipeline_of_scripts_has_the_same_replies_at_every_node() {
@@ -139,17 +144,29 @@ fn a_function_shows_what_another_has_written_only_after_the_commit() {
     cluster.await_voters(&[0, 1, 2]);
     let leader = cluster.await_leader();
     let [mut writer, mut reader] = [(); 2].map(|()| Resp::connect(&cluster, leader));
-    let code = "local last
-        redis.register_function('put', function(_, a) last = a[1] redis.call('set', 'a', last) end)
-        redis.register_function('last', function() return last end)";
-    load(&mut writer, code);
+    load(&mut writer, REMEMBERS);
     writer.expect(&[("FCALL put 0 old", "(nil2)"), ("FCALL last 0", "old")]);
     for other in [1, 2] {
-        cluster.delay_link((leader + other) % 3, leader, std::time::Duration::from_millis(20));
+        cluster.delay_link((leader + other) % 3, leader, Duration::from_millis(20));
     }
     writer.send_at_once(&["FCALL put 0 new"]);
     await_condition("the function shows it", || reader.ask("FCALL last 0") == "new");
     assert_eq!(reader.ask("GET a"), "new");
+}
+
+/// The same promise at a single node, which answers a function when it reads the call.
+#[test]
+fn a_single_node_shows_what_a_function_has_written_only_after_the_sync() {
+    let cluster = Cluster::start(1, &[]);
+    let [mut writer, mut reader] =
+        [cluster.await_leader(); 2].map(|it| Resp::connect(&cluster, it));
+    load(&mut writer, REMEMBERS);
+    writer.expect(&[("FCALL put 0 old", "(nil2)"), ("FCALL last 0", "old")]);
+    cluster.machine(0).disk_latency.set(50 * MS);
+    let began = unix_time();
+    writer.send_at_once(&["FCALL put 0 new"]);
+    await_condition("the function shows it", || reader.ask("FCALL last 0") == "new");
+    assert!(unix_time() - began >= Duration::from_millis(50), "{:?}", unix_time() - began);
 }
 
 #[test]
@@ -181,7 +198,7 @@ fn a_leader_that_was_replaced_meanwhile_gives_a_script_no_old_value() {
         reader.send_at_once(&[GET]);
         // The old leader reads its client before it hears of the others.
         for other in [1, 2] {
-            cluster.delay_link((old + other) % 3, old, std::time::Duration::from_millis(50));
+            cluster.delay_link((old + other) % 3, old, Duration::from_millis(50));
         }
         cluster.resume(old);
         assert_eq!([(); 3].map(|()| reader.hear()), ["new"; 3]);

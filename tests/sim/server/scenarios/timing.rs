@@ -23,17 +23,20 @@ fn a_leader_that_hangs_after_a_long_turn_is_replaced_as_fast_as_ever() {
 
 #[test]
 fn a_renewal_that_waits_behind_a_long_script_keeps_its_lease() {
-    let cluster = Cluster::start(3, &[]);
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let [mut busy, mut owner] = [leader, (leader + 1) % 3].map(|it| Resp::connect(&cluster, it));
-    owner.expect(&[("LEASE GRANT 2 7", ":7")]);
-    cluster.machine(leader).cpu_step.set(500);
-    busy.send(&["EVAL", "while true do end", "0"]);
-    sleep(SECOND);
-    owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
-    assert!(busy.hear().contains("takes too long"));
-    sleep(SECOND);
-    owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
+    for size in [1, 3] {
+        let cluster = Cluster::start(size, &[]);
+        let leader = cluster.await_voters(&Vec::from_iter(0..size));
+        let [mut busy, mut owner] =
+            [leader, (leader + 1) % size].map(|it| Resp::connect(&cluster, it));
+        owner.expect(&[("LEASE GRANT 2 7", ":7")]);
+        cluster.machine(leader).cpu_step.set(500);
+        busy.send(&["EVAL", "while true do end", "0"]);
+        sleep(SECOND);
+        owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
+        assert!(busy.hear().contains("takes too long"));
+        sleep(SECOND);
+        owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! only read share the checks of the node.
 
 use super::resolve_script;
+use crate::host;
 use crate::kv::may_be_known_schedule;
 use crate::kv::redis::level_of_db;
 use crate::protocol::binary::scripts::{Body, Eval};
@@ -69,6 +70,7 @@ impl RedisHandler {
         bytes: usize,
     ) -> bool {
         let Ok(script) = resolve_script(context, words.name()) else { return false };
+        let began = host::now();
         let mut taken = self.take_script(context, &script, first, words, bytes);
         if taken == Taken::No {
             return false;
@@ -88,6 +90,7 @@ impl RedisHandler {
             context.admission.served(0, Cost::default());
             count += 1;
         }
+        context.shared.script_runner.account_for_time(began, context.node, context.admission);
         self.info.note_command(CommandName::new(self.command, &[]), context.now);
         self.info.end_caching();
         (self.caught_up, self.surveys) = (None, None);
