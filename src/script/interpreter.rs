@@ -42,6 +42,8 @@ pub struct Interpreter {
     keeper: Keeper,
     /// The memory in use after garbage was last removed.
     live_bytes: usize,
+    /// The part of it in large objects.
+    live_large_bytes: usize,
     /// Seeds `math.random`, together with the time of the script.
     runs: u64,
 }
@@ -50,7 +52,13 @@ impl Interpreter {
     pub fn new() -> Self {
         let mut lua = Lua::new(GARBAGE_PERCENT);
         lua.enter(run_prelude).expect("the prelude has no limits, and no input");
-        Interpreter { live_bytes: lua.used_bytes(), lua, keeper: Keeper::default(), runs: 0 }
+        Interpreter {
+            live_bytes: lua.used_bytes(),
+            live_large_bytes: 0,
+            lua,
+            keeper: Keeper::default(),
+            runs: 0,
+        }
     }
 
     pub fn bytes(&self) -> usize {
@@ -67,7 +75,7 @@ impl Interpreter {
         self.lua.enter(|stack| {
             // The next script would get a large string again without an allocation, and so unmetered.
             let has_garbage = stack.used_bytes() > self.live_bytes + TIDY_BYTES;
-            if has_garbage || Meter::has_seen_large_objects(stack) {
+            if has_garbage || stack.large_bytes() != self.live_large_bytes {
                 if self.keeper.release(stack).is_err() {
                     return false;
                 }
@@ -77,6 +85,7 @@ impl Interpreter {
                     let before = stack.used_bytes();
                     stack.collect_garbage();
                     self.live_bytes = stack.used_bytes();
+                    self.live_large_bytes = stack.large_bytes();
                     if self.live_bytes < TIDY_BYTES || self.live_bytes + TIDY_BYTES / 4 > before {
                         break;
                     }
@@ -259,6 +268,7 @@ fn call_script(
     Export::NoteLine.push(stack)?;
     function.push(stack)?;
     if script.function_name().is_some() {
+        run.meter.expect_kept_objects(stack);
         set_inputs(stack, |_| stack.push_nil())?;
         lists.iter().try_for_each(|items| push_list(stack, &run.meter, items))?;
         return call(stack, run, 2, memory);

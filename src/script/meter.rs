@@ -32,12 +32,20 @@ pub struct Meter<'a> {
     budget_end: Cell<usize>,
     /// The longest string that a library function builds.
     string_bytes_max: Cell<usize>,
+    /// See [`Meter::expect_kept_objects`].
+    kept_bytes: Cell<usize>,
 }
 
 impl<'a> Meter<'a> {
     pub fn new(clock: &'a Clock, pulse: Pulse<'a>) -> Self {
-        let (work, memory, collect_at, budget_end, string_bytes_max) = Default::default();
-        Meter { clock, pulse, work, memory, collect_at, budget_end, string_bytes_max }
+        let (work, memory, collect_at, budget_end, string_bytes_max, kept_bytes) =
+            Default::default();
+        Meter { clock, pulse, work, memory, collect_at, budget_end, string_bytes_max, kept_bytes }
+    }
+
+    /// A function can reach the large objects of earlier calls, through the variables of its library.
+    pub fn expect_kept_objects(&self, stack: &Stack<'_>) {
+        self.kept_bytes.set(stack.large_bytes());
     }
 
     /// Gives a script so many bytes of memory. `longest` is the size of the longest string that it
@@ -50,7 +58,7 @@ impl<'a> Meter<'a> {
         // It is built outside of the interpreter, and then copied.
         self.string_bytes_max.set(bytes / 2);
         // Lua's count goes on otherwise, so that even a series of short scripts reaches the hook.
-        let stride = self.admit_object(longest).unwrap_or(1);
+        let stride = self.admit_object(longest).unwrap_or(1).min(stride_for(self.kept_bytes.get()));
         if stack.stride() != usize::from(stride) {
             stack.set_stride(stride);
         }
@@ -75,11 +83,6 @@ impl<'a> Meter<'a> {
 
     pub fn string_bytes_max(&self) -> usize {
         self.string_bytes_max.get()
-    }
-
-    /// Whether the last script has made or got one.
-    pub fn has_seen_large_objects(stack: &Stack<'_>) -> bool {
-        stack.stride() < STRIDE
     }
 
     /// Counts work of a library function.

@@ -117,6 +117,8 @@ pub struct Frame {
 /// What the callbacks of a state find through the pointer of its allocator.
 struct Shared {
     used_bytes: Cell<usize>,
+    /// The part of it in blocks above [`SMALL_BLOCK_BYTES_MAX`].
+    large_bytes: Cell<usize>,
     bytes_max: Cell<usize>,
     has_refused: Cell<bool>,
     /// A `longjmp` would now reach a `lua_pcall` without crossing a destructor.
@@ -159,6 +161,7 @@ impl Lua {
     pub fn new(pause_percent: c_int) -> Self {
         let shared = Rc::new(Shared {
             used_bytes: Cell::new(0),
+            large_bytes: Cell::new(0),
             bytes_max: Cell::new(usize::MAX),
             has_refused: Cell::new(false),
             may_raise: Cell::new(false),
@@ -533,6 +536,11 @@ impl<'a> Stack<'a> {
         self.shared.used_bytes.get()
     }
 
+    /// No large object is larger than this.
+    pub fn large_bytes(&self) -> usize {
+        self.shared.large_bytes.get()
+    }
+
     pub fn bytes_max(&self) -> usize {
         self.shared.bytes_max.get()
     }
@@ -795,6 +803,10 @@ unsafe extern "C" fn allocate(
         return ptr::null_mut();
     }
     shared.used_bytes.set(used_bytes);
+    if old_bytes.max(new_bytes) > SMALL_BLOCK_BYTES_MAX {
+        let large = |bytes| if bytes > SMALL_BLOCK_BYTES_MAX { bytes } else { 0 };
+        shared.large_bytes.update(|bytes| bytes - large(old_bytes) + large(new_bytes));
+    }
     let layout =
         |bytes| Layout::from_size_align(bytes, ALIGNMENT_BYTES).expect("it fits in memory");
     let (block, old, new) = (block.cast::<u8>(), layout(old_bytes), layout(new_bytes));

@@ -204,3 +204,27 @@ fn a_leader_that_was_replaced_meanwhile_gives_a_script_no_old_value() {
         assert_eq!([(); 3].map(|()| reader.hear()), ["new"; 3]);
     }
 }
+
+#[test]
+fn a_function_is_metered_by_the_longest_string_that_its_library_has_kept() {
+    let cluster = Cluster::start(1, &["--script-timeout", "80ms"]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let code = "local kept
+        redis.register_function('keep', function(_, a) kept = ('1'):rep(a[1]) end)
+        redis.register_function('count', function()
+            local count = 0
+            while count < 2000 do count = count + 1 end
+            return count
+        end)";
+    load(&mut client, code);
+    // Simulated time passes with each look at the clock, and so shows how many there are.
+    let mut count_after = |keep| {
+        client.expect(&[(keep, "(nil2)")]);
+        cluster.machine(0).cpu_step.set(100);
+        let said = client.ask("FCALL count 0");
+        cluster.machine(0).cpu_step.set(2);
+        said
+    };
+    assert_eq!(count_after("FCALL keep 0 9"), ":2000");
+    assert!(count_after("FCALL keep 0 7000000").contains("takes too long"));
+}
