@@ -154,6 +154,7 @@ impl<D: Disk> Server<D> {
         if !self.admission.has_share() && !self.may_exceed_share(conn, handler, arrived) {
             return Err(Pause::TurnIsOver);
         }
+        let now = self.handlers.script_runner.time_in_turn(now);
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
         let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());

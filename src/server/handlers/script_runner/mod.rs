@@ -137,6 +137,7 @@ pub struct ScriptRunner {
     paused_until: Option<Instant>,
     /// No script runs at once before this time (`at_once.rs`).
     queues_until: Option<Instant>,
+    long_run_ended: Option<Instant>,
     tick: Duration,
     heartbeat: Duration,
     time_max: Duration,
@@ -160,6 +161,7 @@ impl ScriptRunner {
             site: ScriptSite::Elsewhere,
             paused_until: None,
             queues_until: None,
+            long_run_ended: None,
             tick: config.tick(),
             heartbeat: config.heartbeat,
             time_max: config.redis.script_timeout,
@@ -183,6 +185,13 @@ impl ScriptRunner {
         if let Some(job) = self.queue.front_mut() {
             job.answers.add(question, reply);
         }
+    }
+
+    /// The time for commands in a turn that began at `now`. Their timeouts must not count a long script
+    /// that has run before them.
+    #[inline]
+    pub fn time_in_turn(&self, now: Instant) -> Instant {
+        self.long_run_ended.map_or(now, |ended| ended.max(now))
     }
 
     /// Whether the answer with this ticket is for [`ScriptRunner::answer`].
@@ -279,6 +288,7 @@ impl ScriptRunner {
         let ended = host::now();
         if ended - began >= PULSE_EVERY.max(self.tick) {
             admission.excuse_delay();
+            self.long_run_ended = Some(ended);
             // The waiting writes must not get expiry times that have passed meanwhile.
             node.advance_time(host::since_boot().as_millis() as u64);
         }

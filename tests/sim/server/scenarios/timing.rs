@@ -71,3 +71,14 @@ fn an_idle_single_node_wakes_once_per_heartbeat_and_keeps_its_times() {
     sleep(2 * SECOND);
     client.expect(&[("EXISTS lock", ":0")]);
 }
+
+#[test]
+fn a_long_script_takes_nothing_from_the_timeout_of_the_next_command() {
+    let cluster = Cluster::start(1, &["--script-timeout", "1s"]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    cluster.machine(0).cpu_step.set(500);
+    let began = unix_time();
+    let said = client.pipeline(&["EVAL repeat\tuntil(false) 0", "BLPOP jobs 0.8"]);
+    assert!(said[0].contains("takes too long") && said[1].starts_with("(nil"), "{said:?}");
+    assert!(unix_time() - began >= SECOND * 18 / 10, "{:?}", unix_time() - began);
+}

@@ -91,6 +91,7 @@ impl RedisHandler {
             count += 1;
         }
         context.shared.script_runner.account_for_time(began, context.node, context.admission);
+        context.now = context.shared.script_runner.time_in_turn(context.now);
         self.info.note_command(CommandName::new(self.command, &[]), context.now);
         self.info.end_caching();
         (self.caught_up, self.surveys) = (None, None);
