@@ -13,7 +13,8 @@
 //! - Memory: huge pages, which cost an idle node megabytes; less log in memory; one block for all of a
 //!   leader's commands; prefetching the state of connections.
 //! - Allocation: jemalloc, glibc's allocator, smaller pages in mimalloc, and reusing the last freed block.
-//! - Search in ordered indexes: fetching five pivots at a time. Checksums: the crate `crc-fast`.
+//! - Search in ordered indexes: fetching five pivots at a time; 16 bytes of each bound in its node.
+//! - Writes: prefetching the keys of `MSET` and `DEL`. Checksums: the crate `crc-fast`.
 //! - Size: `-C force-unwind-tables=no`, which leaves the tables in the linked binary.
 //! - Overload: refusing as much as possible. Refusing a small write costs half as much as executing it.
 
