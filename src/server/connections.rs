@@ -81,7 +81,10 @@ impl<D: Disk> Server<D> {
                 | Handler::AwaitingWelcome { .. }
                 | Handler::AwaitingProof { .. } => self.hear_node(conn, &mut handler, now),
                 _ if self.has_left_unread(conn, &handler) => Err(Pause::CloseAfterFlush),
-                _ => self.hear_client(conn, &mut handler, arrived, now),
+                _ => {
+                    let now = self.handlers.script_runner.time_in_turn(now);
+                    self.hear_client(conn, &mut handler, arrived, now)
+                }
             };
             if let Err(pause) = step {
                 break pause;
@@ -154,7 +157,6 @@ impl<D: Disk> Server<D> {
         if !self.admission.has_share() && !self.may_exceed_share(conn, handler, arrived) {
             return Err(Pause::TurnIsOver);
         }
-        let now = self.handlers.script_runner.time_in_turn(now);
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
         let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());

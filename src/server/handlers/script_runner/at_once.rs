@@ -15,8 +15,8 @@ use crate::script::Script;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The node has no pulse meanwhile (`script/clock.rs`). So if other members wait for one, a longer script
-/// is given up and queued.
+/// The node has no pulse meanwhile (`script/clock.rs`). So if other members wait for one, a longer
+/// script is given up and queued.
 const AT_ONCE_TIME_MAX: Duration = Duration::from_millis(5);
 /// All scripts are queued for so long after that, which bounds the time that is lost.
 const QUEUEING_TIME: Duration = Duration::from_secs(1);
