@@ -167,6 +167,11 @@ impl Admission {
         self.has_its_part(load, 1) || (self.is_in_flight_full() && !self.may_overtake(load))
     }
 
+    /// Whether an urgent request may pass those of other clients. It and its answer must be short.
+    pub(crate) fn takes_urgent(&self, load: &Load) -> bool {
+        !self.has_its_part(load, 1) && !self.is_exhausted()
+    }
+
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
         let bytes = load.unread + load.owed.queued_bytes;

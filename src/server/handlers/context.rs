@@ -157,8 +157,13 @@ impl Context<'_> {
     /// Whether to take in nothing more from a client for now.
     #[inline]
     pub fn is_full(&self, owed: Owed) -> bool {
+        self.admission.is_full(&self.load(owed))
+    }
+
+    #[inline]
+    pub(super) fn load(&self, owed: Owed) -> Load {
         let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len());
-        self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
+        Load { owed, unsent, unread, is_blocked: false }
     }
 
     /// The longest request for which this node has memory now. It is copied three times before

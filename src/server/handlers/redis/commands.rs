@@ -59,7 +59,7 @@ impl RedisHandler {
         if self.sequence.is_closed() {
             return Err(self.stall());
         }
-        if context.is_full(self.owed()) {
+        if context.is_full(self.owed()) && !self.may_subscribe_under_load(context) {
             return Err(Pause::Stalled);
         }
         if context.holds_too_much_for(&self.info.login, 0) {

@@ -224,6 +224,27 @@ fn a_subscription_passes_the_commands_before_it_and_does_not_hear_them() {
 }
 
 #[test]
+fn a_subscription_holds_from_its_arrival_although_other_clients_have_much_in_flight() {
+    let cluster = Cluster::start(3, &["--election", "2s", "--memory-limit", "96MiB"]);
+    let [leader, follower, _] = roles(&cluster);
+    let mut publisher = Resp::connect(&cluster, leader);
+    let mut listener = Resp::connect(&cluster, follower);
+    listener.expect(&[("EXISTS k", ":0")]);
+    let mut greedy = [(); 16].map(|()| Resp::connect(&cluster, follower));
+    cluster.set_latency(Duration::from_millis(20));
+    listener.send_line("EXISTS k");
+    sleep(Duration::from_millis(1));
+    greedy.iter_mut().for_each(|it| it.send_line("KEYS *"));
+    sleep(Duration::from_millis(1));
+    listener.send_line("SUBSCRIBE news");
+    sleep(Duration::from_millis(1));
+    publisher.ask("PUBLISH news first");
+    assert_eq!([(); 2].map(|()| listener.hear()), [":0", "[subscribe news :1]"]);
+    publisher.ask("PUBLISH news second");
+    assert_eq!(listener.hear(), "[message news first]");
+}
+
+#[test]
 fn a_subscription_holds_from_its_arrival_although_other_clients_have_used_up_the_turn() {
     let cluster = Cluster::start(3, &["--election", "2s", "--notify-keyspace-events", "K$"]);
     let [leader, follower, _] = roles(&cluster);

@@ -54,6 +54,17 @@ impl RedisHandler {
             && context.shared.redis.logs_messages()
     }
 
+    /// Whether the next command is a `SUBSCRIBE` that passes what other clients have in flight.
+    #[cold]
+    pub(in crate::server::handlers::redis) fn may_subscribe_under_load(
+        &self,
+        context: &Context<'_>,
+    ) -> bool {
+        context.admission.takes_urgent(&context.load(self.owed()))
+            && context.unread.len() <= URGENT_BYTES_MAX
+            && bytes_before_subscription(context.unread, context.config) == Some(0)
+    }
+
     /// How the barrier of a subscription joins the unanswered requests. `None`: it would have to wait.
     pub(super) fn kind_of_barrier(&self, node: &Node) -> Option<RequestKind> {
         let token = node.order_token().filter(|_| self.sequence.last_write() != Index::MAX);
