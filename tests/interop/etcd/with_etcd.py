@@ -7,6 +7,7 @@ The command finds the process of each member in $ETCD_PIDS/PORT. ETCD names anot
 (Debian: etcd-server). The exit status is that of the command.
 """
 
+import atexit
 import os
 import shutil
 import signal
@@ -21,12 +22,13 @@ START_SECONDS = 30
 
 
 def free_ports(count):
-    """All are reserved at once, so that they differ."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    """They stay bound until the exit: the kernel hands them to nobody else, but lets a server listen on them."""
+    holders = [socket.socket() for _ in range(count)]
+    for holder in holders:
+        atexit.register(holder.close)
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+    return [holder.getsockname()[1] for holder in holders]
 
 
 def start(folder, members, processes):

@@ -166,11 +166,6 @@ def admits(objects, pod, labels, port=6379):
     return not policies or any(wanted.items() <= labels.items() for wanted in local)
 
 
-def free_address():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()
-
-
 class Machine(contextlib.ExitStack):
     """Runs the containers of a rendered release. A directory stands for the root of their file systems."""
 
@@ -178,9 +173,16 @@ class Machine(contextlib.ExitStack):
         super().__init__()
         self.objects, self.pod, self.root = objects, pod, Path(self.enter_context(tempfile.TemporaryDirectory()))
         [self.name] = [name.split("/")[1] for name, it in pods(objects).items() if it is pod]
-        self.peers = [f"127.0.0.1:{free_address()[1]}" for _ in range(3)]
-        self.clients = [free_address() for _ in range(3)]
+        self.peers = [f"127.0.0.1:{self.reserve_address()[1]}" for _ in range(3)]
+        self.clients = [self.reserve_address() for _ in range(3)]
         self.domain = "cluster.local"
+
+    def reserve_address(self):
+        """The kernel hands a bound port to nobody else, but lets a node listen on it."""
+        holder = self.enter_context(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        return holder.getsockname()
 
     def start(self, container, number, overrides):
         (self.root / "data").mkdir(exist_ok=True)
