@@ -239,6 +239,8 @@ pub struct Tally {
     pub forwards: u64,
     /// Keys that were removed because they had expired.
     pub expired: u64,
+    /// About the bytes of the entries that were applied.
+    pub applied_bytes: u64,
 }
 
 /// A committed entry that is not a command of this version. Nothing after it can be applied.

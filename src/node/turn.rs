@@ -278,6 +278,7 @@ impl Node {
 
     /// Entries of so many `bytes` were applied since the store's work was `work_before`.
     fn note_work(&mut self, work_before: u64, bytes: usize) {
+        self.tally.applied_bytes += bytes as u64;
         let work = self.machine.store().work().saturating_sub(work_before);
         self.has_backlog = work > 0 && self.machine.applied() < self.raft.commit_index();
         let bytes = bytes.max((work / WORK_PER_LOG_BYTE) as usize);

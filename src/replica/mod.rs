@@ -65,8 +65,6 @@ pub struct Replica<D: Disk> {
     receiving: Option<Receiving>,
     /// Bytes of the entries written in this turn.
     turn_bytes: usize,
-    /// The same for all turns.
-    logged_bytes: u64,
     /// Entries that the last flush has made durable, and their bytes.
     written: (usize, usize),
     /// What the last flush has deferred.
@@ -221,7 +219,6 @@ impl<D: Disk> Replica<D> {
             unfreed_bytes: 0,
             receiving: None,
             turn_bytes: 0,
-            logged_bytes: 0,
             written: (0, 0),
             waits: Waits::default(),
             outstanding: None,
@@ -298,11 +295,6 @@ impl<D: Disk> Replica<D> {
         self.written
     }
 
-    /// About the bytes of all entries that this process has given to the log.
-    pub fn logged_bytes(&self) -> u64 {
-        self.logged_bytes
-    }
-
     pub fn storage(&self) -> Storage {
         let snapshots = self.wal.snapshots();
         Storage {
@@ -348,6 +340,7 @@ impl<D: Disk> Replica<D> {
             Err(error) => return Err(error.into()),
         }
         self.read_to_apply()?;
+        self.wal.expire_read_ahead(self.node.now_ticks());
         let mut outgoing = self.node.end_flush().map_err(ReplicaError::Unreadable)?;
         self.wal.poll_directory()?;
         self.wal.poll_tail()?;
@@ -448,7 +441,6 @@ impl<D: Disk> Replica<D> {
         self.wal.append_entries(&ready.entries);
         self.turn_bytes = ready.entries.iter().map(Entry::cost_bytes).sum();
         self.unlooked_bytes += self.turn_bytes as u64;
-        self.logged_bytes += self.turn_bytes as u64;
         if self.turn_bytes > 0 {
             self.written_at_ticks = self.node.now_ticks();
         }

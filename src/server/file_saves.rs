@@ -70,8 +70,8 @@ impl<D: Disk> JournalSource for Replica<D> {
         self.node().machine().applied()
     }
 
-    fn logged_bytes(&self) -> u64 {
-        Replica::logged_bytes(self)
+    fn applied_bytes(&self) -> u64 {
+        self.node().tally().applied_bytes
     }
 
     fn newest_snapshot(&self) -> Option<SnapshotFile> {

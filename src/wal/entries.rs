@@ -5,11 +5,13 @@
 //! the places of the replaced entries are forgotten.
 
 use super::jobs::Jobs;
+use super::read_ahead::ReadAhead;
 use super::record::{BATCH_HEADER_BYTES, BatchHeader, BatchRecords, Record};
 use super::sector::{DATA_BYTES, SECTOR_BYTES, SectorState, Sectors};
 use super::segment::{self, FIRST_SECTOR, HEADER_BYTES, SegmentHeader};
 use super::{Disk, Wal, WalError};
 use crate::raft::{Entry, Index};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 
@@ -32,6 +34,8 @@ struct BatchPlace {
 pub struct Places {
     known: VecDeque<BatchPlace>,
     last_index: Index,
+    /// It is void whenever places are.
+    read_ahead: RefCell<ReadAhead>,
 }
 
 impl Places {
@@ -45,6 +49,9 @@ impl Places {
         self.last_index = *entries.end();
         if is_next && is_near {
             return;
+        }
+        if !is_next {
+            self.read_ahead.take();
         }
         while self.known.back().is_some_and(|last| last.first >= first) {
             self.known.pop_back();
@@ -101,6 +108,12 @@ impl<D: Disk> Wal<D> {
         let synced = self.flight.as_ref().map_or(self.standing.last.index, |it| it.synced_index);
         let wanted = *wanted.start()..=synced.min(*wanted.end());
         self.with_kept_files(|files| files.read(wanted, bytes_max))
+    }
+
+    /// Frees what was read ahead for a reader that has not come back.
+    #[inline]
+    pub fn expire_read_ahead(&mut self, now_ticks: u64) {
+        self.places.read_ahead.get_mut().expire(now_ticks);
     }
 
     fn with_kept_files<T>(&self, read: impl FnOnce(LogFiles<'_, Jobs<D>>) -> T) -> T {
@@ -163,18 +176,24 @@ impl<D: Disk> LogFiles<'_, D> {
         wanted: RangeInclusive<Index>,
         bytes_max: usize,
     ) -> Result<Vec<Entry>, WalError> {
-        let mut found =
-            FoundEntries { entries: Vec::new(), next: *wanted.start(), wanted, room: bytes_max };
+        let (next, mut read_ahead) = (*wanted.start(), self.places.read_ahead.borrow_mut());
+        let rest = read_ahead.take(next);
+        let mut found = FoundEntries { entries: Vec::new(), rest, next, wanted, room: bytes_max };
         while !found.is_full()
             && let Some((place, end)) = self.places.find(found.next)
         {
             let next = found.next;
-            self.read_part(place, end, &mut found)?;
+            if found.rest.is_empty() {
+                self.read_part(place, end, &mut found)?;
+            } else {
+                found.take_rest();
+            }
             if found.next == next && !found.is_full() {
                 let what = format!("entry {next} is not where it was written");
                 return Err(self.bad_log(place.segment, place.offset, what));
             }
         }
+        read_ahead.keep(found.rest);
         Ok(found.entries)
     }
 
@@ -311,6 +330,8 @@ impl SegmentPart {
 
 struct FoundEntries {
     entries: Vec<Entry>,
+    /// The entries of the last batch from `next` on.
+    rest: VecDeque<Entry>,
     next: Index,
     wanted: RangeInclusive<Index>,
     /// Bytes that further entries may take.
@@ -336,23 +357,23 @@ impl FoundEntries {
                 Err(_) => return false,
             }
         }
-        for entry in of_batch.into_iter().filter(|entry| entry.index < below) {
-            if entry.index == self.next && !self.is_full() {
-                self.push(entry);
-            }
-        }
+        let is_wanted = |index| index < below && (self.next..=*self.wanted.end()).contains(&index);
+        self.rest = of_batch.into_iter().filter(|entry| is_wanted(entry.index)).collect();
+        self.take_rest();
         true
     }
 
-    fn push(&mut self, entry: Entry) {
-        let cost = entry.cost_bytes();
-        if cost > self.room && !self.entries.is_empty() {
-            self.room = 0;
-            return;
+    fn take_rest(&mut self) {
+        while !self.is_full()
+            && let Some(entry) = self.rest.front().filter(|entry| entry.index == self.next)
+        {
+            let cost = entry.cost_bytes();
+            if cost <= self.room || self.entries.is_empty() {
+                self.next += 1;
+                self.entries.extend(self.rest.pop_front());
+            }
+            self.room = self.room.saturating_sub(cost);
         }
-        self.room = self.room.saturating_sub(cost);
-        self.next += 1;
-        self.entries.push(entry);
     }
 }
 

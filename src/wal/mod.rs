@@ -136,6 +136,7 @@ mod marker;
 mod newest;
 mod node_disk;
 #[cfg(feature = "server")]
+mod read_ahead;
 mod reading;
 mod record;
 mod recovery;

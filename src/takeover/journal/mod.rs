@@ -33,7 +33,7 @@ use writer::{Progress, Writer};
 
 /// The entries of this time share one write. The increment is checked as often.
 const APPEND_INTERVAL: Duration = Duration::from_millis(200);
-/// So much new log is appended sooner, while it is in the CPU's cache and takes a short step.
+/// So much newly applied log is appended in the same turn. The next turn may drop it from memory.
 const APPEND_BYTES: u64 = 512 << 10;
 /// While a journal is missing or being written, its steps and syncs follow each other at this pace.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(5);
@@ -43,8 +43,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The node whose data are copied. Each call returns a bounded part.
 pub(crate) trait JournalSource {
     fn applied(&self) -> Index;
-    /// About the bytes of all entries that the log has taken since the start.
-    fn logged_bytes(&self) -> u64;
+    /// About the bytes of all entries that were applied since the start.
+    fn applied_bytes(&self) -> u64;
     fn newest_snapshot(&self) -> Option<SnapshotFile>;
     fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>>;
     /// Passes none if the node no longer has the first.
@@ -71,7 +71,7 @@ pub(crate) struct Journal {
     /// The increment has its mark, and needs no check before this time.
     marked_until: Option<Instant>,
     due_at: Instant,
-    /// The log's bytes and the newest snapshot at the last step, unless that has failed.
+    /// The applied bytes and the newest snapshot at the last step, unless that has failed.
     seen: Option<(u64, Option<SnapshotFile>)>,
     has_backlog: bool,
     /// The append-only files are not the node's own, so there is no journal until the next save.
@@ -113,7 +113,7 @@ impl Journal {
     #[inline]
     pub fn is_due(&self, source: &dyn JournalSource, now: Instant) -> bool {
         let is_outdated = |(bytes, snapshot)| {
-            source.logged_bytes() >= bytes + APPEND_BYTES || source.newest_snapshot() != snapshot
+            source.applied_bytes() >= bytes + APPEND_BYTES || source.newest_snapshot() != snapshot
         };
         self.has_backlog || now >= self.due_at || self.seen.is_some_and(is_outdated)
     }
@@ -147,7 +147,7 @@ impl Journal {
         }
         let is_steady = self.present.is_some() && self.next.is_none();
         self.due_at = now + if is_steady { APPEND_INTERVAL } else { RENEWAL_INTERVAL };
-        self.seen = Some((source.logged_bytes(), source.newest_snapshot()));
+        self.seen = Some((source.applied_bytes(), source.newest_snapshot()));
     }
 
     fn step(
@@ -170,8 +170,8 @@ impl Journal {
         self.renew(place, source)
     }
 
-    fn newly_logged_bytes(&self, source: &dyn JournalSource) -> u64 {
-        self.seen.map_or(0, |(bytes, _)| source.logged_bytes() - bytes)
+    fn newly_applied_bytes(&self, source: &dyn JournalSource) -> u64 {
+        self.seen.map_or(0, |(bytes, _)| source.applied_bytes() - bytes)
     }
 
     /// The journal is gone, or cannot go on.
@@ -250,9 +250,9 @@ impl Journal {
         source: &dyn JournalSource,
         now: Instant,
     ) -> io::Result<()> {
-        let logged_bytes = self.newly_logged_bytes(source);
+        let applied_bytes = self.newly_applied_bytes(source);
         let Some(writer) = &mut self.present else { return Ok(()) };
-        let progress = writer.go_on(source, logged_bytes, place.reserved_bytes)?;
+        let progress = writer.go_on(source, applied_bytes, place.reserved_bytes)?;
         if progress == Progress::Gap {
             self.begin_anew(place);
             return Ok(());
@@ -271,11 +271,11 @@ impl Journal {
     }
 
     fn renew(&mut self, place: &JournalPlace<'_>, source: &dyn JournalSource) -> io::Result<()> {
-        let logged_bytes = self.newly_logged_bytes(source);
+        let applied_bytes = self.newly_applied_bytes(source);
         let Some(writer) = &mut self.next else { return self.begin_next(place, source) };
         let Some(result) = writer.syncs.poll() else { return Ok(()) };
         result?;
-        match writer.go_on(source, logged_bytes, place.reserved_bytes)? {
+        match writer.go_on(source, applied_bytes, place.reserved_bytes)? {
             Progress::Gap if self.present.is_some() => self.abandon_next(place),
             Progress::Gap => {
                 return Err(io::Error::other("the node's snapshots have overtaken it"));

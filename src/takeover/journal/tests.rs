@@ -12,7 +12,7 @@ impl JournalSource for Applied {
         self.0
     }
 
-    fn logged_bytes(&self) -> u64 {
+    fn applied_bytes(&self) -> u64 {
         self.0 * (ENTRY_BYTES + Entry::OVERHEAD_BYTES) as u64
     }
 
@@ -47,7 +47,7 @@ fn a_step_keeps_up_with_a_long_turn_and_takes_a_backlog_in_pieces() {
         (JournalPlace { files: &files, data_dir: &dir, reserved_bytes: 0 }, Instant::now());
     let mut journal = Journal::new(now);
     journal.present = Some(Writer::create(&files.journal(), None, &dir).unwrap());
-    // The journal begins 30 entries behind, and then each turn logs 45.
+    // The journal begins 30 entries behind, and then each turn applies 45.
     let copied = [30, 30, 75, 120, 165, 210].map(|applied| {
         journal.go_on(&place, &Applied(applied), &|| false, now);
         journal.present.as_ref().map(|writer| writer.last_index)

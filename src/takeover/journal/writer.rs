@@ -68,19 +68,19 @@ impl Writer {
         Ok(found.ino() == self.inode && found.len() == self.bytes)
     }
 
-    /// Appends what is due, until that is more than `logged_bytes`, which the log has taken since the
-    /// last step. So the file gains on the log under any load. Fails unless it leaves `reserved_bytes`
-    /// to the node.
+    /// Appends what is due, until that is more than `applied_bytes`, which the node has applied since
+    /// the last step. So the file gains on the log under any load. Fails unless it leaves
+    /// `reserved_bytes` to the node.
     pub fn go_on(
         &mut self,
         source: &dyn JournalSource,
-        logged_bytes: u64,
+        applied_bytes: u64,
         reserved_bytes: u64,
     ) -> io::Result<Progress> {
         let bytes_before = self.bytes;
         loop {
             let progress = self.append_record(source, reserved_bytes)?;
-            if progress != Progress::Behind || self.bytes - bytes_before > logged_bytes {
+            if progress != Progress::Behind || self.bytes - bytes_before > applied_bytes {
                 return Ok(progress);
             }
         }

@@ -209,3 +209,45 @@ fn a_read_may_run_out_of_room_before_any_entry() {
         assert!(found == expected[..count], "{count} entries");
     }
 }
+
+fn one_long_batch() -> (MemDisk, Wal<MemDisk>) {
+    let disk = MemDisk::default();
+    let (mut wal, _) = open(&disk, 8 * SEGMENT_BYTES).unwrap();
+    append(&mut wal, &entries(1, 1..41));
+    (disk, wal)
+}
+
+#[test]
+fn a_long_batch_is_read_once_for_all_its_pieces() {
+    let (disk, wal) = one_long_batch();
+    let before = disk.read_bytes();
+    for index in 1..=40 {
+        assert!(wal.read_entries(index..=40, 1).unwrap() == [entry(1, index)], "{index}");
+    }
+    let read_bytes = disk.read_bytes() - before;
+    assert!(read_bytes < 50 * ENTRY_BYTES, "{read_bytes}");
+}
+
+#[test]
+fn what_was_read_ahead_is_neither_beyond_a_read_nor_replaced() {
+    let (_, mut wal) = one_long_batch();
+    assert!(wal.read_entries(1..=40, 1).unwrap() == entries(1, 1..2));
+    assert!(wal.read_entries(2..=3, usize::MAX).unwrap() == entries(1, 2..4));
+    append(&mut wal, &entries(2, 6..8));
+    let expected = [entries(1, 4..6), entries(2, 6..8)].concat();
+    assert!(wal.read_entries(4..=40, usize::MAX).unwrap() == expected);
+}
+
+#[test]
+fn what_was_read_ahead_is_freed_once_its_reader_stays_away() {
+    let (disk, mut wal) = one_long_batch();
+    wal.read_entries(1..=40, 1).unwrap();
+    for (index, ticks, is_read_again) in
+        [(2, [0, 90], false), (3, [90, 180], false), (4, [180, 280], true)]
+    {
+        ticks.into_iter().for_each(|now| wal.expire_read_ahead(now));
+        let before = disk.read_bytes();
+        assert!(wal.read_entries(index..=40, 1).unwrap() == [entry(1, index)]);
+        assert_eq!(disk.read_bytes() > before, is_read_again, "{index}");
+    }
+}
