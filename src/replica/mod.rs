@@ -325,6 +325,7 @@ impl<D: Disk> Replica<D> {
         mut speak: impl FnMut(SendPoint, Vec<(NodeId, NodeMessage)>),
     ) -> Result<TurnOutput, ReplicaError> {
         self.written = (0, 0);
+        self.wal.expire_read_ahead(self.node.now_ticks());
         let must_end = self.is_refused() || self.node.divergence().is_some();
         if !must_end || self.outstanding.is_none() {
             self.begin_turn(wanted, &mut speak)?;
@@ -340,7 +341,6 @@ impl<D: Disk> Replica<D> {
             Err(error) => return Err(error.into()),
         }
         self.read_to_apply()?;
-        self.wal.expire_read_ahead(self.node.now_ticks());
         let mut outgoing = self.node.end_flush().map_err(ReplicaError::Unreadable)?;
         self.wal.poll_directory()?;
         self.wal.poll_tail()?;

@@ -135,8 +135,8 @@ mod jobs;
 mod marker;
 mod newest;
 mod node_disk;
-#[cfg(feature = "server")]
 mod read_ahead;
+#[cfg(feature = "server")]
 mod reading;
 mod record;
 mod recovery;

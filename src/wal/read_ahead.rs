@@ -8,35 +8,38 @@ use std::collections::VecDeque;
 
 /// A reader that has not come back within this time has probably gone.
 const KEPT_TICKS: u64 = 100;
+/// Two followers of five may catch up at once. Each further reader could hold another batch in memory.
+const READERS_MAX: usize = 2;
 
-#[derive(Debug, Default)]
-pub(super) struct ReadAhead {
+#[derive(Debug)]
+struct Rest {
     entries: VecDeque<Entry>,
-    /// The tick at which [`ReadAhead::expire`] first saw these entries.
+    /// The tick at which [`ReadAhead::expire`] first saw it.
     seen_at_ticks: Option<u64>,
 }
 
+/// One rest for each reader, the oldest first. None is empty.
+#[derive(Debug, Default)]
+pub(super) struct ReadAhead(Vec<Rest>);
+
 impl ReadAhead {
-    /// Returns the entries if they begin at `first`. Otherwise they stay for their own reader.
+    /// The entries that begin at `first`, or none.
     pub fn take(&mut self, first: Index) -> VecDeque<Entry> {
-        match self.entries.front() {
-            Some(entry) if entry.index == first => std::mem::take(self).entries,
-            _ => VecDeque::new(),
-        }
+        let at = self.0.iter().position(|rest| rest.entries[0].index == first);
+        at.map(|at| self.0.remove(at).entries).unwrap_or_default()
     }
 
     pub fn keep(&mut self, entries: VecDeque<Entry>) {
         if !entries.is_empty() {
-            *self = ReadAhead { entries, seen_at_ticks: None };
+            if self.0.len() == READERS_MAX {
+                self.0.remove(0);
+            }
+            self.0.push(Rest { entries, seen_at_ticks: None });
         }
     }
 
     #[inline]
-    pub fn expire(&mut self, now_ticks: u64) {
-        if !self.entries.is_empty()
-            && now_ticks >= *self.seen_at_ticks.get_or_insert(now_ticks) + KEPT_TICKS
-        {
-            *self = ReadAhead::default();
-        }
+    pub fn expire(&mut self, now: u64) {
+        self.0.retain_mut(|rest| now < *rest.seen_at_ticks.get_or_insert(now) + KEPT_TICKS);
     }
 }

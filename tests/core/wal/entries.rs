@@ -218,14 +218,14 @@ fn one_long_batch() -> (MemDisk, Wal<MemDisk>) {
 }
 
 #[test]
-fn a_long_batch_is_read_once_for_all_its_pieces() {
+fn a_long_batch_is_read_once_by_each_of_two_readers_that_take_pieces() {
     let (disk, wal) = one_long_batch();
     let before = disk.read_bytes();
-    for index in 1..=40 {
+    for index in (1..=40).flat_map(|index| [index, index]) {
         assert!(wal.read_entries(index..=40, 1).unwrap() == [entry(1, index)], "{index}");
     }
     let read_bytes = disk.read_bytes() - before;
-    assert!(read_bytes < 50 * ENTRY_BYTES, "{read_bytes}");
+    assert!(read_bytes < 100 * ENTRY_BYTES, "{read_bytes}");
 }
 
 #[test]
