@@ -2,8 +2,8 @@ apiVersion: v2
 name: raftkv
 description: A key/value store that Raft replicates, for data that must not be lost
 type: application
-version: 0.9.0
-appVersion: 0.9.0
+version: 0.10.0
+appVersion: 0.10.0
 kubeVersion: ">=1.29.0-0"
 # The default images, as in values.yaml. Templates cannot read that file.
 annotations:
