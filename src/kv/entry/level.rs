@@ -31,10 +31,12 @@ pub(crate) const LEVEL_11: FeatureLevel = 11;
 pub(crate) const LEVEL_12: FeatureLevel = 12;
 /// The level of release 0.9.0, which also needs the members' agreement.
 pub(crate) const LEVEL_13: FeatureLevel = 13;
+/// The level of release 0.10.0, which also needs the members' agreement.
+pub(crate) const LEVEL_14: FeatureLevel = 14;
 /// The lowest level at which a cluster serves: that of the previous release.
-pub const FLOOR_LEVEL: FeatureLevel = LEVEL_12;
+pub const FLOOR_LEVEL: FeatureLevel = LEVEL_13;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_13;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_14;
 
 /// Whether this program knows the level on which the members have agreed.
 pub fn check_members(membership: &Membership) -> Result<(), Malformed> {

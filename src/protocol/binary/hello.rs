@@ -22,7 +22,7 @@ use std::fmt;
 /// The oldest version of the messages that this program speaks.
 pub const VERSION_MIN: u16 = 2;
 /// The newest version of the messages that this program speaks.
-pub const VERSION_MAX: u16 = 13;
+pub const VERSION_MAX: u16 = 14;
 
 /// The longest payload of a hello or of its reply, in bytes. The frame limit until a hello is accepted.
 pub const HELLO_BYTES_MAX: usize = 1024;

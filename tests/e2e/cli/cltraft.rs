@@ -749,7 +749,7 @@ fn help_and_version_go_to_standard_output() {
     let version = stdout(&output);
     assert!(version.starts_with(concat!("cltraft ", env!("CARGO_PKG_VERSION"), " (commit ")));
     assert!(
-        version.ends_with("\nformats: log 2, snapshot 1, state 6, protocol 2 to 13\n"),
+        version.ends_with("\nformats: log 2, snapshot 1, state 6, protocol 2 to 14\n"),
         "{version}"
     );
 }
