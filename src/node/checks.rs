@@ -322,14 +322,6 @@ impl Node {
         {
             return Err(failure);
         }
-        // From level 13 on, apply refuses it, and also sees the entries in flight.
-        if let Command::Txn(txn) = command
-            && self.machine.store().agreed_level() < crate::kv::LEVEL_13
-            && txn.puts_compared_collection(self.machine.store())
-            && self.has_applied_all_answered()
-        {
-            return Err(Failure::wrong_type());
-        }
         self.check_memory_for(command, bytes.len(), matches!(writer, Writer::Script { .. }))?;
         self.limits.smallest().check(command, bytes.len(), &self.config.limits)?;
         let may_pass_limit = match writer {

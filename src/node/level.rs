@@ -14,17 +14,14 @@
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
-use super::answers::{failure, overloaded};
-use crate::kv::intents::visit_intents;
-use crate::kv::redis::{level_not_agreed, level_of_db};
-use crate::kv::{
-    EntryKind, Envelope, FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, LEVEL_13, NEWEST_LEVEL,
-};
+use super::answers::failure;
+use crate::kv::redis::level_not_agreed;
+use crate::kv::{FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL};
 use crate::raft::{Index, Member, Membership, MembershipChange, NodeId};
 
 /// Why a follower of the previous release's leader does not serve.
 pub(crate) const BELOW_FLOOR: &str =
-    "the cluster's feature level is too low for this release: run `cltraft member level 12`";
+    "the cluster's feature level is too low for this release: run `cltraft member level 13`";
 
 /// The end of the part of the log that the previous release cannot read.
 #[derive(Debug, Default)]
@@ -107,36 +104,9 @@ impl Node {
             Some((_, Member { name, .. })) if is_raise => format!(
                 "{name} is not connected, and no older version can do this: start it, or remove it"
             ),
-            _ if level < LEVEL_13 && self.machine.has_further_databases() => {
-                "databases above 15 need level 13: empty them first".to_owned()
-            }
-            _ if level < LEVEL_13 && !self.machine.definitions().aliases().is_empty() => {
-                "aliases of search indexes need level 13: remove them with FT.ALIASDEL".to_owned()
-            }
-            _ if self.machine.definitions().iter().any(|index| level < index.level()) => {
-                "search indexes with a LANGUAGE need level 13: drop them first".to_owned()
-            }
-            _ if level < LEVEL_13 && self.may_come_to_need_level_13() => {
-                return Err(overloaded(
-                    "writes that may need level 13 are not applied yet".to_owned(),
-                ));
-            }
             _ => return Ok(MembershipChange::Agree { level, is_held: level < NEWEST_LEVEL }),
         };
         Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")))
-    }
-
-    /// Whether the rest of the log may bring an alias, a language, or keys to a database above 15.
-    fn may_come_to_need_level_13(&self) -> bool {
-        let log = self.raft.log();
-        (self.machine.applied() + 1..=log.last().index).any(|index| {
-            let Some(entry) = log.get(index) else { return true };
-            let command = Envelope::command_in(&entry.payload);
-            let mut names_one =
-                matches!(EntryKind::of(command), EntryKind::Load | EntryKind::Index);
-            visit_intents(command, &mut |intent| names_one |= level_of_db(intent.db) > 0);
-            names_one
-        })
     }
 
     /// Refuses a command unless the members have agreed on its level. A follower's log may lack the

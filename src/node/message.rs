@@ -76,8 +76,7 @@ pub enum NodeMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Forward {
     pub id: u64,
-    /// The leader keeps the order of each client's requests. 0: the request is the node's own, or one of
-    /// the two nodes is too old to tell clients apart.
+    /// The leader keeps the order of each client's requests. 0: the request is the node's own.
     pub client: u64,
     /// The grant, or the version of the users, that has allowed the request (`users.rs`).
     pub users: Index,

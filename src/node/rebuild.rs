@@ -9,8 +9,7 @@ use super::Node;
 use super::peers::Peers;
 use crate::raft::{NodeId, Raft};
 
-/// What a node tells its peers. One that has told nothing counts as `Able`: it has no indexes, or it
-/// speaks protocol 12 and is ready during its own rebuild.
+/// What a node tells its peers. One that has told nothing counts as `Able`: it has no indexes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum SearchState {
     #[default]

@@ -69,12 +69,6 @@ impl Node {
             && !self.may_outrun_users()
     }
 
-    /// Whether a connected member speaks only protocol versions before this one.
-    pub(crate) fn has_member_before(&self, version: u16) -> bool {
-        let mut peers = self.peers.iter();
-        peers.any(|peer| peer.version < version && self.raft.membership().contains(peer.id))
-    }
-
     /// Whether this node leads, and has applied every write that any client has had an answer to.
     pub(crate) fn has_applied_all_answered(&self) -> bool {
         let is_applied = |index| index <= self.machine.applied();

@@ -158,7 +158,7 @@ impl<D: Disk> Server<D> {
             Self::open(config, is_http_optional, identity, replica, syncs, host::now())?;
         server.open_redis_ports(&ports, host::now()).map_err(ServerError::Listen)?;
         server.configure();
-        server.check_choice_at_start()?;
+        server.check_choice()?;
         let page = server.config.http.or(wants_page.then_some(server.config.listen));
         for line in server.config.how_to_connect_with(page) {
             info!("{line}");
@@ -311,7 +311,6 @@ impl<D: Disk> Server<D> {
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
         while let Some(next) = self.turn(timeout, &mut events)? {
             timeout = next;
-            self.check_choice_after_turn()?;
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
         self.net.stop_listening();

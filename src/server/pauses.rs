@@ -30,14 +30,10 @@ impl<D: Disk> Server<D> {
         let node = self.replica.node();
         let mut reached = self.handlers.redis.surveys.members();
         reached.push(node.raft().id());
-        let why = match self.members_besides(&reached) {
-            Some(names) => format!("{names} cannot be reached"),
-            None if node.has_member_before(PauseOrder::VERSION) => {
-                "one needs an upgrade".to_owned()
-            }
-            None => return None,
-        };
-        Some(format!("ERR a pause needs all nodes, but {why}; nothing was done"))
+        let names = self.members_besides(&reached)?;
+        Some(format!(
+            "ERR a pause needs all nodes, but {names} cannot be reached; nothing was done"
+        ))
     }
 
     /// Sends the order of this node's survey to the awaited `members`, of which this node is one.

@@ -27,7 +27,7 @@ impl<D: Disk> Server<D> {
             Message::Cache(reads) if self.peers.is_member(from) => {
                 self.replica.inputs().note_reported_reads(&reads);
             }
-            Message::Cache(_) | Message::Setting(_) => {}
+            Message::Cache(_) => {}
             Message::Clock(message) => {
                 // Every connection begins with these, so they do not show that the peer has accepted it.
                 self.receive_clock(from, message, now);

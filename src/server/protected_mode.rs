@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// A pod's address passes to other pods, so a later connection waits for a new look-up.
 const ADDRESSES_VALID: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// A cluster at this level has begun in protected mode, or all its nodes have passed the check.
+/// A cluster at this level has begun in protected mode, or a majority has passed the check.
 const PROTECTED_LEVEL: FeatureLevel = LEVEL_13;
 
 const CHOOSE: &str = "this cluster has no password, and has served other machines so far. This \
@@ -24,45 +24,27 @@ pub(super) struct Protection {
     trusted_hosts: Vec<String>,
     lookup: Option<HostLookup>,
     looked_up_at: Option<Instant>,
-    /// Protected mode is on only by default, and the node has not caught up with its cluster yet.
-    may_surprise: bool,
 }
 
 impl Protection {
     pub fn new(config: &Config) -> Self {
-        Protection {
-            trusted_hosts: config.logins.trusted_hosts.clone(),
-            may_surprise: config.logins.was_open_by_default,
-            ..Protection::default()
-        }
+        Protection { trusted_hosts: config.logins.trusted_hosts.clone(), ..Protection::default() }
     }
 }
 
 impl<D: Disk> Server<D> {
-    /// Fails in a cluster that earlier releases have left open. Runs at the start, and after each turn
-    /// until the node has caught up, because an empty node learns of its cluster only then.
-    #[cold]
-    fn check_choice(&mut self) -> Result<(), ServerError> {
+    /// At the start: fails on the data of a cluster that earlier releases have left open.
+    pub(super) fn check_choice(&self) -> Result<(), ServerError> {
         let node = self.replica.node();
-        self.protection.may_surprise = !node.has_caught_up_once();
         let membership = node.raft().membership();
         let is_older = !membership.is_empty() && membership.level < PROTECTED_LEVEL;
-        if is_older && self.handlers.is_protected(node.users()) && !self.awaits_logins() {
+        // The lost part of a damaged log may have the password.
+        let was_open = self.config.logins.was_open_by_default && !node.raft().is_damaged();
+        if is_older && was_open && self.handlers.is_protected(node.users()) && !self.awaits_logins()
+        {
             return Err(ServerError::Credentials(CHOOSE.to_owned()));
         }
         Ok(())
-    }
-
-    pub(super) fn check_choice_at_start(&mut self) -> Result<(), ServerError> {
-        // The lost part of a damaged log may have the password.
-        let knows_users = !self.replica.node().raft().is_damaged();
-        if self.protection.may_surprise && knows_users { self.check_choice() } else { Ok(()) }
-    }
-
-    #[inline]
-    pub(super) fn check_choice_after_turn(&mut self) -> Result<(), ServerError> {
-        let is_due = self.protection.may_surprise && self.replica.node().has_caught_up_once();
-        if is_due { self.check_choice() } else { Ok(()) }
     }
 
     /// At the start, and once a tick, because `CONFIG SET` may change the mode.

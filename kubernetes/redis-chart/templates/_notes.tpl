@@ -12,7 +12,7 @@ These commands are disabled: {{ join ", " . }}.
 {{- end }}
 {{- if and .Release.IsUpgrade (include "raftkvRedis.clusterExists" $raftkv) }}
 
-The feature level rises by itself. Lower it before you roll back to the previous release: cltraft member level 12
+The feature level rises by itself. Lower it before you roll back to the previous release: cltraft member level 13
 {{- end }}
 {{- with include "raftkvRedis.withoutEffect" . }}
 

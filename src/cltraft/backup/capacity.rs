@@ -10,8 +10,8 @@ use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::Collection;
 use crate::kv::{
-    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, FeatureLevel, ITEM_BYTES,
-    LEASES_MAX, LeaseId, Limits, SavedKey,
+    Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, ITEM_BYTES, LEASES_MAX, LeaseId,
+    Limits, SavedKey,
 };
 use std::collections::BTreeSet;
 
@@ -168,7 +168,7 @@ impl Capacity {
             }
             fields => Status(fields?),
         };
-        // Release 0.8.0 serves at older levels too.
+        // The previous release also serves below the floor.
         if !leader.0.is_empty() && leader.number("feature_level_agreed") < Some(FLOOR_LEVEL) {
             let why = ErrorCause::Rejected(below_floor());
             return Err(ClientError::NotDone { why, servers: Default::default() });
@@ -225,11 +225,6 @@ impl Capacity {
     /// The lowest limit of a member's store, if one is known.
     pub fn store_bytes_max(&self) -> Option<u64> {
         self.store.as_ref().map(|limit| limit.bytes)
-    }
-
-    /// False if the user may not run `INFO`.
-    pub fn is_below_level(&self, level: FeatureLevel) -> bool {
-        self.leader.number::<FeatureLevel>("feature_level_agreed").is_some_and(|it| it < level)
     }
 
     /// Whether the user may run `INFO`.
@@ -330,7 +325,7 @@ impl Capacity {
 /// Why `cltraft` changes nothing in a cluster below the floor.
 pub(in crate::cltraft) fn below_floor() -> String {
     format!(
-        "this needs feature level {FLOOR_LEVEL}: run `cltraft member level {FLOOR_LEVEL}` on 0.8.0, \
+        "this needs feature level {FLOOR_LEVEL}: run `cltraft member level {FLOOR_LEVEL}` on 0.9.0, \
          or use the cltraft of the nodes' release"
     )
 }

@@ -85,7 +85,7 @@ impl<'a> EtcdTxn<'a> {
     /// Whether it compares the key of a collection, and may put that key. Its conditions do not see the
     /// collection, so "create if absent" would destroy it. Level 13 refuses such a transaction,
     /// whichever branch it would take: after a failed condition, clients would try again for ever.
-    pub(crate) fn puts_compared_collection(&self, store: &Store) -> bool {
+    pub(in crate::kv) fn puts_compared_collection(&self, store: &Store) -> bool {
         if store.collections().is_empty() {
             return false;
         }

@@ -166,39 +166,12 @@ impl Path {
         let mut selectors = self.steps.iter().flat_map(|step| &step.selectors);
         selectors.any(|it| matches!(it, Selector::Filter(_)))
     }
-
-    /// Whether a filter in it compares an operand that may have several matches, or asks whether such an
-    /// operand exists in the whole document.
-    pub fn compares_several(&self) -> bool {
-        compare_several(&self.steps)
-    }
 }
 
 fn are_single(steps: &[Step]) -> bool {
     steps.iter().all(|step| {
         !step.descends && matches!(step.selectors[..], [Selector::Name(_) | Selector::Index(_)])
     })
-}
-
-fn compare_several(steps: &[Step]) -> bool {
-    let mut selectors = steps.iter().flat_map(|step| &step.selectors);
-    selectors.any(|it| matches!(it, Selector::Filter(test) if test.compares_several()))
-}
-
-impl Test {
-    fn compares_several(&self) -> bool {
-        let may_be_several = |operand: &Operand| match operand {
-            Operand::Literal(_) => false,
-            Operand::Relative(steps) | Operand::Absolute { steps, .. } => !are_single(steps),
-        };
-        match self {
-            Test::Any(tests) | Test::All(tests) => tests.iter().any(Test::compares_several),
-            Test::Not(test) => test.compares_several(),
-            Test::Exists(Operand::Relative(steps)) => compare_several(steps),
-            Test::Exists(operand) => may_be_several(operand),
-            Test::Compare(left, _, right) => may_be_several(left) || may_be_several(right),
-        }
-    }
 }
 
 struct Parser<'a> {

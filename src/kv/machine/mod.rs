@@ -678,6 +678,7 @@ impl Machine {
     }
 
     /// Whether the state has keys or holds in a database that needs feature level 13.
+    #[cfg_attr(not(test), expect(dead_code))]
     pub(crate) fn has_further_databases(&self) -> bool {
         self.store.has_further_databases()
             || self.queues.databases().any(|db| super::redis::level_of_db(db) > 0)

@@ -2,7 +2,7 @@
 //! that follow them.
 //!
 //! Each *source* has a *lane*, which keeps the order of its requests. A source is a client of any node.
-//! All clients of an older peer count as one. A request that need not wait passes no lane. It waits:
+//! A request that need not wait passes no lane. It waits:
 //!
 //! - behind earlier requests in its lane;
 //! - while load has closed the gate (`gate.rs`);

@@ -409,7 +409,7 @@ impl WelcomingNode<'_> {
 fn upgrade_step(version: u16) -> &'static str {
     match version < FLOOR_LEVEL {
         true => {
-            "upgrade all nodes to 0.8.0 first, or stop all nodes and start them with this release"
+            "upgrade all nodes to 0.9.0 first, or stop all nodes and start them with this release"
         }
         false => "bring the older side up to date",
     }

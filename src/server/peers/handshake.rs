@@ -3,7 +3,6 @@
 use super::call_back::CALLING_BACK;
 use super::logins::ALREADY_CONNECTED;
 use super::secret::new_nonce;
-use super::superseded::ASKING_VERSION;
 use super::{Evidence, Peers};
 use crate::kv::Limits;
 use crate::net::{ConnId, Net};
@@ -134,8 +133,7 @@ impl Peers {
             };
             // `srvraft recover` only asks, and has made no second cluster.
             use RefusedCode::{Busy, Cluster, HasLeader, Recovered};
-            let is_question = hello.version_max >= ASKING_VERSION
-                && matches!(refused.code, Busy | Cluster | HasLeader | Recovered)
+            let is_question = matches!(refused.code, Busy | Cluster | HasLeader | Recovered)
                 && matches!(hello.speaker, Speaker::Peer { limits: None, .. });
             if !is_question {
                 self.note_refused(net, conn, claimed, &refused, now);

@@ -117,10 +117,9 @@ impl Link {
     }
 
     /// Puts a message into the outbox, ahead of the forward queue. Returns false if the peer is not
-    /// connected, or too old for the message.
+    /// connected.
     pub fn send(&mut self, net: &mut Net, message: &Message) -> bool {
-        let conn = self.conn.filter(|_| self.traffic.protocol >= Some(message.version()));
-        let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { return false };
+        let Some(outbox) = self.conn.and_then(|conn| net.outbox(conn)) else { return false };
         let before = outbox.len();
         frame::put_frame(outbox, |out| message.encode(out));
         self.traffic.sent_bytes += (outbox.len() - before) as u64;

@@ -246,7 +246,7 @@ impl Peers {
         self.ping_members(net, now);
     }
 
-    /// Sends a message ahead of those for clients, unless the peer is too old for it.
+    /// Sends a message ahead of those for clients.
     pub(crate) fn send_ahead(
         &mut self,
         net: &mut Net,
@@ -257,8 +257,7 @@ impl Peers {
         self.send_in(Lane::Raft, net, to, message, now);
     }
 
-    /// Sends a message behind the earlier ones for clients. Returns false if the peer is not connected,
-    /// or too old for the message.
+    /// Sends a message behind the earlier ones for clients. Returns false if the peer is not connected.
     pub(crate) fn send_for_clients(
         &mut self,
         net: &mut Net,
@@ -277,12 +276,12 @@ impl Peers {
         message: &Message,
         now: Instant,
     ) -> bool {
-        let link = self.peers.get(&number(to)).filter(|it| it.conn.is_some() && it.id == Some(to));
-        let takes_it = link.is_some_and(|link| link.traffic.protocol >= Some(message.version()));
-        if takes_it {
+        let link = self.peers.get(&number(to));
+        let is_connected = link.is_some_and(|it| it.conn.is_some() && it.id == Some(to));
+        if is_connected {
             self.send_frame(net, to, lane, &|out| message.encode(out), now);
         }
-        takes_it
+        is_connected
     }
 
     /// Bytes that wait to be sent to this peer for clients.

@@ -18,9 +18,6 @@ use log::{info, warn};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// From this version on, `srvraft recover` asks, and nodes know [`RefusedCode::HasLeader`].
-pub(super) const ASKING_VERSION: u16 = 13;
-
 #[derive(Debug)]
 pub(crate) struct Superseded {
     data_dir: PathBuf,
@@ -169,7 +166,7 @@ impl Peers {
         let is_own_member = refused.code == RefusedCode::Cluster
             && hello.cluster_id == self.identity.cluster_id
             && self.membership.contains(caller);
-        if is_own_member && hello.version_max >= ASKING_VERSION {
+        if is_own_member {
             if self.leader.0.is_some_and(|leader| leader != caller) {
                 refused.code = RefusedCode::HasLeader;
             } else if self.is_damaged {

@@ -1,8 +1,6 @@
 //! The setting `databases`.
 
 use super::takeover::RedisDir;
-use crate::support::processes::{Cluster, cltraft_exits};
-use crate::support::resp::Resp;
 
 const OUT_OF_RANGE: &str = "-ERR DB index is out of range";
 
@@ -62,21 +60,4 @@ fn a_lowered_setting_hides_no_keys() {
     client.expect(&[("DBSIZE", ":0"), ("SELECT 20", "+OK")]);
     dir.cluster.await_log(0, "set databases 21");
     dir.serve(&["--databases 2"]).expect(&[("SELECT 2", OUT_OF_RANGE)]);
-}
-
-#[test]
-fn high_databases_need_level_13() {
-    let cluster = Cluster::start(1, &["--databases", "32"]);
-    let mut client = Resp::connect(&cluster, cluster.await_leader());
-    client.expect(&[("SET a 0", "+OK"), ("SELECT 20", "+OK"), ("SET a 20", "+OK")]);
-    cltraft_exits(&cluster, &["member", "level", "12"], 3);
-    client.expect(&[("FLUSHDB", "+OK")]);
-    cltraft_exits(&cluster, &["member", "level", "12"], 0);
-    for line in ["SET a 20", "RPUSH list x", "FLUSHDB", "BLPOP list 1", "GET a"] {
-        assert!(client.ask(line).contains("level 13"), "{line}");
-    }
-    client.expect(&[("SELECT 0", "+OK"), ("MOVE a 20", OUT_OF_RANGE), ("GET a", "0")]);
-    assert!(
-        client.ask("EVAL redis.call('select',20)redis.call('set','a',1) 0").contains("level 13")
-    );
 }

@@ -85,18 +85,15 @@ fn a_log_stops_at_skipped_keys_and_advises_a_rewrite_for_removed_data() {
 fn an_alias_that_the_cluster_would_refuse_stops_an_import_and_its_dry_run() {
     let (dir, (cluster, mut client)) = (RedisDir::with("dump.rdb", ALTERED), single_node(&[]));
     let path = dir.path.join("dump.rdb").display().to_string();
-    let stops = |cause: &str| {
-        for (more, status) in [(&["--dry-run"][..], 1), (&[], 3)] {
-            let words = [&["import", "--from-rdb", &path], more].concat();
-            let said = cltraft_exits(&cluster, &words, status);
-            assert!(said.contains(&format!("alias \"current\": {cause}")), "{said}");
-        }
-    };
     client.expect(&[("FT.CREATE current SCHEMA t TAG", "+OK")]);
-    stops("the cluster has an index of that name");
-    client.expect(&[("FT.DROPINDEX current", "+OK")]);
-    cltraft_exits(&cluster, &["member", "level", "12"], 0);
-    stops("it needs feature level 13");
+    for (more, status) in [(&["--dry-run"][..], 1), (&[], 3)] {
+        let words = [&["import", "--from-rdb", &path], more].concat();
+        let said = cltraft_exits(&cluster, &words, status);
+        assert!(
+            said.contains("alias \"current\": the cluster has an index of that name"),
+            "{said}"
+        );
+    }
     client.expect(&[("DBSIZE", ":0")]);
 }
 

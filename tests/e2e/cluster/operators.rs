@@ -66,7 +66,7 @@ fn a_new_cluster_begins_with_a_backup_and_only_once() {
     cluster.start_node(0);
     cluster.await_voters(&[0, 1, 2]);
     // As in the cluster of the backup.
-    assert_eq!(cluster.info(0).expect("it answers")["feature_level"], "13");
+    assert_eq!(cluster.info(0).expect("it answers")["feature_level"], "14");
     let mut client = cluster.client();
     assert_eq!(client.get(b"colour").unwrap().value.as_deref(), Some(&b"blue"[..]));
     client.put(b"colour", b"red").expect("it is written");

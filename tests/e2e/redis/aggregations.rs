@@ -18,7 +18,7 @@ fn with_tickets(nodes: usize) -> (Cluster, Vec<Resp>) {
         clients[0].expect(&[(&format!("HSET t:{number} team {team} v {number}"), ":2")]);
     }
     for client in &mut clients {
-        await_condition("level 13", || client.ask(COUNT_BY_TEAM).starts_with('['));
+        await_condition("the index", || client.ask(COUNT_BY_TEAM).starts_with('['));
     }
     (cluster, clients)
 }

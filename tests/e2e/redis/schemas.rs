@@ -1,6 +1,6 @@
 //! Changes of a schema: `FT.ALTER`, and aliases of search indexes.
 
-use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits};
+use crate::support::processes::{Cluster, STEADY, cltraft_exits};
 use crate::support::resp::Resp;
 
 const BY_YEAR: &str = "FT.SEARCH books * NOCONTENT SORTBY year";
@@ -15,8 +15,8 @@ fn with_alias(nodes: usize) -> (Cluster, Resp) {
         ("HSET book:2 genre travel year 1999", ":2"),
         ("FT.CREATE old PREFIX 1 book: SCHEMA genre TAG", "+OK"),
         ("FT.CREATE new PREFIX 1 book: SCHEMA genre TAG year NUMERIC", "+OK"),
+        ("FT.ALIASADD books old", "+OK"),
     ]);
-    await_condition("level 13", || client.ask("FT.ALIASADD books old") == "+OK");
     (cluster, client)
 }
 
@@ -129,29 +129,13 @@ fn an_undo_a_backup_and_an_export_bring_back_aliases() {
 }
 
 #[test]
-fn level_12_has_neither_aliases_nor_added_fields() {
-    let (cluster, mut client) = with_alias(1);
-    assert!(cltraft_exits(&cluster, &["member", "level", "12"], 3).contains("FT.ALIASDEL"));
-    client.expect(&[("FT.ALIASDEL books", "+OK")]);
-    cltraft_exits(&cluster, &["member", "level", "12"], 0);
-    for line in ["FT.ALIASADD books old", "FT.ALTER old SCHEMA ADD a TAG"] {
-        assert!(client.ask(line).contains("needs feature level 13"), "{line}");
-    }
-}
-
-#[test]
-fn a_language_needs_level_13_and_outlasts_a_restart() {
+fn a_language_outlasts_a_restart() {
     const CREATE: &str = "FT.CREATE german LANGUAGE german PREFIX 1 de: SCHEMA t TEXT";
     let (mut cluster, mut client) = with_alias(1);
-    client.expect(&[("FT.ALIASDEL books", "+OK"), (CREATE, "+OK"), ("HSET de:1 t Kinder", ":1")]);
+    client.expect(&[(CREATE, "+OK"), ("HSET de:1 t Kinder", ":1")]);
     client.expect(&[("SAVE", "+OK"), ("FT.ALTER german SCHEMA ADD u TAG", "+OK")]);
     cluster.kill(0);
     cluster.start_node(0);
     let mut client = Resp::connect(&cluster, cluster.await_leader());
     client.expect(&[("FT.SEARCH german Kindern NOCONTENT", "[:1 de:1]")]);
-    assert!(cltraft_exits(&cluster, &["member", "level", "12"], 3).contains("LANGUAGE"));
-    client.expect(&[("FT.DROPINDEX german", "+OK")]);
-    cltraft_exits(&cluster, &["member", "level", "12"], 0);
-    assert!(client.ask(CREATE).contains("feature level 13"));
-    client.expect(&[("FT.CREATE english LANGUAGE english SCHEMA t TEXT", "+OK")]);
 }

@@ -7,7 +7,6 @@ use super::excuses::{Event, is_refusal};
 use super::nemesis::strike_at;
 use super::operator::insist;
 use super::plan::any;
-use super::returns::FINAL_POPS;
 use super::tcp::EndId;
 use crate::faults::Strike;
 use crate::world::{MS, Micros, SECOND};
@@ -187,8 +186,8 @@ pub async fn keep_received_jobs(run: &Run) {
     let mut checks = Vec::new();
     let may_cut_power = run.swarm.strikes.iter().any(|it| it.0 == Strike::PowerCut);
     while !run.is_healed() {
-        let is_plain = run.plan.first_level >= FINAL_POPS && fastrand::bool();
-        let [wait, push, read, expected] = if is_plain { any(&PLAIN) } else { any(&RECORDED) };
+        let [wait, push, read, expected] =
+            if fastrand::bool() { any(&PLAIN) } else { any(&RECORDED) };
         if let Some((worker, node)) = receive_job(run, wait, push).await {
             checks.push((fill_in(read, worker), expected));
             if may_cut_power && !run.is_healed() {

@@ -56,8 +56,7 @@ pub enum Harm<'a> {
     Refusal(&'a str),
     Closed,
     Silence,
-    /// A write that the client has resent is done twice. Below level 13, also that an element which the
-    /// client has received returns to its key.
+    /// A write that the client has resent is done twice.
     Duplicate,
 }
 

@@ -206,7 +206,7 @@ pub async fn cache(run: &Run) {
 /// Workers wait without a timeout. With `next-pop` they leave at any moment, and with `delivered` after
 /// a job. Every job of a protected queue reaches one, and Sidekiq's jobs need no setting.
 pub async fn work_on_protected_queue(run: &Run) {
-    let is_of_sidekiq = run.cluster.journal.borrow().state.level() >= 13 && fastrand::bool();
+    let is_of_sidekiq = fastrand::bool();
     let needs_pop = !is_of_sidekiq && fastrand::bool();
     let leaves = || !run.is_healed() && fastrand::u8(..20) == 0;
     let (push, pop) = if is_of_sidekiq {

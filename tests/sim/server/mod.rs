@@ -71,7 +71,8 @@ use crate::world::{MS, Micros, SECOND};
 use client::Client;
 use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
-use plan::{NEWEST_LEVEL, Password, Plan};
+use plan::{Password, Plan};
+use raftkv::kv::NEWEST_LEVEL;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -368,7 +369,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     }
     logging::print_lines(false);
     let mut history = run.history.borrow_mut();
-    let writes = returns::add_to_history(&mut history, &run.cluster, run.plan.first_level);
+    let writes = returns::add_to_history(&mut history, &run.cluster);
     oracle::check(&history, &writes);
     for operation in history.iter() {
         run.count(match operation.outcome {

@@ -5,9 +5,8 @@ use super::Run;
 use super::cluster::join;
 use super::excuses::Event;
 use super::logins::PASSWORD;
-use super::plan::NEWEST_LEVEL;
 use crate::world::{MS, Micros, SECOND};
-use raftkv::kv::FeatureLevel;
+use raftkv::kv::{FeatureLevel, NEWEST_LEVEL};
 use raftkv::wal::{Disk, LEAVE_FILE};
 
 /// Repeats a command until it is acknowledged. Each failure needs an excuse.

@@ -1,20 +1,16 @@
 //! Elements that a blocking pop has taken, and that a later entry puts back.
 //!
 //! Such a pop did not happen for its client, though others may have missed the element meanwhile. So the
-//! oracle gets the pop and the push as operations of nobody. Only below level 13 may an element return
-//! that a client has received.
+//! oracle gets the pop and the push as operations of nobody. No element may return that a client has
+//! received.
 
 use super::cluster::Cluster;
-use super::excuses::{Complaint, Harm};
 use super::oracle::{NOBODY, Operation, Outcome};
-use raftkv::kv::FeatureLevel;
 use raftkv::raft::Index;
 
 const RETURN_POP: u8 = 44;
 const SETTLE_DELIVERIES: u8 = 56;
 const REVOKE_DELIVERIES: [u8; 2] = [53, 0];
-/// From this level on, an acknowledged pop is never undone.
-pub const FINAL_POPS: FeatureLevel = 13;
 /// Pushes the first argument behind those further ones that lie at the head of the list.
 const PUSH_BEHIND: &str = "local t={ARGV[1]} for i=2,#ARGV do \
     if redis.call('lindex',KEYS[1],0)==ARGV[i] then table.insert(t,2,redis.call('lpop',KEYS[1])) end \
@@ -82,45 +78,30 @@ fn add_write(history: &mut Vec<Operation>, line: String) -> usize {
 }
 
 /// Returns the writes in the order of the log.
-pub fn add_to_history(
-    history: &mut Vec<Operation>,
-    cluster: &Cluster,
-    first_level: FeatureLevel,
-) -> Vec<usize> {
+pub fn add_to_history(history: &mut Vec<Operation>, cluster: &Cluster) -> Vec<usize> {
     let journal = cluster.journal.borrow();
     let (mut writes, mut pushes) = (journal.tags.clone(), Vec::new());
     let mut returned_at = vec![None; journal.pops.len()];
     for (place, returned) in &journal.returns {
-        let received_at = |pop: &Pop| {
+        let is_received = |pop: &Pop| {
             let number = journal.tags[pop.place];
             // A pop that has timed out counts as a read, and one that was repeated got a later element.
             let is_last =
                 history[number].is_write && !journal.tags[pop.place + 1..].contains(&number);
-            match history[number].outcome {
-                Outcome::Done { at, .. } if is_last => Some(at),
-                _ => None,
-            }
+            is_last && matches!(history[number].outcome, Outcome::Done { .. })
         };
         let earlier = journal.pops.iter().enumerate().filter(|(_, pop)| pop.place < *place);
         let found = earlier
             .filter(|(_, pop)| returned.matches(pop))
-            .max_by_key(|(rank, pop)| (returned_at[*rank].is_none(), received_at(pop).is_none()));
+            .max_by_key(|(rank, pop)| (returned_at[*rank].is_none(), !is_received(pop)));
         // The oracle does not know the keys of other pops.
         let Some((rank, pop)) = found else { continue };
         assert!(returned_at[rank].replace(*place).is_none(), "{:?} returns twice", pop.words);
         let (key, element, score) = (&pop.words[0], &pop.words[1], pop.words.get(2));
         let is_delivery = matches!(returned, Returned::Entry(_));
-        if let Some(at) = received_at(pop) {
-            let may_repeat = is_delivery && first_level < FINAL_POPS;
-            assert!(may_repeat, "{:?} returns, but its client has it", pop.words);
-            let Operation { connection, sent_at, .. } = history[writes[pop.place]];
-            let node = cluster.tcp.borrow().ends[connection ^ 1].machine;
-            let during = sent_at..at + cluster.excuses.borrow().silence_max;
-            cluster.demand_excuse(&Complaint { harm: Harm::Duplicate, node, connection, during });
-        } else {
-            let name = if score.is_some() { "ZPOPMIN" } else { "LPOP" };
-            writes[pop.place] = add_write(history, format!("{name} {key}"));
-        }
+        assert!(!is_received(pop), "{:?} returns, but its client has it", pop.words);
+        let name = if score.is_some() { "ZPOPMIN" } else { "LPOP" };
+        writes[pop.place] = add_write(history, format!("{name} {key}"));
         let older = journal.pops[..rank].iter().zip(&returned_at);
         let ahead: String = older
             .filter(|(it, at)| is_delivery && it.words[0] == *key && **at > Some(pop.place))

@@ -4,7 +4,6 @@
 //! An index that is lost or altered gives wrong results long after the move. So whatever raftkv lacks
 //! stops an import, unless Redis has dropped it again by the end of its files.
 
-use super::super::Target;
 use super::connection::{RedisConnection, Reply};
 use super::session::Session;
 use super::words::is;
@@ -12,13 +11,11 @@ use crate::client::{Client, ClientConfig, ClientError};
 use crate::cltraft::backup::indexes::change_in_words;
 use crate::cltraft::complain;
 use crate::kv::search::Definition;
-use crate::kv::{Alias, Definitions, IndexChange, LEVEL_13, SavedIndex, SearchItem};
+use crate::kv::{Alias, Definitions, IndexChange, SavedIndex, SearchItem};
 use std::collections::BTreeSet;
 
 const SKIPPED_KEYS: &str = "SKIPINITIALSCAN leaves out the keys that are older than it, and raftkv \
     indexes all keys";
-const NEEDS_LEVEL_13: &str =
-    "it needs feature level 13: upgrade all members, and run `cltraft member level 13`";
 const UNCOMPARED: &str = "warning: only the key types, the prefixes, and the names and types of the \
     fields of the indexes are compared. Other options and aliases are not checked";
 
@@ -128,35 +125,20 @@ impl SourceIndexes {
         usable
     }
 
-    /// Counts the aliases and languages that the cluster would refuse as losses, before anything is
-    /// changed.
+    /// Counts the aliases that the cluster would refuse as losses, before anything is changed.
     pub fn note_refused_aliases(
         &mut self,
         client: &mut Client,
         config: &ClientConfig,
-        target: &Target,
     ) -> Result<(), String> {
-        for index in self.definitions().iter() {
-            if index.level() == LEVEL_13 && target.capacity.is_below_level(LEVEL_13) {
-                let unusable = IndexChange::Replace(SavedIndex::of_words(&[index.name()]));
-                self.all.apply(unusable)?;
-                self.take(SearchItem::lack(index.name(), "the language of", NEEDS_LEVEL_13));
-            }
-        }
         let definitions = self.definitions();
         if definitions.aliases().is_empty() {
             return Ok(());
         }
         let present = Session::new(config).read(client, index_names)?;
-        for alias in definitions.aliases().iter() {
-            let why = if target.capacity.is_below_level(LEVEL_13) {
-                NEEDS_LEVEL_13
-            } else if present.contains(&alias.name) {
-                "the cluster has an index of that name"
-            } else {
-                continue;
-            };
-            let what = format!("{}: {why}", change_in_words(&IndexChange::UpdateAlias(alias)));
+        for alias in definitions.aliases().iter().filter(|alias| present.contains(&alias.name)) {
+            let alias = change_in_words(&IndexChange::UpdateAlias(alias));
+            let what = format!("{alias}: the cluster has an index of that name");
             self.take(SearchItem::Lack { index: None, what });
         }
         Ok(())

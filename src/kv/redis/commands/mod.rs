@@ -65,9 +65,7 @@ mod prelude {
     pub(super) use crate::kv::redis::signature::{at_least, exactly};
     pub(super) use crate::kv::redis::{Invocation, extent, waiting};
     pub(super) use crate::kv::store::{Data, ShortEdit, Stored};
-    pub(super) use crate::kv::{
-        COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_11, LEVEL_12, LEVEL_13,
-    };
+    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_11, LEVEL_12};
 }
 
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.

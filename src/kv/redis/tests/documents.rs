@@ -79,17 +79,3 @@ fn a_write_follows_the_filters_of_the_agreed_level() {
         assert_eq!(reply.lines().nth(1), Some(left));
     }
 }
-
-#[test]
-fn a_write_whose_filter_compares_several_matches_needs_level_13() {
-    for (line, level) in [
-        ("json.del d $.a[?(@[*]!=1)]", LEVEL_13),
-        ("json.set d $.a[?(@.b[?($..c)])] 1", LEVEL_13),
-        ("json.mset d $.a 1 d $[?(1==@[0,1])] 1", LEVEL_13),
-        ("json.del d $.a[?(@.t=='12:30'&&@.b[*])].c[*]", LEVEL_12),
-        ("json.set d $ \"$[?(@[*]==1)]\"", LEVEL_12),
-        ("json.get d $.a[?(@[*]!=1)]", LEVEL_12),
-    ] {
-        assert_eq!(with_words(line, |command| command.level), level, "{line}");
-    }
-}

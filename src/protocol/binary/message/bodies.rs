@@ -168,17 +168,17 @@ impl SubscriberCounts {
     }
 }
 
-/// The lengths of three optional settings at the head of a cache report. Release 0.8.0 may send them.
-const REPORTED_SETTINGS_BYTES: [usize; 3] = [16, 9, 16];
+/// The head of a cache report: three options that are always absent.
+const CACHE_REPORT_HEAD: [u8; 3] = [0; 3];
 
 pub(super) fn put_cache_report(out: &mut Vec<u8>, reads: &[u64]) {
-    out.extend(REPORTED_SETTINGS_BYTES.map(|_| 0));
+    out.extend(CACHE_REPORT_HEAD);
     reads.iter().for_each(|hash| put_u64(out, *hash));
 }
 
 pub(super) fn read_cache_report(reader: &mut Reader<'_>) -> Result<Vec<u64>, Malformed> {
-    for bytes in REPORTED_SETTINGS_BYTES {
-        reader.option("setting", |reader| reader.take(bytes, "setting"))?;
+    if reader.take(CACHE_REPORT_HEAD.len(), "head of a cache report")? != CACHE_REPORT_HEAD {
+        return Err(Malformed("head of a cache report"));
     }
     let mut reads = Vec::new();
     while !reader.is_empty() {

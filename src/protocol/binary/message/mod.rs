@@ -17,7 +17,6 @@ pub(crate) use counters::{Counter, CounterKind, Counters};
 pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::peer;
-use crate::kv::{FLOOR_LEVEL, FeatureLevel};
 use crate::node::{NodeMessage, SearchState};
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{Membership, NodeId};
@@ -26,8 +25,6 @@ use crate::util::codec::{
     read_list,
 };
 use std::rc::Rc;
-
-const SEARCH_STATE_VERSION: FeatureLevel = 13;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
@@ -73,8 +70,6 @@ pub(crate) enum Message {
     SearchState(SearchState),
     /// The sender's `--sentinel-port`, which the other members name to their clients.
     SentinelPort(u16),
-    /// A setting outside the log, which only release 0.8.0 sends. It has no effect.
-    Setting([u8; 12]),
     Subscribers(SubscriberCounts),
     /// From a follower to its leader: the voters that do not answer it.
     UnreachedVoters(Vec<NodeId>),
@@ -122,7 +117,6 @@ newer_kinds! {
     KnownMembers = 0x74;
     CacheReport = 0x76;
     MemoryPressure = 0x77;
-    Setting = 0x78;
     Publication = 0x79;
     LongTurn = 0x7a;
     MemoryLimit = 0x7b;
@@ -158,19 +152,9 @@ impl Message {
             Message::Listener { .. } => NewerKind::Listener,
             Message::SearchState(_) => NewerKind::SearchState,
             Message::SentinelPort(_) => NewerKind::SentinelPort,
-            Message::Setting(_) => NewerKind::Setting,
             Message::Subscribers(_) => NewerKind::Subscribers,
             Message::UnreachedVoters(_) => NewerKind::UnreachedVoters,
         })
-    }
-
-    /// The oldest protocol version whose peers may be sent this. The node checks its own messages.
-    pub fn version(&self) -> FeatureLevel {
-        match self {
-            Message::Query { query: Query::Pause(_), .. } => PauseOrder::VERSION,
-            Message::SearchState(_) => SEARCH_STATE_VERSION,
-            _ => FLOOR_LEVEL,
-        }
     }
 
     /// Appends the message as the payload of a frame.
@@ -221,7 +205,6 @@ impl Message {
             }
             Message::SearchState(state) => put_u8(out, *state as u8),
             Message::SentinelPort(port) => put_u16(out, *port),
-            Message::Setting(setting) => out.extend_from_slice(setting),
             Message::Subscribers(counts) => counts.put(out),
             Message::UnreachedVoters(voters) => put_list(out, voters, |out, id| put_u64(out, *id)),
         }
@@ -280,9 +263,6 @@ impl Message {
             NewerKind::MemoryPressure => {
                 Message::Memory(MemoryReport::Pressure(read_bytes(reader)?))
             }
-            NewerKind::Setting => Message::Setting(
-                reader.take(12, "setting")?.try_into().expect("it has this length"),
-            ),
             NewerKind::Publication => Message::Publication(Publication::read(reader)?),
             NewerKind::LongTurn => Message::LongTurn(LongTurn::read(reader)?),
             NewerKind::LoadedScript => Message::LoadedScript {

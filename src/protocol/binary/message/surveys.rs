@@ -49,9 +49,6 @@ pub(crate) struct PauseOrder {
 }
 
 impl PauseOrder {
-    /// The first version of the peer protocol that has this query.
-    pub const VERSION: u16 = 13;
-
     fn put(&self, out: &mut Vec<u8>) {
         put_u64(out, self.epoch);
         put_option(out, self.pause, |out, (time, scope)| {

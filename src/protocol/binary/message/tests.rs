@@ -46,10 +46,6 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
         (Message::Memory(MemoryReport::Connections(1 << 20)), b"\x62\0\0\0\0\0\x10\0\0"),
         (Message::Memory(MemoryReport::Pressure(1 << 20)), b"\x77\0\0\0\0\0\x10\0\0"),
         (
-            Message::Setting(*b"\0\0\0\0\0\0\0\x05\0\0\x08\x01"),
-            b"\x78\0\0\0\0\0\0\0\x05\0\0\x08\x01",
-        ),
-        (
             Message::Publication(publication(b"c")),
             b"\x79\0\0\0\0\0\0\0\x05\x01\0\0\0\x01c\0\0\0\x02hi",
         ),
@@ -119,22 +115,20 @@ fn a_long_turn_and_the_name_of_a_release_are_bounded() {
 }
 
 #[test]
-fn a_cache_report_ends_with_the_hashes_and_its_settings_are_skipped() {
-    let (report, long) = (Message::Cache(vec![5]), u64::to_be_bytes);
-    assert_eq!(bytes_of(&report), [&[0x76, 0, 0, 0][..], &long(5)].concat());
-    let (maxmemory, time) = ([long(2), long(3)].concat(), [long(6), long(7)].concat());
-    let bytes = [&[0x76, 1][..], &maxmemory, &[1], &long(4), &[2, 1], &time, &long(5)].concat();
-    assert_eq!(Message::decode(&bytes), Ok(report));
+fn a_cache_report_ends_with_the_hashes() {
+    let (report, bytes) = (Message::Cache(vec![5]), b"\x76\0\0\0\0\0\0\0\0\0\0\x05");
+    assert_eq!(bytes_of(&report), bytes);
+    assert_eq!(Message::decode(bytes), Ok(report));
     for end in (1..bytes.len()).filter(|end| *end != bytes.len() - 8) {
         assert!(Message::decode(&bytes[..end]).is_err());
     }
+    assert!(Message::decode(b"\x76\0\x01\0").is_err());
 }
 
 #[test]
-fn a_pause_has_its_documented_bytes_and_goes_to_no_older_peer() {
+fn a_pause_has_its_documented_bytes() {
     let pause = Some((Duration::from_millis(5), crate::protocol::redis::PauseScope::All));
     let message = Message::Query { id: 7, query: Query::Pause(PauseOrder { epoch: 2, pause }) };
-    assert_eq!(message.version(), 13);
     let long = u64::to_be_bytes;
     let documented = [&[0x69][..], &long(7), &[10], &long(2), &[1], &long(5), &[1]].concat();
     assert_only_encoding(message, &documented);

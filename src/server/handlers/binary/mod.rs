@@ -8,7 +8,8 @@ use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
 use super::users::{Login, LoginError, NotAllowed, USERS_IN_DOUBT};
 use crate::kv::redis::flush_all;
 use crate::kv::{
-    Answer, Command, EntryKind, FLOOR_LEVEL, Failure, FailureCode, Opcode, Request, WriteOp,
+    Answer, Command, EntryKind, FLOOR_LEVEL, Failure, FailureCode, LEVEL_12, Opcode, Request,
+    WriteOp,
 };
 use crate::node::{BINARY_CLIENT, Node, RequestKind, Routing, Sequence};
 use crate::protocol::acl::{self, Credentials};
@@ -233,12 +234,12 @@ impl BinaryClient {
 }
 
 /// A backup has the formats of the cluster's level, which the client must know. A `cltraft` from before
-/// the floor would restore by rules that no longer hold.
+/// version 12 would restore by rules that no longer hold.
 fn check_protocol(protocol: u16, request: &Request, node: &Node) -> Result<(), Failure> {
     let (needed, what) = match request {
         Request::Backup(_) => (node.level().max(FLOOR_LEVEL), "a backup"),
         Request::Write { command } if EntryKind::of(command) == EntryKind::Load => {
-            (FLOOR_LEVEL, "a restore or an import")
+            (LEVEL_12, "a restore or an import")
         }
         _ => return Ok(()),
     };

@@ -9,8 +9,8 @@ use super::pending::Pending;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use super::transactions::effects::Conclusion;
 use crate::kv::following::READ_ONLY_REPLICA;
+use crate::kv::redis::DB_OUT_OF_RANGE;
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{DB_OUT_OF_RANGE, level_not_agreed, level_of_db};
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind, Service};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
@@ -214,20 +214,11 @@ impl RedisHandler {
         self.take_call(context, words, call)
     }
 
-    /// A `SELECT` within the setting succeeds at any feature level, because `redis-cli` would go on in
-    /// database 0 after an error.
     #[inline]
     fn error_of_database(&self, context: &Context<'_>, call: &Call<'_>) -> Option<String> {
         let databases = &context.shared.redis.node_settings.databases;
-        if call.names_database_from(|| databases.reachable(context.node)) {
-            return Some(DB_OUT_OF_RANGE.to_owned());
-        }
-        let level = level_of_db(self.info.db);
-        let lacks_level = level > 0
-            && context.node.has_caught_up_once()
-            && level > context.node.raft().membership().level
-            && !call.row.categories.contains("connection");
-        lacks_level.then(|| format!("ERR {}", level_not_agreed(level)))
+        let is_beyond = call.names_database_from(|| databases.reachable(context.node));
+        is_beyond.then(|| DB_OUT_OF_RANGE.to_owned())
     }
 
     /// The way of a command that is no part of a run.

@@ -61,7 +61,7 @@ fn choose(node: &mut Node, level: u16) -> Option<String> {
 
 #[test]
 fn the_floor_needs_a_majority_and_the_newest_level_all_members() {
-    for first in [0, 6, 11, OLD] {
+    for first in [0, 6, OLD - 1, OLD] {
         for (versions, level) in
             [(&[NEW][..], OLD), (&[OLD], OLD), (&[NEW, OLD], OLD), (&[NEW, NEW], NEW)]
         {
@@ -81,7 +81,7 @@ fn a_write_waits_for_the_entry_of_the_floor() {
 
 #[test]
 fn a_follower_below_the_floor_forwards_nothing_and_names_the_step() {
-    let mut node = member_at(11);
+    let mut node = member_at(OLD - 1);
     connect(&mut node, 2, OLD);
     ask(&mut node, 1, put(b"v"));
     let mut answers = Vec::new();
@@ -94,7 +94,7 @@ fn a_follower_below_the_floor_forwards_nothing_and_names_the_step() {
     }
     let [(1, Answer::Failed(failure))] = &answers[..] else { panic!("{answers:?}") };
     assert!(
-        failure.message.ends_with("`cltraft member level 12`; nothing was done"),
+        failure.message.ends_with("`cltraft member level 13`; nothing was done"),
         "{failure:?}"
     );
 }
@@ -116,7 +116,7 @@ fn an_operator_holds_the_level_until_the_newest_is_chosen() {
     node.peer_unreachable(node_of(3));
     assert!(choose(&mut node, NEW).is_some_and(|why| why.contains("is not connected")));
     for level in [0, OLD - 1, NEW + 1] {
-        assert!(choose(&mut node, level).is_some_and(|why| why.contains("levels 12 and 13")));
+        assert!(choose(&mut node, level).is_some_and(|why| why.contains("levels 13 and 14")));
     }
     assert_eq!(choose(&mut node, OLD), None);
     connect(&mut node, 3, NEW);

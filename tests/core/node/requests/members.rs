@@ -240,7 +240,7 @@ fn an_operator_hears_which_change_of_the_members_is_not_possible_and_why() {
         (MemberRequest::Promote { name: member.clone() }, &member, "is a voter already"),
         (MemberRequest::Remove { name: named("new") }, "new", "is not a member"),
         (MemberRequest::Transfer { to: Some(named("new")) }, "new", "is not a member"),
-        (MemberRequest::Level { level: FLOOR_LEVEL - 1 }, "this release", "levels 12 and 13"),
+        (MemberRequest::Level { level: FLOOR_LEVEL - 1 }, "this release", "levels 13 and 14"),
     ] {
         let failure = refusal(&mut node, Request::Member(request.clone())).expect("a refusal");
         assert_eq!(failure.code, FailureCode::NotPossible, "{request:?}");

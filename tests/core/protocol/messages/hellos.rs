@@ -98,7 +98,7 @@ fn an_older_node_stays_out_while_the_log_has_newer_entries_and_an_older_client_d
     let refused = judge(&node(FLOOR_LEVEL), &raised).expect_err("it is too old");
     assert_eq!(refused.code, RefusedCode::Version);
     let refused = judge(&node(FLOOR_LEVEL - 1), &us(&peers)).expect_err("it is below the floor");
-    assert!(refused.reason.contains("upgrade all nodes to 0.8.0 first"), "{refused:?}");
+    assert!(refused.reason.contains("upgrade all nodes to 0.9.0 first"), "{refused:?}");
     let client = Hello { version_max: VERSION_MIN, ..client_hello(0) };
     assert_eq!(judge(&client, &raised), Ok(VERSION_MIN));
 }

@@ -18,11 +18,6 @@ pub(super) fn distant_nodes(flags: &[&str]) -> (Cluster, [usize; 3], Resp) {
     (cluster, nodes, writer)
 }
 
-fn set_level(client: &mut Resp, level: u32) {
-    assert!(!client.ask(&format!("RAFT LEVEL {level}")).starts_with('-'));
-    sleep(10 * ROUND_TRIP);
-}
-
 pub(super) fn await_reply(client: &mut Resp, line: &str, reply: &str) {
     await_condition(&format!("{line} to give {reply}"), || client.ask(line) == reply);
 }
@@ -160,21 +155,19 @@ fn a_new_leader_returns_the_pops_of_a_frozen_node_whose_clients_then_go_on_waiti
 /// Promise: An element is not lost to a waiting client that has left, or whose node has failed.
 #[test]
 fn a_pop_returns_if_its_node_is_killed_before_the_claim() {
-    // From level 13 on, the pop of the leader's own client is its claim.
-    let cases = [(12, 0), (12, 1), (13, 1)].map(|it| [(it, false), (it, true)]).concat();
-    for ((level, victim), restarts) in cases {
-        let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
-        set_level(&mut writer, level);
-        let mut waiter = registered(&cluster, nodes[victim], "BLPOP l 0");
+    // The pop of the leader's own client is its claim, so only a follower has that moment.
+    for restarts in [false, true] {
+        let (mut cluster, [_, follower, other], mut writer) = distant_nodes(&QUICK);
+        let mut waiter = registered(&cluster, follower, "BLPOP l 0");
         writer.send_line("RPUSH l a");
         // The followers have the entries by then, and the leader does not know that yet.
         sleep(ROUND_TRIP * 7 / 5);
-        cluster.kill(nodes[victim]);
+        cluster.kill(follower);
         assert!(waiter.is_over());
         if restarts {
-            cluster.start_node(nodes[victim]);
+            cluster.start_node(follower);
         }
-        let mut next = Resp::connect(&cluster, nodes[2]);
+        let mut next = Resp::connect(&cluster, other);
         await_reply(&mut next, "LPOP l", "a");
     }
 }
@@ -182,18 +175,8 @@ fn a_pop_returns_if_its_node_is_killed_before_the_claim() {
 /// Promise: An acknowledged pop is never undone, unless its queue is protected.
 #[test]
 fn a_pop_stays_done_if_its_node_fails_between_the_reply_and_the_report() {
-    fail_between_reply_and_report(13, "[]");
-}
-
-#[test]
-fn at_level_12_a_plain_pop_returns_then() {
-    fail_between_reply_and_report(12, "[p]");
-}
-
-fn fail_between_reply_and_report(level: u32, plain: &str) {
     for (victim, restarts) in [(0, false), (0, true), (1, false), (1, true)] {
         let (mut cluster, nodes, mut writer) = distant_nodes(&QUICK);
-        set_level(&mut writer, level);
         writer.expect(&[("XGROUP CREATE s h $", "+OK")]);
         let waiting = [
             "BLPOP plain 0",
@@ -205,8 +188,7 @@ fn fail_between_reply_and_report(level: u32, plain: &str) {
         let mut waiters = waiting.map(|it| registered(&cluster, nodes[victim], it));
         writer.send_at_once(&["RPUSH plain p", "RPUSH l a b", "XADD s 1 f v"]);
         // What is needed for the replies has left the victim by then, and the report has not.
-        let at_follower = if level == 12 { 7 } else { 11 };
-        sleep(ROUND_TRIP * if victim == 0 { 5 } else { at_follower } / 4);
+        sleep(ROUND_TRIP * if victim == 0 { 5 } else { 11 } / 4);
         for other in nodes {
             cluster.delay_link(nodes[victim], other, 10 * ROUND_TRIP);
         }
@@ -219,7 +201,7 @@ fn fail_between_reply_and_report(level: u32, plain: &str) {
         }
         sleep(2 * LONG_SILENCE);
         next.expect(&[
-            ("LRANGE plain 0 -1", plain),
+            ("LRANGE plain 0 -1", "[]"),
             ("LRANGE l 0 -1", "[]"),
             ("LRANGE own 0 -1", "[a]"),
             ("XREADGROUP GROUP g new STREAMS s >", "(nil2)"),

@@ -52,7 +52,7 @@ pub(in crate::cltraft::import) fn import(
     let (name, target) = (files.name.clone(), Target::for_redis(client, plan)?);
     let (spool, mut counts) = files.read(&target, plan.is_partial).map_err(nothing_done)?;
     counts.plan_merge(client, config, &target)?;
-    counts.indexes.note_refused_aliases(client, config, &target).map_err(nothing_done)?;
+    counts.indexes.note_refused_aliases(client, config).map_err(nothing_done)?;
     if plan.is_dry_run {
         return dry_run::report(&target, &counts, None, to);
     }

@@ -149,8 +149,7 @@ pub(in crate::cltraft::import) fn follow(
         open_attempt: None,
     };
     let mut copy = following.copy().map_err(nothing_done)?;
-    let Following { config, target, .. } = &following;
-    copy.counts.indexes.note_refused_aliases(client, config, target).map_err(nothing_done)?;
+    copy.counts.indexes.note_refused_aliases(client, &following.config).map_err(nothing_done)?;
     if plan.is_dry_run {
         return dry_run::report(&following.target, &copy.counts, Some(&info), to);
     }

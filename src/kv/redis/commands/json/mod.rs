@@ -27,20 +27,17 @@ pub const ROWS: &[Row] = &[
     command("json.set", at_least(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(writes::set))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(extent::nothing)
         .doc("JSON.SET key path json [NX|XX]", "store a document, or values in it")
         .differs("Refuses `FPHA`."),
     command("json.mset", at_least(3), "write denyoom @write @json @slow", &[triples(ReadWrite)],
         run!(writes::mset))
         .writes(LEVEL_12, Growth::AtPaths { step: 3 }, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, |args| compare_several(args.iter().skip(1).step_by(3)))
         .returns(extent::nothing)
         .doc("JSON.MSET key path json [key path json ...]", "the same for several documents at once"),
     command("json.merge", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(writes::merge))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(extent::nothing)
         .doc("JSON.MERGE key path json", "add and replace members, and remove those that are null"),
     command("json.get", at_least(1), "readonly @read @json @slow", &[key(0, Read)], run!(reads::get))
@@ -55,20 +52,17 @@ pub const ROWS: &[Row] = &[
     command("json.del", between(1, 3), "write @write @json @slow", &[key(0, ReadWrite)],
         run!(writes::delete))
         .writes(LEVEL_12, Growth::None, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(extent::nothing)
         .doc("JSON.DEL key [path [KEEPKEY]]", "delete a document, or values in it: how many")
         .differs("The other members keep their order. Only raftkv has `KEEPKEY`."),
     command("json.forget", between(1, 3), "write @write @json @slow", &[key(0, ReadWrite)],
         run!(writes::delete))
         .writes(LEVEL_12, Growth::None, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(extent::nothing)
         .doc("JSON.FORGET key [path [KEEPKEY]]", "the same"),
     command("json.clear", between(1, 2), "write @write @json @slow", &[key(0, ReadWrite)],
         run!(writes::clear))
         .writes(LEVEL_12, Growth::None, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(extent::nothing)
         .doc("JSON.CLEAR key [path]", "empty arrays and objects, and set numbers to 0: how many"),
     command("json.type", between(1, 2), "readonly @read @json @slow", &[key(0, Read)],
@@ -79,31 +73,26 @@ pub const ROWS: &[Row] = &[
     command("json.numincrby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::calculate, crate::kv::json::Number::plus))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.NUMINCRBY key path n", "add to numbers, the results"),
     command("json.nummultby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::calculate, crate::kv::json::Number::times))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.NUMMULTBY key path n", "multiply numbers, the results"),
     command("json.numpowby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::calculate, crate::kv::json::Number::power))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.NUMPOWBY key path n", "raise numbers to a power, the results"),
     command("json.toggle", between(1, 2), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::toggle))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.TOGGLE key [path]", "exchange true and false, the results"),
     command("json.strappend", between(2, 3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::strappend))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.STRAPPEND key [path] json", "append to strings, their new lengths"),
     command("json.strlen", between(1, 2), "readonly @read @json @slow", &[key(0, Read)],
@@ -114,24 +103,20 @@ pub const ROWS: &[Row] = &[
     command("json.arrappend", at_least(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::arrinsert, false))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.ARRAPPEND key path json [json ...]", "append to arrays, their new lengths"),
     command("json.arrinsert", at_least(4), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::arrinsert, true))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.ARRINSERT key path index json [json ...]", "the same, before an index"),
     command("json.arrpop", between(1, 3), "write @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::arrpop))
         .writes(LEVEL_12, Growth::None, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .doc("JSON.ARRPOP key [path [index]]", "remove and return an element, by default the last"),
     command("json.arrtrim", exactly(4), "write @write @json @slow", &[key(0, ReadWrite)],
         run!(changes::arrtrim))
         .writes(LEVEL_12, Growth::None, Undo::Never, NewExpiry::None)
-        .needs_level_if(LEVEL_13, path_compares_several)
         .returns(number_at_path)
         .doc("JSON.ARRTRIM key path first last", "keep only these elements, the new lengths"),
     command("json.arrindex", between(3, 5), "readonly @read @json @slow", &[key(0, Read)],
@@ -198,24 +183,6 @@ pub(in crate::kv::redis) fn may_match_several(path: &[u8]) -> bool {
     has_one_of(b"*")
         || has_one_of(b"[") && has_one_of(b"?,:")
         || path.windows(2).any(|it| it == b"..")
-}
-
-fn path_compares_several(args: &[&[u8]]) -> bool {
-    compare_several(args.iter().skip(1).take(1))
-}
-
-/// Level 12 would change other values than such paths mean, so their write waits for level 13. Parsing
-/// cannot pause here, so very many suspects count as such paths.
-fn compare_several<'a>(paths: impl Iterator<Item = &'a &'a [u8]>) -> bool {
-    let mut parsed_bytes = 0;
-    let is_suspect = |path: &&&[u8]| {
-        let filter = path.iter().take(PART_BYTES).position(|byte| *byte == b'?');
-        filter.is_some_and(|at| may_match_several(&path[at + 1..]))
-    };
-    paths.filter(is_suspect).any(|path| {
-        parsed_bytes += path.len();
-        parsed_bytes > PART_BYTES || Path::parse(path).is_ok_and(|it| it.compares_several())
-    })
 }
 
 /// Counts the work and the memory of `kv/json/` for a command.

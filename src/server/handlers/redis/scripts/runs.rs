@@ -5,7 +5,6 @@
 use super::resolve_script;
 use crate::host;
 use crate::kv::may_be_known_schedule;
-use crate::kv::redis::level_of_db;
 use crate::protocol::binary::scripts::{Body, Eval};
 use crate::protocol::redis::resp::leading_command;
 use crate::protocol::redis::{Call, ScriptWords};
@@ -55,7 +54,6 @@ impl RedisHandler {
         let users = self.info.login.authority(context.node);
         self.writes_plainly(context)
             && !(self.info.is_tracked() || self.info.skips_own_writes)
-            && level_of_db(self.info.db) == 0
             && context.node.takes_script_at_once(self.info.id, users)
             && !self.sequence.must_wait(self.scripts.kind_of_next(None), context.node.order_token())
             && context.shared.script_runner.may_run_at_once(context.node, context.now)
