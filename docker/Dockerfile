@@ -13,7 +13,6 @@ ARG REDIS_BASE=redis-base
 FROM ${RUST} AS build
 WORKDIR /raftkv
 COPY Cargo.toml Cargo.lock build.rs ./
-COPY .cargo .cargo
 COPY src src
 # For --version, because the context has no repository: --build-arg REVISION=$(git rev-parse --short=12
 # HEAD)

@@ -40,6 +40,7 @@ ln --symbolic --force manifest.toml Cargo.toml
 
 if [[ ${SANITIZER-} == address ]]; then
     # Most accesses to Lua's stack are in Lua's own C code, which cargo-fuzz does not instrument.
+    # build.rs passes CFLAGS on to its compiler.
     export RUSTC_BOOTSTRAP=1 CFLAGS="${CFLAGS-} -fsanitize=address"
     # The default would keep half of the limit of memory in freed blocks.
     export ASAN_OPTIONS=quarantine_size_mb=64:${ASAN_OPTIONS-}

@@ -1,4 +1,7 @@
-/* Changes to Lua. lua.h includes this file as LUA_USER_H (.cargo/config.toml). */
+/* Changes to Lua. lua.h includes this file as LUA_USER_H (build.rs).
+ *
+ * tests/core/script_safety.rs lists the changes that Redis has made to its Lua, each with what takes
+ * its place here. */
 
 /* Makes Lua hash every byte of a string, as the Lua of Valkey does.
  *
@@ -50,6 +53,14 @@ static int compare_whole(const char **left, size_t *ll, const char *right, size_
 }
 
 #define strcoll(left, right) compare_whole(&left, &ll, right, &lr)
+#endif
+
+/* `tostring` shows no address, which would tell a script the layout of the process. */
+#ifdef lbaselib_c
+#include <string.h>
+
+#define lua_pushfstring(L, format, ...) \
+    lua_pushfstring(L, strcmp(format, "%s: %p") == 0 ? "%s: <opaque>" : format, __VA_ARGS__)
 #endif
 
 /* A static glibc has these functions once for each generation of CPUs, each time with its tables, which

@@ -18,6 +18,14 @@ from pathlib import Path
 from typing import Any
 
 TIMEOUT_SECONDS = 120
+# Lua's own hash skips the ids of these keys. They then lie in one chain, and `pairs` lists them in order.
+NEIGHBOURS = """local jobs, neighbours, last = {}, 0, 0
+for id = 100, 999 do jobs[('x'):rep(453) .. id .. ('x'):rep(447)] = id end
+for _, id in pairs(jobs) do
+    if math.abs(id - last) == 1 then neighbours = neighbours + 1 end
+    last = id
+end
+return neighbours"""
 
 
 def cltraft(*words: str) -> str:
@@ -36,11 +44,26 @@ def running(command: list[str], **options: Any) -> Iterator["subprocess.Popen[st
             process.terminate()
 
 
+def evaluate(script: str) -> str:
+    """Returns the first line of the reply."""
+    with socket.create_connection(("127.0.0.1", 6000)) as connection, connection.makefile("rb") as replies:
+        connection.sendall(f"*3\r\n$4\r\nEVAL\r\n${len(script)}\r\n{script}\r\n$1\r\n0\r\n".encode())
+        return replies.readline().decode().strip()
+
+
+def check_lua() -> None:
+    """Every way to install must compile Lua with src/script/raftkv_lua.h."""
+    neighbours = evaluate(NEIGHBOURS)
+    assert int(neighbours.removeprefix(":")) < 100, f"Lua does not hash every byte: {neighbours}"
+    assert evaluate("return {ok = tostring({})}") == "+table: <opaque>"
+
+
 def programs(directory: str) -> None:
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
     with running(["srvraft"]) as node:
         cltraft("put", "colour", "blue")
         assert cltraft("get", "colour") == "blue"
+        check_lua()
         cltraft("status")
         cltraft("why")
     assert node.returncode == 0
@@ -75,6 +98,7 @@ def service(path: str) -> None:
     with started(unit, "/run/notify"):
         socket.create_connection(("127.0.0.1", 6000)).close()
         cltraft("put", "colour", "blue")
+        check_lua()
     settings = Path(unit["EnvironmentFile"].removeprefix("-"))
     settings.write_text(f"{settings.read_text()}RAFTKV_NAME=raft-0\nRAFTKV_PEERS=raft-0=127.0.0.1:6000\n")
     with started(unit, "@notify"):
