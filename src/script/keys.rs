@@ -3,6 +3,7 @@
 //! little, because long values and large collections are shared until somebody changes them.
 
 use super::Unapplied;
+use super::census::Census;
 use super::clock::Clock;
 use super::places::Places;
 use crate::kv::ScriptGrowth;
@@ -14,9 +15,10 @@ use crate::kv::{
     WrittenKey, merged,
 };
 use crate::raft::Index;
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// No log gets so far.
 pub(super) const SCRATCH_INDEX: Index = 1 << 62;
@@ -106,6 +108,8 @@ pub(super) struct Keys<'a> {
     /// The databases that were emptied. `None` stands for all.
     flushed: Vec<Option<Db>>,
     checkpoint: Checkpoint,
+    /// Of the databases whose keys were counted or drawn.
+    censuses: RefCell<BTreeMap<Db, Census>>,
     pub missing: Vec<Rc<[u8]>>,
     /// Why a command was last refused a key.
     pub refusal: Option<String>,
@@ -142,6 +146,7 @@ impl<'a> Keys<'a> {
             has_adopted: false,
             flushed: Vec::new(),
             checkpoint: Checkpoint::default(),
+            censuses: RefCell::default(),
             missing: Vec::new(),
             refusal: None,
             exhaustion: OnceCell::new(),
@@ -376,19 +381,31 @@ impl<'a> Keys<'a> {
         if self.copies.len() < KEPT_COPIES || !self.touched.is_empty() {
             return;
         }
-        for place in self.copies.drain(..) {
-            if let Some(seen) = self.seen.get_mut(place).filter(|it| it.latest == it.version) {
+        for place in std::mem::take(&mut self.copies) {
+            if let Some(seen) = self.seen.get(place).filter(|it| it.latest == it.version) {
                 self.store.database_mut(seen.db).take_held(&seen.key);
-                seen.is_outside = true;
+                self.set_outside(place, true);
             }
+        }
+    }
+
+    #[inline]
+    fn set_outside(&mut self, place: usize, is_outside: bool) {
+        let seen = &mut self.seen[place];
+        let was_outside = std::mem::replace(&mut seen.is_outside, is_outside);
+        if let Some(census) = self.censuses.get_mut().get_mut(&seen.db)
+            && seen.version > 0
+        {
+            census.adopted = census.adopted + usize::from(was_outside) - usize::from(is_outside);
         }
     }
 
     /// The key at this place is not in the store.
     fn put(&mut self, place: usize, held: Held) {
+        self.set_outside(place, false);
+        self.has_adopted = true;
         let seen = &mut self.seen[place];
         seen.latest = held.modified();
-        (seen.is_outside, self.has_adopted) = (false, true);
         if held.copied_bytes() >= RELEASED_BYTES_MIN {
             self.copies.push(place);
         }
@@ -480,6 +497,7 @@ impl<'a> Keys<'a> {
     /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
     pub fn roll_back(&mut self, pulse: &dyn Fn()) {
         self.touched.clear();
+        self.censuses.get_mut().clear();
         self.store.abandon_recording();
         self.flushed.truncate(self.checkpoint.flushed);
         for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
@@ -610,13 +628,16 @@ pub(super) struct Search<'a> {
 
 impl Search<'_> {
     pub fn count(&self) -> usize {
-        let count = |store: &Store| store.database(self.db).map_or(0, Store::key_count);
-        let adopted = self
-            .keys
-            .seen
-            .iter()
-            .filter(|seen| seen.db == self.db && seen.version > 0 && !seen.is_outside);
-        count(self.keys.store) + self.applied.map_or(0, |store| count(store) - adopted.count())
+        let (own, applied) = self.stores();
+        let others = applied.map_or(0, |it| it.key_count() - self.census(it).adopted);
+        own.map_or(0, Store::key_count) + others
+    }
+
+    fn census(&self, applied: &Store) -> RefMut<'_, Census> {
+        let is_adopted = |it: &&Seen| it.db == self.db && it.version > 0 && !it.is_outside;
+        let take =
+            || Census::new(applied.key_count(), self.keys.seen.iter().filter(is_adopted).count());
+        RefMut::map(self.keys.censuses.borrow_mut(), |all| all.entry(self.db).or_insert_with(take))
     }
 
     fn read(
@@ -702,21 +723,32 @@ impl Search<'_> {
         Ok(all.into_iter().take(range.keys_max as usize).flatten().cloned().collect())
     }
 
-    pub fn random_key(&self, seed: u64, budget: &mut Budget) -> Result<Option<Value>, Failure> {
-        let (op, place) = (ReadOp::RandomKey, (self.db, Sees::Keys(None)));
-        let is_deleted = |key: &Value| {
-            self.keys.place(self.db, key).is_some_and(|place| self.keys.seen[place].latest == 0)
-        };
-        for store in self.applied.into_iter().chain([&*self.keys.store]) {
-            if let Found::Values(mut keys) = op.execute_in(store, place, budget, (seed, 0))?
-                && let Some(key) = keys.pop().flatten().filter(|key| !is_deleted(key))
-            {
-                return Ok(Some(key));
+    /// Draws among the keys of the scratch and the candidates of the applied state. A candidate counts
+    /// unless the scratch has adopted it, so each key that exists has one chance.
+    pub fn random_key(
+        &self,
+        seed: u64,
+        check_time: &dyn Fn() -> Result<(), String>,
+    ) -> Result<Option<Value>, String> {
+        let (own, applied) = self.stores();
+        let mut random = fastrand::Rng::with_seed(xxh3_64(&seed.to_be_bytes()));
+        let own_count = own.map_or(0, Store::key_count);
+        loop {
+            let candidates = applied.map_or(0, |it| self.census(it).candidates());
+            let Some(place) = random.choice(0..candidates + own_count) else { return Ok(None) };
+            let Some(applied) = applied.filter(|_| place < candidates) else {
+                return Ok(own.and_then(|it| it.key_at(place - candidates)).map(Value::from));
+            };
+            let mut census = self.census(applied);
+            let key =
+                applied.key_at(census.rank_at(place)).expect("the applied state is unchanged");
+            match self.keys.place(self.db, key).map(|place| &self.keys.seen[place]) {
+                None | Some(Seen { is_outside: true, .. }) => return Ok(Some(key.into())),
+                // An unchanged copy may be released, so its key stays a candidate.
+                Some(seen) if seen.latest == seen.version => {}
+                Some(_) => census.remove_candidate(place),
             }
+            check_time()?;
         }
-        let (start, end, pattern) = (Rc::default(), None, None);
-        let (reverse, with_values, partial) = (false, false, false);
-        let first = Range { start, end, reverse, pattern, with_values, keys_max: 1, partial };
-        Ok(self.range(&first, None, budget)?.pop())
     }
 }

@@ -37,6 +37,7 @@
 //! why patterns, `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their
 //! work as they go.
 
+mod census;
 mod clock;
 mod commands;
 mod format;

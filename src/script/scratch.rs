@@ -509,8 +509,9 @@ impl<'a> Scratch<'a> {
                 items.map(|items| Found::Keys { items, next: None })
             }
             ReadOp::RandomKey => {
-                let key = self.keys.begin_search(db, may_search)?.random_key(seed, budget);
-                key.map(|key| Found::Values(vec![key]))
+                let time_check = || check_time(&self.clock, self.pulse);
+                let key = self.keys.begin_search(db, may_search)?.random_key(seed, &time_check)?;
+                Ok(Found::Values(vec![key]))
             }
             // Only `DBSIZE` gets here, which does not show the digest.
             ReadOp::Digest => {

@@ -210,9 +210,7 @@ impl ReadOp {
             }
             ReadOp::RandomKey => {
                 let rank = xxh3_64(&(!number).to_be_bytes()) as usize % store.key_count().max(1);
-                let of_string = || store.strings().at(rank - store.collections().len());
-                let record = store.collections().at(rank).or_else(of_string);
-                Ok(Found::Values(vec![record.map(|record| Value::from(record.key))]))
+                Ok(Found::Values(vec![store.key_at(rank).map(Value::from)]))
             }
             op => op.carry_out(store, budget, number, now),
         }

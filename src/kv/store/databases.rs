@@ -61,6 +61,12 @@ impl Store {
         self.len() + self.collections.len()
     }
 
+    /// The key with this rank below [`Store::key_count`]. Collections come before strings.
+    pub(crate) fn key_at(&self, rank: usize) -> Option<&[u8]> {
+        let of_string = || self.strings.at(rank - self.collections.len());
+        self.collections.at(rank).or_else(of_string).map(|record| record.key)
+    }
+
     /// The keys of all types in all databases.
     pub(crate) fn total_keys(&self) -> usize {
         self.databases().map(|(_, store)| store.key_count()).sum()
