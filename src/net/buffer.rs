@@ -37,6 +37,16 @@ impl Inbox {
         Inbox { bytes: Vec::new(), start: 0, end: 0, max, kept: KEPT_CAPACITY }
     }
 
+    /// Moves the inbox out, and leaves one without capacity in its place.
+    #[inline]
+    pub(crate) fn lend(&mut self) -> Inbox {
+        std::mem::replace(self, Inbox::new(0))
+    }
+
+    pub(crate) fn is_lent(&self) -> bool {
+        self.max == 0
+    }
+
     /// The connection turned out to be a peer's, which may have `max` unconsumed bytes.
     pub(crate) fn keep_for_peer(&mut self, max: usize) {
         self.kept = PEER_KEPT_CAPACITY;

@@ -349,6 +349,26 @@ impl Net {
         (connection.phase == Phase::Open).then(|| connection.inbox.bytes())
     }
 
+    /// Takes the inbox away, so that the caller can read it and meanwhile send on other connections.
+    /// Nothing is sent on this one until [`Net::return_inbox`], which must come before the next wait.
+    #[inline]
+    pub(crate) fn lend_inbox(&mut self, conn: ConnId) -> buffer::Inbox {
+        self.inbox_mut(conn).map_or_else(|| buffer::Inbox::new(0), buffer::Inbox::lend)
+    }
+
+    #[inline]
+    pub(crate) fn return_inbox(&mut self, conn: ConnId, inbox: buffer::Inbox) {
+        if let Some(place) = self.inbox_mut(conn) {
+            *place = inbox;
+        }
+    }
+
+    #[inline]
+    fn inbox_mut(&mut self, conn: ConnId) -> Option<&mut buffer::Inbox> {
+        let connection = self.connections.get_mut(conn.slot as usize)?;
+        (connection.id == conn && connection.phase == Phase::Open).then_some(&mut connection.inbox)
+    }
+
     /// Removes `n` bytes from the front of the inbox.
     ///
     /// # Panics
@@ -434,7 +454,8 @@ impl Net {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|conn| {
             let Some(connection) = self.get(*conn) else { return false };
-            connection.dirty = is_deferred(*conn, connection.unsent());
+            connection.dirty =
+                connection.inbox.is_lent() || is_deferred(*conn, connection.unsent());
             if connection.dirty {
                 return true;
             }

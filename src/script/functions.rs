@@ -7,9 +7,10 @@
 //! compiled scripts.
 
 use super::Scripts;
-use super::clock::Clock;
 use super::kept::{Keeper, Kept};
+use super::loading::Loading;
 use super::native::Call;
+use super::scratch::Scratch;
 use super::shebang::{self, Declared};
 use super::stack::{self, Error, Table, Value};
 use crate::kv::{
@@ -18,10 +19,6 @@ use crate::kv::{
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// The CPU time to compile and run the libraries of one command. The node sends no heartbeats meanwhile.
-const LIBRARY_TIME_MAX: Duration = Duration::from_millis(100);
 
 pub(crate) const NO_FUNCTION: &str = "ERR Function not found";
 /// Redis has this text for the names of functions too.
@@ -41,6 +38,12 @@ pub(super) struct Registered {
 pub(super) struct CompiledLibrary {
     library: Rc<Library>,
     callbacks: BTreeMap<String, Rc<Kept>>,
+}
+
+impl CompiledLibrary {
+    pub fn code_bytes(&self) -> usize {
+        self.library.code.len()
+    }
 }
 
 /// The arguments of `redis.register_function`.
@@ -175,10 +178,11 @@ impl Scripts {
     pub(crate) fn examine_libraries(
         &mut self,
         codes: Vec<Vec<u8>>,
+        loading: &Loading<'_>,
     ) -> Result<Vec<Rc<Library>>, String> {
-        let (clock, mut bytes) = (Clock::start(LIBRARY_TIME_MAX), 0);
+        let mut bytes = 0;
         let examine = |code: Vec<u8>| {
-            let (name, registered) = self.run_library(&code, &clock)?;
+            let (name, registered) = self.run_library(&code, loading)?;
             bytes += code.len() + registered.bytes;
             if bytes > LIBRARIES_BYTES_MAX {
                 return Err(too_many_functions());
@@ -190,9 +194,13 @@ impl Scripts {
         libraries
     }
 
-    fn run_library(&mut self, text: &[u8], clock: &Clock) -> Result<(String, Registered), String> {
+    fn run_library(
+        &mut self,
+        text: &[u8],
+        loading: &Loading<'_>,
+    ) -> Result<(String, Registered), String> {
         let (name, code) = shebang::split_library(text)?;
-        let registered = self.interpreter().run_library(code, clock)?;
+        let registered = self.interpreter().run_library(code, loading)?;
         if registered.functions.is_empty() {
             return Err("ERR No functions registered".to_owned());
         }
@@ -214,14 +222,14 @@ impl Scripts {
         &mut self,
         name: &str,
         functions: Option<&Functions>,
+        scratch: &Scratch<'_>,
     ) -> Result<(Rc<Kept>, Declared), String> {
         let functions = functions.ok_or(NO_FUNCTION)?;
         let (library, function) = functions.find(name).ok_or(NO_FUNCTION)?;
         if !self.libraries.get(&library.name).is_some_and(|it| Rc::ptr_eq(&it.library, library)) {
             self.libraries.retain(|_, compiled| functions.has(&compiled.library));
-            // A library that just made it at the client's node must not fail here.
-            let clock = Clock::start(2 * LIBRARY_TIME_MAX);
-            let (_, Registered { callbacks, .. }) = self.run_library(&library.code, &clock)?;
+            let loading = Loading::of_committed_library(scratch);
+            let (_, Registered { callbacks, .. }) = self.run_library(&library.code, &loading)?;
             let compiled = CompiledLibrary { library: Rc::clone(library), callbacks };
             self.libraries.insert(library.name.clone(), compiled);
         }

@@ -5,20 +5,22 @@ use super::commands::Commands;
 use super::functions::Registered;
 use super::kept::{Export, Keeper, Kept};
 use super::library::{self, Job, Run, Sending};
+use super::loading::{CODE_BYTES_MAX, Loading, MEMORY_PER_CODE_BYTE};
 use super::meter::Meter;
 use super::native::{Call, FUNCTION_SOURCE, SANDBOX_SOURCE, SCRIPT_SOURCE};
 use super::numbers::lua_text;
 use super::replies::{ReplyWriter, take_line};
 use super::scratch::Setting;
 use super::stack::{self, Error, Lua, Stack, Value};
-use super::{Arguments, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script, values};
+use super::{Arguments, SCRIPT_MEMORY_MAX, Script, values};
 use crate::protocol::redis::resp::{Version, error_reply, is_error, put_error};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-/// With this much garbage, the interpreter removes it after a script.
+/// With this much garbage, and a quarter of the live memory, the interpreter removes it after a script.
 const TIDY_BYTES: usize = 2 * 1024 * 1024;
-/// What the compiled scripts and the variables of libraries may take together.
+/// What the compiled scripts and the variables of libraries may take together, besides the memory for
+/// the code of those libraries.
 const COMPILED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How much memory scripts use, in percent of what is not garbage, before garbage is looked for. With
 /// more, the collector runs less often, but new objects miss the cache.
@@ -71,10 +73,18 @@ impl Interpreter {
     }
 
     /// Removes garbage if there is much. Returns false if the compiled scripts take too much memory.
-    pub fn tidy(&mut self) -> bool {
+    /// `library_bytes` adds up the code of the compiled libraries.
+    pub fn tidy(&mut self, library_bytes: impl Fn() -> usize) -> bool {
+        let fits = |live_bytes: usize| {
+            live_bytes <= COMPILED_BYTES_MAX
+                || live_bytes <= COMPILED_BYTES_MAX + MEMORY_PER_CODE_BYTE * library_bytes()
+        };
         self.lua.enter(|stack| {
+            let garbage_bytes_max = TIDY_BYTES.max(self.live_bytes / 4);
+            // What no longer fits may be a library that was dropped.
+            let has_garbage =
+                stack.used_bytes() > self.live_bytes + garbage_bytes_max || !fits(self.live_bytes);
             // The next script would get a large string again without an allocation, and so unmetered.
-            let has_garbage = stack.used_bytes() > self.live_bytes + TIDY_BYTES;
             if has_garbage || stack.large_bytes() != self.live_large_bytes {
                 if self.keeper.release(stack).is_err() {
                     return false;
@@ -91,41 +101,45 @@ impl Interpreter {
                     }
                 }
             }
-            self.live_bytes <= COMPILED_BYTES_MAX
+            fits(self.live_bytes)
         })
     }
 
-    /// It has little time, because every node compiles, and has no pulse meanwhile.
-    pub fn compile(&mut self, code: &[u8]) -> Result<Kept, String> {
+    pub fn compile(&mut self, code: &[u8], loading: &Loading<'_>) -> Result<Kept, String> {
         let kept = self.lua.enter(|stack| {
-            compile(stack, SCRIPT_SOURCE, code, &Clock::start(SCRIPT_TIME_MAX))?;
+            compile(stack, SCRIPT_SOURCE, code, loading)?;
             self.keeper.keep(stack)
         });
-        kept.map_err(|why| {
-            format!("ERR Error compiling script (new function): {}", why.into_parts().0)
-        })
+        kept.map_err(|why| compile_error("script (new function)", why, loading))
     }
 
-    /// Compiles and runs a library of functions. Like compiling, that has no pulse.
-    pub fn run_library(&mut self, code: &[u8], clock: &Clock) -> Result<Registered, String> {
+    /// Compiles and runs a library of functions.
+    pub fn run_library(
+        &mut self,
+        code: &[u8],
+        loading: &Loading<'_>,
+    ) -> Result<Registered, String> {
         let registered = RefCell::new(Registered::default());
         let register = |call: &Call<'_>| registered.borrow_mut().add(call, &self.keeper);
         // Its callbacks keep its environment, so that has to be the one of scripts.
         let show = |stack: &Stack<'_>, globals: Export| {
             Export::Environment.with(stack, |it| it.set_field("__index", || globals.push(stack)))
         };
+        let (bytes_before, mut is_over) = (self.lua.used_bytes(), false);
         let result = self.lua.enter(|stack| {
-            compile(stack, FUNCTION_SOURCE, code, clock)?;
-            let run = Run::new(Meter::new(clock, &|_| {}), 0, Job::Load(&register));
+            compile(stack, FUNCTION_SOURCE, code, loading)?;
+            let compiled_bytes = stack.used_bytes().saturating_sub(bytes_before);
+            let clock = Clock::start(loading.registering_time);
+            let run = Run::new(Meter::new(&clock, loading.pulse), 0, Job::Load(&register));
             show(stack, Export::LoadingGlobals)?;
-            let result = call(stack, &run, 0, (SCRIPT_MEMORY_MAX, code.len()));
+            let result =
+                call(stack, &run, 0, (loading.memory_bytes(code, compiled_bytes), code.len()));
+            is_over = clock.is_over();
             show(stack, Export::Globals).map(|()| result)
         });
         let (why, has_code) = match result {
-            Err(why) => {
-                return Err(format!("ERR Error compiling function: {}", why.into_parts().0));
-            }
-            _ if clock.is_over() => ("FUNCTION LOAD timeout".to_owned(), false),
+            Err(why) => return Err(compile_error("function", why, loading)),
+            _ if is_over => ("FUNCTION LOAD timeout".to_owned(), false),
             Ok(Ok(())) => return Ok(registered.into_inner()),
             Ok(Err(why)) => why.into_parts(),
         };
@@ -236,7 +250,15 @@ fn run_prelude(stack: &mut Stack<'_>) -> stack::Result<()> {
 }
 
 /// Pushes the error handler, and the code as a function.
-fn compile(stack: &mut Stack<'_>, source: &str, code: &[u8], clock: &Clock) -> stack::Result<()> {
+fn compile(
+    stack: &mut Stack<'_>,
+    source: &str,
+    code: &[u8],
+    loading: &Loading<'_>,
+) -> stack::Result<()> {
+    if code.len() > CODE_BYTES_MAX {
+        return Err(Error::new(format!("it may have {CODE_BYTES_MAX} bytes; nothing was done")));
+    }
     if code.first() == Some(&BYTECODE) {
         return Err(Error::new("user_script:1: unexpected symbol near 'char(27)'"));
     }
@@ -244,14 +266,25 @@ fn compile(stack: &mut Stack<'_>, source: &str, code: &[u8], clock: &Clock) -> s
     let push_piece = |call: &Call<'_>| {
         let (piece, after) = rest.get().split_at(rest.get().len().min(PIECE_BYTES));
         rest.set(after);
-        call.meter.check_time()?;
+        call.meter.look(call.stack)?;
         call.stack.push_string(piece)
     };
-    let run = Run::new(Meter::new(clock, &|_| {}), 0, Job::Compile(&push_piece));
+    let run = Run::new(Meter::new(&loading.clock, loading.pulse), 0, Job::Compile(&push_piece));
     Export::NoteLine.push(stack)?;
     Export::Compile.push(stack)?;
     stack.push_string(source.as_bytes())?;
-    call(stack, &run, 1, (SCRIPT_MEMORY_MAX, 0))
+    let memory_bytes = loading.memory_bytes(code, 0);
+    let result = call(stack, &run, 1, (memory_bytes, 0));
+    if stack.has_refused() { Err(no_memory(memory_bytes)) } else { result }
+}
+
+/// The reply to a text that has not compiled. `what` names the text as Redis does.
+#[cold]
+fn compile_error(what: &str, why: Error, loading: &Loading<'_>) -> String {
+    if loading.clock.is_over() {
+        return loading.clock.error();
+    }
+    format!("ERR Error compiling {what}: {}", why.into_parts().0)
 }
 
 /// Leaves the result of a script, or of the callback of a function.
@@ -359,7 +392,8 @@ mod tests {
     /// Whether the code has succeeded, and the stride at its end.
     fn run(code: &str, clock: &Clock, pulse: &dyn Fn(Duration)) -> (bool, usize) {
         Interpreter::new().lua.enter(|stack| {
-            compile(stack, SCRIPT_SOURCE, code.as_bytes(), &Clock::start(Duration::MAX)).unwrap();
+            let loading = Loading::new(Duration::MAX, None, &|_| {});
+            compile(stack, SCRIPT_SOURCE, code.as_bytes(), &loading).unwrap();
             let run = Run::new(Meter::new(clock, pulse), 0, Job::Prelude);
             (call(stack, &run, 0, (1 << 30, 0)).is_ok(), stack.stride())
         })
@@ -370,6 +404,13 @@ mod tests {
         let (clock, silence) = (Clock::start(Duration::MAX), Cell::new(Duration::ZERO));
         assert_eq!(run(MAKES_16_MIB, &clock, &|it| silence.set(it)), (true, 1));
         assert!(silence.get() >= Duration::from_millis(756), "{silence:?}");
+    }
+
+    #[test]
+    fn loadstring_refuses_a_text_that_is_too_long() {
+        let check = "assert(select(2, loadstring(s .. ' ')) == 'the text is too long to compile')";
+        let code = format!("local s = (' '):rep({CODE_BYTES_MAX}) {check}");
+        assert!(run(&code, &Clock::start(Duration::MAX), &|_| {}).0);
     }
 
     #[test]

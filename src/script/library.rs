@@ -2,6 +2,7 @@
 
 use super::format::before_zero;
 use super::json_options::{JSON_SETTERS, JsonOptions, configure};
+use super::loading::CODE_BYTES_MAX;
 use super::meter::Meter;
 use super::native::{Call, script_line};
 use super::numbers::unsigned_in_base;
@@ -180,6 +181,7 @@ pub fn push_natives(stack: &Stack<'_>) -> Result<()> {
         }
         table.set_field("REDIS_VERSION", || stack.push_string(REDIS_VERSION.as_bytes()))?;
         table.set_field("REDIS_VERSION_NUM", || stack.push_number(version.into()))?;
+        table.set_field("CODE_BYTES_MAX", || stack.push_number(CODE_BYTES_MAX as f64))?;
         table.set_field("null", || stack.push_null())
     })
 }

@@ -4,7 +4,7 @@
 //! flush that it has heard of, with all its scripts. So the order of the news does not matter, and a
 //! node that has missed a flush cannot bring old scripts back.
 
-use super::{Script, Scripts};
+use super::{Loading, Script, Scripts};
 use crate::protocol::binary::message::{Finding, LoadedScript};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -78,12 +78,17 @@ impl Scripts {
 
     /// Takes in the result of [`Scripts::texts_of`], unless its sender has missed a flush.
     #[cold]
-    pub(crate) fn adopt_texts(&mut self, flushed_at_ms: u64, texts: &[Vec<u8>]) {
+    pub(crate) fn adopt_texts(
+        &mut self,
+        flushed_at_ms: u64,
+        texts: &[Vec<u8>],
+        loading: &Loading<'_>,
+    ) {
         self.adopt(LoadedScript { flushed_at_ms, text: None });
         if flushed_at_ms == self.loaded.flushed_at_ms {
             for text in texts {
                 // A script that does not compile here stays unknown, and its client sends the text.
-                self.load(&self.with_text(text.clone())).ok();
+                self.load(&self.with_text(text.clone()), loading).ok();
             }
         }
     }

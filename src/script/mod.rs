@@ -35,7 +35,7 @@
 //! A script runs inside one turn of the event loop, so its time (`clock.rs`) and its memory
 //! (`memory.rs`) are limited. Lua can interrupt its own instructions, but not a function in C. That is
 //! why patterns, `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their
-//! work as they go.
+//! work as they go. `loading.rs` has the limits of the compiler.
 
 mod census;
 mod clock;
@@ -50,6 +50,7 @@ mod kept;
 mod keys;
 mod library;
 mod loaded;
+mod loading;
 mod memory;
 mod meter;
 mod msgpack;
@@ -74,6 +75,7 @@ pub(crate) use commands::UNKNOWN_COMMAND;
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::{Seen, written_key};
+pub use loading::Loading;
 pub(crate) use memory::ProcessMemory;
 pub(crate) use replay::CERTAIN_BYTES;
 pub use replies::convert_reply;
@@ -103,12 +105,12 @@ use std::time::Duration;
 /// longest time is evicted. Then `EVALSHA` finds it only if it came with `SCRIPT LOAD`.
 pub const SCRIPTS_MAX: usize = 500;
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The memory for compiling a script, and for one that [`Scripts::run`] runs, in bytes. A node gives a
-/// script more if it has more.
+/// The least memory for compiling a script, and the memory of one that [`Scripts::run`] runs, in bytes.
+/// A node gives a script more if it has more.
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
 /// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
-/// The CPU time for compiling a script, and for one that [`Scripts::run`] runs.
+/// What takes the place of `--script-timeout` in [`Scripts::run`], which no node uses.
 pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The text of a script, and its SHA-1 in hexadecimal digits.
@@ -252,18 +254,30 @@ impl Scripts {
     }
 
     /// Compiles a script, unless it is known, and remembers it.
-    pub fn load(&mut self, script: &Rc<Script>) -> Result<(), String> {
-        self.function(script).map(drop)
+    pub fn load(&mut self, script: &Rc<Script>, loading: &Loading<'_>) -> Result<(), String> {
+        if self.mark_used(script) { Ok(()) } else { self.compile(script, loading).map(drop) }
     }
 
-    fn function(&mut self, script: &Rc<Script>) -> Result<(Rc<Kept>, Declared), String> {
+    /// Returns false if the script is not compiled.
+    pub(crate) fn mark_used(&mut self, script: &Script) -> bool {
+        self.compiled(script).is_some()
+    }
+
+    fn compiled(&mut self, script: &Script) -> Option<(Rc<Kept>, Declared)> {
         self.uses += 1;
-        if let Some(known) = self.known.get_mut(&script.hash) {
-            known.used = self.uses;
-            return Ok((known.function.clone(), known.declared));
-        }
+        let known = self.known.get_mut(&script.hash)?;
+        known.used = self.uses;
+        Some((known.function.clone(), known.declared))
+    }
+
+    fn compile(
+        &mut self,
+        script: &Rc<Script>,
+        loading: &Loading<'_>,
+    ) -> Result<(Rc<Kept>, Declared), String> {
         let (declared, code) = shebang::split(&script.text)?;
-        let function = Rc::new(self.interpreter().compile(code)?);
+        let compiled = self.interpreter().compile(code, loading);
+        let function = Rc::new(compiled.inspect_err(|_| self.tidy())?);
         self.evict_for(script.text.len());
         self.bytes += script.text.len();
         let known = KnownScript {
@@ -286,7 +300,8 @@ impl Scripts {
 
     /// Forgets all compiled scripts if they take too much memory.
     fn tidy(&mut self) {
-        if self.interpreter.as_mut().is_some_and(|interpreter| !interpreter.tidy()) {
+        let library_bytes = || self.libraries.values().map(CompiledLibrary::code_bytes).sum();
+        if self.interpreter.as_mut().is_some_and(|interpreter| !interpreter.tidy(library_bytes)) {
             *self = Scripts { loaded: std::mem::take(&mut self.loaded), ..Scripts::default() };
         }
     }
@@ -339,7 +354,7 @@ impl Scripts {
             entry_bounds: crate::kv::redis::Bounds::MAX,
         };
         // Compiling has its own time.
-        self.load(script)?;
+        self.load(script, &Loading::new(SCRIPT_TIME_MAX, Some(SCRIPT_MEMORY_MAX), &|_| {}))?;
         let store = &mut Store::scratch();
         let mut scratch = Scratch::new(setting, known, store, &|_| {});
         let reply = self.execute(script, &arguments, &mut scratch, host)?;
@@ -366,10 +381,13 @@ impl Scripts {
         host: &mut dyn CallHost,
     ) -> Result<Vec<u8>, String> {
         let (function, declared) = match script.function_name() {
-            None => self.function(script)?,
+            None => match self.compiled(script) {
+                Some(compiled) => compiled,
+                None => self.compile(script, &Loading::of_script(scratch))?,
+            },
             Some(name) => {
                 scratch.has_read_functions = true;
-                self.callback(name, host.functions())?
+                self.callback(name, host.functions(), scratch)?
             }
         };
         if matches!(declared, Declared::Writes | Declared::AllowsOom) && !arguments.may_write {

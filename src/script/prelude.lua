@@ -91,19 +91,24 @@ local function xpcall(...)
     return false, 'error in error handling'
 end
 
--- The compiler needs quadratic time for some texts, so the clock is read before each piece. Compiled code
--- is refused, because the virtual machine would trust it blindly.
+-- The compiler needs quadratic time for some texts, so the clock is read before each piece.
+-- Compiled code is refused, because the virtual machine would trust it blindly.
+--
+-- Lua's parser makes a string of the name up to its first zero byte, and does not keep that string from
+-- the collector while it reads a piece. So `raw_load` must get exactly that string as its argument.
 local function loadstring(...)
     local text, name = ...
     if type(text) ~= 'string' then wrong_type('loadstring', 1, 'string', ...) end
     if byte(text) == 27 then return nil, 'attempt to load a binary chunk' end
+    if #text > native.CODE_BYTES_MAX then return nil, 'the text is too long to compile' end
+    name = type(name) == 'string' and raw_match(sub(name, 1, 64), '^%Z*') or '=(load)'
     local read = 0
     local function next_piece()
         native.look()
         read = read + PIECE_BYTES
         return sub(text, read - PIECE_BYTES + 1, read)
     end
-    local compiled, why = raw_load(next_piece, type(name) == 'string' and sub(name, 1, 64) or '=(load)')
+    local compiled, why = raw_load(next_piece, name)
     if not compiled then return nil, caught(why) end
     return setfenv(compiled, environment)
 end

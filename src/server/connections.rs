@@ -7,14 +7,16 @@ use super::admission::fair_queue::Cost;
 use super::admission::{Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
-use super::handlers::context::Context;
+use super::handlers::context::{About, Context, Moment, Question};
 use super::handlers::protected_mode::DENIED;
 use super::handlers::redis::blocking::Waking;
 use super::handlers::redis::subscriptions::is_urgent_subscription;
 use super::handlers::users::Login;
-use super::observe::Surroundings;
-use super::peers::Evidence;
+use super::observe::{Records, Surroundings};
 use super::peers::handshake::{Met, take_magic};
+use super::peers::{Evidence, Peers};
+use super::silence::Links;
+use crate::config::Config;
 use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
 use crate::node::{self, Node};
@@ -28,6 +30,31 @@ use std::time::Instant;
 /// What a client with a grant (`net/grants.rs`) is read and served in a turn. It has waited for that
 /// instead of a share.
 const GRANTED_BYTES_PER_TURN: usize = 256 * 1024;
+
+/// The [`Surroundings`] of a handler. They borrow the connections only for a question, because the
+/// handler's pulse sends on them.
+struct Lent<'a> {
+    config: &'a Config,
+    links: Links<'a>,
+    records: &'a Records,
+    is_stopping: bool,
+    is_encrypted: bool,
+}
+
+impl About for Lent<'_> {
+    fn answer(
+        &self,
+        question: &Question<'_>,
+        moment: &Moment<'_>,
+        version: resp::Version,
+        out: &mut Vec<u8>,
+    ) {
+        let Lent { config, ref links, records, is_stopping, is_encrypted } = *self;
+        let (net, peers) = (&*links.net(), &*links.peers());
+        let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted };
+        about.answer(question, moment, version, out);
+    }
+}
 
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
@@ -158,29 +185,25 @@ impl<D: Disk> Server<D> {
             return Err(Pause::TurnIsOver);
         }
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
-        let unread = net.inbox(conn).unwrap_or_default();
         let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
-        let (encryption, login) = match handler {
-            Handler::Undecided => {
-                (peers.judge_encryption(net, conn), first_login(replica.node(), net, conn))
-            }
-            Handler::Http => (Ok(()), first_login(replica.node(), net, conn)),
-            _ => (Ok(()), Login::default()),
-        };
+        let (encryption, login) = greeting(handler, conn, replica.node(), peers, net);
         let is_encrypted = net.is_encrypted(conn);
-        let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted };
+        let (inbox, leads) = (net.lend_inbox(conn), replica.node().raft().is_leader());
+        let about =
+            Lent { config, links: Links::new(peers, net), records, is_stopping, is_encrypted };
+        let (pulse, lent_net) = (|duration| about.links.pulse(duration, leads), about.links.net());
         let mut out = std::mem::take(&mut handlers.scratch);
         let mut context = Context {
             conn,
-            remote: net.remote_addr(conn).expect("the connection is open"),
-            unread,
+            remote: lent_net.remote_addr(conn).expect("the connection is open"),
+            unread: inbox.bytes(),
             consumed: 0,
             out: &mut out,
-            unsent: net.outbox_len(conn),
-            is_http_only: net.is_http_only(conn),
-            port: net.port_of(conn),
-            is_crowded: admission.is_crowded(net.established() + usize::from(is_newcomer)),
+            unsent: lent_net.outbox_len(conn),
+            is_http_only: lent_net.is_http_only(conn),
+            port: lent_net.port_of(conn),
+            is_crowded: admission.is_crowded(lent_net.established() + usize::from(is_newcomer)),
             is_encrypted,
             encryption,
             login,
@@ -192,10 +215,14 @@ impl<D: Disk> Server<D> {
             shared: handlers,
             admission,
             about: &about,
+            pulse: &pulse,
             now,
         };
-        let step = receive_all(handler, &mut context, has_backlog || net.has_grant(conn));
+        let takes_one = has_backlog || lent_net.has_grant(conn);
+        drop(lent_net);
+        let step = receive_all(handler, &mut context, takes_one);
         let Context { consumed, has_spoken, has_more, .. } = context;
+        net.return_inbox(conn, inbox);
         if !out.is_empty()
             && let Some(outbox) = net.outbox(conn)
         {
@@ -445,6 +472,22 @@ impl<D: Disk> Server<D> {
         for id in self.peers.take_not_sent() {
             self.replica.inputs().forward_not_sent(id);
         }
+    }
+}
+
+/// [`Context::encryption`] and [`Context::login`]. Only a client that has not spoken yet needs them.
+#[inline]
+fn greeting(
+    handler: &Handler,
+    conn: ConnId,
+    node: &Node,
+    peers: &Peers,
+    net: &Net,
+) -> (Result<(), Refused>, Login) {
+    match handler {
+        Handler::Undecided => (peers.judge_encryption(net, conn), first_login(node, net, conn)),
+        Handler::Http => (Ok(()), first_login(node, net, conn)),
+        _ => (Ok(()), Login::default()),
     }
 }
 

@@ -59,7 +59,6 @@ use crate::net::notify::notify;
 use crate::net::tls::TlsPort;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Service, Ticket, TurnOutput};
-use crate::protocol::binary::message::LongTurn;
 use crate::raft::DEFAULT_PRIORITY;
 use crate::replica::{Replica, SendPoint};
 use crate::takeover::files_to_save;
@@ -85,7 +84,6 @@ use peers::Peers;
 use peers::long_turns::long_turn_for;
 use protected_mode::Protection;
 use slow_leader::SyncInFlight;
-use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use stopping::Stopping;
 
@@ -507,12 +505,9 @@ impl<D: Disk> Server<D> {
             return;
         }
         let (node, until) = (replica.inputs(), host::now() + config.tick() / 2);
-        let (links, leads) = (RefCell::new((peers, net)), node.raft().is_leader());
-        let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
-        let pulse = |duration| {
-            let (peers, net) = &mut *links.borrow_mut();
-            peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
-        };
+        let (links, leads) = (silence::Links::new(peers, net), node.raft().is_leader());
+        let is_backlogged = |peer| links.peers().is_backlogged(peer);
+        let pulse = |duration| links.pulse(duration, leads);
         if has_scripts {
             handlers.run_scripts(node, &is_backlogged, &pulse, until, admission);
         }

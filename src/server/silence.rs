@@ -2,12 +2,39 @@
 
 use super::Server;
 use super::handlers::Handler;
+use super::peers::Peers;
 use super::peers::long_turns::long_turn_for;
 use crate::host;
+use crate::net::Net;
 use crate::protocol::binary::message::LongTurn;
 use crate::raft::NodeId;
 use crate::wal::Disk;
+use std::cell::{Ref, RefCell};
 use std::time::{Duration, Instant};
+
+/// The connections, lent to work that reads them and has a pulse (`script/clock.rs`).
+pub(super) struct Links<'a>(RefCell<(&'a mut Peers, &'a mut Net)>);
+
+impl<'a> Links<'a> {
+    #[inline]
+    pub fn new(peers: &'a mut Peers, net: &'a mut Net) -> Self {
+        Links(RefCell::new((peers, net)))
+    }
+
+    pub fn peers(&self) -> Ref<'_, Peers> {
+        Ref::map(self.0.borrow(), |(peers, _)| &**peers)
+    }
+
+    pub fn net(&self) -> Ref<'_, Net> {
+        Ref::map(self.0.borrow(), |(_, net)| &**net)
+    }
+
+    /// Tells the other members that this node may be silent for so long.
+    pub fn pulse(&self, duration: Duration, leads: bool) {
+        let (peers, net) = &mut *self.0.borrow_mut();
+        peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
+    }
+}
 
 impl<D: Disk> Server<D> {
     /// The turn that completes a large request or frame may be long. A peer that is in the middle of

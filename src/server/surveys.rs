@@ -6,6 +6,7 @@ use super::handlers::Handlers;
 use super::handlers::context::Moment;
 use super::handlers::redis::surveys::Survey;
 use super::handlers::redis::tracking::OutboundEvent;
+use super::silence::Links;
 use crate::host;
 use crate::net::ConnId;
 use crate::protocol::binary::message::{Counters, Finding, ListenerEvent, Message, Query};
@@ -206,7 +207,10 @@ impl<D: Disk> Server<D> {
     #[cold]
     pub(super) fn receive_finding(&mut self, from: NodeId, id: u64, finding: Finding) {
         if let Finding::Scripts { flushed_at_ms, texts } = &finding {
-            self.handlers.redis.scripts.adopt_texts(*flushed_at_ms, texts);
+            let Server { handlers, replica, peers, net, .. } = self;
+            let (node, links) = (replica.node(), Links::new(peers, net));
+            let pulse = |duration| links.pulse(duration, node.raft().is_leader());
+            handlers.adopt_scripts(*flushed_at_ms, texts, node, &pulse);
         }
         self.handlers.redis.surveys.note_finding(from, id, finding);
     }

@@ -23,4 +23,5 @@ mod raft;
 mod recover;
 mod replica;
 mod script;
+mod script_safety;
 mod wal;

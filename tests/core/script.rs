@@ -5,7 +5,7 @@ use crate::targets::scripts::{eval, survey};
 use raftkv::host::simulation::{self, Event, Host, Listener, Socket};
 use raftkv::protocol::redis::REDIS_VERSION;
 use raftkv::protocol::redis::resp::Version;
-use raftkv::script::{SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
+use raftkv::script::{Loading, SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -60,12 +60,12 @@ fn reply_in_real_time(scripts: &mut Scripts, text: &str, version: Version) -> St
     String::from_utf8_lossy(&eval(scripts, text.into(), version)).trim_end().replace("\r\n", " ")
 }
 
-fn reply(text: &str) -> String {
+pub fn reply(text: &str) -> String {
     reply_in(&mut Scripts::default(), text, Version::Resp2)
 }
 
 /// Each script fails with an error that has this text, and the interpreter works afterwards.
-fn check_errors(expected: &str, texts: &[&str]) {
+pub fn check_errors(expected: &str, texts: &[&str]) {
     // What must end for its time runs by the real clock, because its steps may be arbitrarily slow.
     let run = if expected == TOO_LONG { reply_in_real_time } else { reply_in };
     let mut scripts = Scripts::default();
@@ -185,9 +185,19 @@ fn compiling_has_the_limits_of_running() {
     let chain = format!("local a return a{}", " or a".repeat(200_000));
     let branches = format!("local a if a then{} end", " elseif a then".repeat(70_000));
     check_errors(TOO_LONG, &[&chain, &branches]);
-    let error = Scripts::default().load(&Rc::new(Script::new(chain.into()))).unwrap_err();
-    assert!(error.ends_with(TOO_LONG), "{error}");
+    check_errors("it may have 16777216 bytes", &[&" ".repeat((16 << 20) + 1)]);
     check_errors("too many syntax levels", &[&format!("return {}", "(".repeat(100_000))]);
+}
+
+#[test]
+fn a_long_text_gets_more_memory_for_compiling_if_that_is_free() {
+    let text = format!("return {{{}}}", "function() return 1 end,".repeat(100_000));
+    let script = Rc::new(Script::new(text.into()));
+    let load = |free_bytes| {
+        Scripts::default().load(&script, &Loading::new(Duration::MAX, free_bytes, &|_| {}))
+    };
+    assert_eq!(load(Some(64 << 20)), Ok(()));
+    assert!(load(Some(0)).is_err_and(|error| error.contains("(--memory-limit); nothing was done")));
 }
 
 #[test]
@@ -550,7 +560,8 @@ fn a_full_cache_of_large_scripts_stays_and_leaves_space_for_thousands_of_argumen
     let comment = "x".repeat(4000);
     let script = |number| Rc::new(Script::new(format!("return {number} -- {comment}").into()));
     let cached: Vec<_> = (1..SCRIPTS_MAX).map(script).collect();
-    cached.iter().for_each(|script| scripts.load(script).unwrap());
+    let loading = Loading::new(Duration::MAX, None, &|_| {});
+    cached.iter().for_each(|script| scripts.load(script, &loading).unwrap());
     let text = "return redis.pcall('echo', unpack(cmsgpack.unpack( \
         '\\220\\29\\176' .. ('\\161a'):rep(7600))))";
     // Only the table of commands finds fault with them.

@@ -57,6 +57,8 @@ const PIECES: &str = r#"a b x 1 9 . .- .* a* a? a+ %s* ( ) () (.*) (a) [ ] [^a] 
     \129 \145 \161 \192 \207 \219 \221 \223 ! > c0 i3 s"#;
 const COMMANDS: &str = "get set mset mget del append setrange getrange incr incrby incrbyfloat expire \
     setbit bitcount copy rename publish echo ping time eval";
+/// Texts for `loadstring`. The compiler reads an empty one twice, and a long one in pieces.
+const CHUNKS: &str = r"'' '(' 'error()' '\27Lua' ('\32'):rep(512) ('a=function()end;'):rep(99) a b";
 const OPERATORS: [&str; 10] = ["..", "<", "<=", "==", "+", "%", "^", "/", "and", "or"];
 const VALUES: [&str; 27] = [
     "nil",
@@ -172,6 +174,14 @@ fn statement(input: &mut Input<'_>) -> String {
             let item =
                 format!("('{}'):rep({})", word(input, r"0 1 a \0 \32"), choose(input, &COUNTS));
             format!("pcall({}, {})\n", function(input), copies(&item, ARGUMENTS_MAX))
+        }
+        // The collector has to run while a chunk is compiled, so one call is not enough.
+        12 => {
+            let (text, label) = (word(input, CHUNKS), string(input));
+            let (end, count) = (word(input, r"\0 \0a \n \255 a"), choose(input, &COUNTS));
+            let load = format!("loadstring({text}, i .. {label}:sub(1, 70 - i % 70) .. '{end}')");
+            let dump = "t[i % 99] and string.dump(t[i % 99])";
+            format!("local t = {{}} for i = 1, {count} do {name} = {dump} t[i % 99] = {load} end\n")
         }
         _ => format!("{name} = select(2, pcall({}, {}))\n", function(input), arguments(input, 1)),
     }

@@ -14,6 +14,7 @@ use crate::protocol::redis::{
     Clients, ClusterQuery, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
 };
 use crate::raft::NodeId;
+use crate::script::Pulse;
 use crate::server::admission::{Admission, Load, Owed};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -124,6 +125,8 @@ pub struct Context<'a> {
     pub shared: &'a mut Handlers,
     pub admission: &'a mut Admission,
     pub about: &'a dyn About,
+    /// For compiling, which may take longer than an election timeout.
+    pub pulse: Pulse<'a>,
     pub now: Instant,
 }
 

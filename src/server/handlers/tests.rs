@@ -119,6 +119,7 @@ impl Scene {
                 shared: &mut self.handlers,
                 admission: &mut self.admission,
                 about: &Stub,
+                pulse: &|_| {},
                 now: self.now,
             };
             let step = self.handler.receive(&mut context);

@@ -6,7 +6,7 @@ use crate::kv::Answer;
 use crate::node::{Node, Ticket};
 use crate::protocol::binary::scripts::Call;
 use crate::raft::NodeId;
-use crate::script::{Pulse, Script};
+use crate::script::{Loading, Pulse, Script};
 use crate::server::admission::Admission;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::redis::RedisState;
@@ -89,6 +89,19 @@ impl Handlers {
     ) {
         let published = self.script_runner.answer(ticket, answer, node);
         self.redis.publish_for_scripts(published, admission);
+    }
+
+    /// Compiles the scripts that another member has sent.
+    pub fn adopt_scripts(
+        &mut self,
+        flushed_at_ms: u64,
+        texts: &[Vec<u8>],
+        node: &Node,
+        pulse: Pulse<'_>,
+    ) {
+        let loading =
+            Loading::new(self.script_runner.time_max(node), node.script_memory_bytes(), pulse);
+        self.redis.scripts.adopt_texts(flushed_at_ms, texts, &loading);
     }
 
     /// The memory of compiled and waiting scripts.

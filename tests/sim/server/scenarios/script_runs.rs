@@ -228,3 +228,110 @@ fn a_function_is_metered_by_the_longest_string_that_its_library_has_kept() {
     assert_eq!(count_after("FCALL keep 0 9"), ":2000");
     assert!(count_after("FCALL keep 0 7000000").contains("takes too long"));
 }
+
+/// Compiling looks at the clock for each piece of the text, so this takes seconds on a slow machine.
+#[test]
+fn a_slow_machine_compiles_long_texts_without_an_election() {
+    let cluster = Cluster::start(3, &[]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let term = || cluster.info(leader).expect("it answers")["raft_term"].clone();
+    let (before, blanks) = (term(), " ".repeat(1 << 20));
+    for node in [leader, (leader + 1) % 3] {
+        let (mut client, began) = (Resp::connect(&cluster, node), unix_time());
+        cluster.machine(node).cpu_step.set(500);
+        client.send(&["EVAL", &format!("return {node}{blanks}"), "0"]);
+        assert_eq!(client.hear(), format!(":{node}"));
+        assert!(unix_time() - began > Duration::from_secs(1));
+        client.send(&["FUNCTION", "LOAD", "REPLACE", &format!("{LIBRARY}{blanks}")]);
+        assert_eq!(client.hear(), "lib");
+        client.send(&["SCRIPT", "LOAD", &blanks.repeat(8)]);
+        assert!(client.hear().contains("(--script-timeout); nothing was done"));
+        cluster.machine(node).cpu_step.set(2);
+        client.expect(&[("FCALL echo 0 one", "one")]);
+    }
+    assert_eq!(term(), before);
+}
+
+#[test]
+fn a_committed_library_loads_at_a_new_leader_that_is_too_slow_to_accept_it() {
+    let mut cluster = Cluster::start(3, &["--script-timeout", "200ms"]);
+    let first = cluster.await_voters(&[0, 1, 2]);
+    let code = format!("{LIBRARY}{}", " ".repeat(1 << 20));
+    let mut client = Resp::connect(&cluster, first);
+    client.send(&["FUNCTION", "LOAD", &code]);
+    assert_eq!(client.hear(), "lib");
+    cluster.kill(first);
+    let leader = cluster.await_leader();
+    let mut client = Resp::connect(&cluster, leader);
+    cluster.machine(leader).cpu_step.set(500);
+    client.expect(&[("FCALL echo 0 one", "one")]);
+    client.send(&["FUNCTION", "LOAD", "REPLACE", &code]);
+    assert!(client.hear().contains("takes too long"));
+    assert_eq!(cluster.await_leader(), leader);
+}
+
+#[test]
+fn a_library_of_the_largest_size_loads_and_keeps_its_variables() {
+    let cluster = Cluster::start(1, &["--memory-limit", "1GiB"]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let rule = |n| {
+        format!(
+            "R[{n}]=function(k) local v=tonumber(redis.call('HGET',k,'f{n}')) \
+            return v and v+{n} or 0 end\n"
+        )
+    };
+    let rules: String = (0..42_000).map(rule).collect();
+    assert!(rules.len() > 4_000_000);
+    let count = "function() calls = calls + 1 return calls + R[7]('h') end";
+    load(
+        &mut client,
+        &format!("local R, calls = {{}}, 0 {rules} redis.register_function('count', {count})"),
+    );
+    client.expect(&[("FCALL count 0", ":1"), (GET, "(nil2)"), ("FCALL count 0", ":2")]);
+}
+
+fn eval(client: &mut Resp, text: &str) -> String {
+    client.send(&["EVAL", text, "0"]);
+    client.hear()
+}
+
+/// Each key that is drawn in vain is a look at the clock, so quadratic work would exceed the timeout.
+#[test]
+fn randomkey_in_a_script_is_fair_and_linear_and_dbsize_follows_it() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let fill =
+        "for n = 1, 4000 do redis.call('set', ('k%04d'):format(n), ('v'):rep(20)) end return 1";
+    assert_eq!(eval(&mut client, fill), ":1");
+    let thin = "for n = 1, 1000 do redis.call('rpush', 'new' .. n, 1) end
+        for n = 1, 4000, 4 do redis.call('set', ('k%04d'):format(n), 1, 'nx') end
+        for left = 4999, 2500, -1 do
+            assert(redis.call('del', redis.call('randomkey')) == 1)
+            assert(redis.call('dbsize') == left)
+        end
+        return 1";
+    assert_eq!(eval(&mut client, thin), ":1");
+    for (pattern, before) in [("k0*", 999), ("k3*", 1000), ("new*", 1000)] {
+        let left = eval(&mut client, &format!("return #redis.call('keys', '{pattern}')"));
+        let left: i32 = left[1..].parse().expect("a number");
+        assert!((left - before / 2).abs() < 100, "{pattern}: {left}");
+    }
+    let last = "local names = redis.call('keys', '*')
+        redis.call('del', unpack(names, 2))
+        for _ = 1, 3000 do assert(redis.call('randomkey') == names[1]) end
+        redis.call('del', names[1])
+        for _ = 1, 3000 do assert(not redis.call('randomkey')) end
+        redis.call('set', names[2], 1)
+        return {redis.call('randomkey') == names[2], redis.call('dbsize')}";
+    assert_eq!(eval(&mut client, last), "[:1 :1]");
+}
+
+#[test]
+fn randomkey_and_dbsize_see_the_keys_of_a_script_that_was_undone() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    client.expect(&[("SET a 1", "+OK")]);
+    let failing = "EVAL redis.call('del','a')redis.call('randomkey')error() 0";
+    let replies = client.pipeline(&["MULTI", failing, "RANDOMKEY", "DBSIZE", "EXEC"]);
+    assert!(replies[4].ends_with(" a :1]"), "{replies:?}");
+}

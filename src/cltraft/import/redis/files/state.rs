@@ -8,10 +8,11 @@ use super::{Replaying, SourceFiles};
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::import::Target;
 use crate::kv::Machine;
-use crate::script::Scripts;
+use crate::script::{Loading, Scripts};
 use crate::takeover::TakeoverPlan;
 use crate::util::stamp::unix_ms;
 use std::path::Path;
+use std::time::Duration;
 
 /// Fails unless the state has all that Redis would load.
 pub(in crate::cltraft::import) fn read_state(
@@ -42,7 +43,8 @@ pub(in crate::cltraft::import) fn read_state(
              files away, start the node, and copy the rest with cltraft import --partial --from-rdb"
         ));
     }
-    let libraries = Scripts::default().examine_libraries(replay.libraries);
+    let loading = Loading::new(Duration::MAX, None, &|_| {});
+    let libraries = Scripts::default().examine_libraries(replay.libraries, &loading);
     let indexes = replay.indexes.definitions();
     let machine = libraries.and_then(|it| replay.store.into_machine(it, indexes, now_ms));
     machine.map_err(|why| format!("cannot load the functions of {name}: {why}"))

@@ -1,8 +1,7 @@
 //! `FUNCTION` at the client's node. It makes the entry of a change, and answers a question from its own
 //! state, after a barrier ([`RedisHandler::may_lack_script`]).
 
-use super::WORK_PER_NANOSECOND;
-use crate::host;
+use super::with_loading;
 use crate::kv::following::FollowStep;
 use crate::kv::{
     AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, Library, Request, too_many_functions,
@@ -64,11 +63,6 @@ impl RedisHandler {
     }
 }
 
-/// The client pays for the time of running them.
 fn examine(context: &mut Context<'_>, codes: Vec<Vec<u8>>) -> Result<Vec<Rc<Library>>, String> {
-    let began = host::now();
-    let libraries = context.shared.redis.scripts.examine_libraries(codes);
-    context.shared.requests.work +=
-        host::now().duration_since(began).as_nanos() as u64 * WORK_PER_NANOSECOND;
-    libraries
+    with_loading(context, |scripts, loading| scripts.examine_libraries(codes, loading))
 }

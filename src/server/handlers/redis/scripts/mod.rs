@@ -26,7 +26,7 @@ use crate::protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
 use crate::raft::Bytes;
-use crate::script::{Script, declares_no_writes};
+use crate::script::{Loading, PULSE_EVERY, Script, Scripts, declares_no_writes};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::util::sorting;
@@ -57,7 +57,7 @@ pub fn resolve_script(context: &mut Context<'_>, name: ScriptName) -> Result<Rc<
                 return Ok(function);
             }
             let script = scripts.find(&hash).ok_or(NO_SCRIPT)?;
-            context.shared.redis.scripts.load(&script).map(|()| script)
+            load_script(context, &script).map(|()| script)
         }
     }
 }
@@ -254,11 +254,31 @@ fn follows_leader(node: &Node) -> bool {
     node.raft().leader().is_some_and(|leader| leader != node.raft().id())
 }
 
-/// The client pays for the time of compiling.
 pub(super) fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), String> {
-    let began = host::now();
-    let loaded = context.shared.redis.scripts.load(script);
-    context.shared.requests.work +=
-        host::now().duration_since(began).as_nanos() as u64 * WORK_PER_NANOSECOND;
-    loaded
+    if context.shared.redis.scripts.mark_used(script) {
+        return Ok(());
+    }
+    with_loading(context, |scripts, loading| scripts.load(script, loading))
+}
+
+/// Gives `load` the limits of this node. The client pays for its time.
+#[cold]
+fn with_loading<T>(
+    context: &mut Context<'_>,
+    load: impl FnOnce(&mut Scripts, &Loading<'_>) -> T,
+) -> T {
+    let (began, runner) = (host::now(), &mut context.shared.script_runner);
+    let loading = Loading::new(
+        runner.time_max(context.node),
+        context.node.script_memory_bytes(),
+        context.pulse,
+    );
+    let result = load(&mut context.shared.redis.scripts, &loading);
+    let took = host::now() - began;
+    context.shared.requests.work += took.as_nanos() as u64 * WORK_PER_NANOSECOND;
+    if took >= PULSE_EVERY {
+        runner.account_for_time(began, context.node, context.admission);
+        context.now = runner.time_in_turn(context.now);
+    }
+    result
 }
