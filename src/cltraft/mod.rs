@@ -36,10 +36,9 @@ mod why;
 use crate::client::{Client, ClientConfig, ClientError, LeaderChange, is_store_full, joined};
 use crate::kubernetes::Api;
 use crate::logging::{self, clean};
-use crate::net::tls::{Pem, TlsCredentials};
+use crate::net::tls::{PemFile, TlsCredentials};
 use crate::util::environment;
 use crate::util::process_title;
-use crate::util::watched_files::read_file;
 use bench::Bench;
 use command_line::args::{self, Options};
 use command_line::backups::{BackupTo, RestoreCommand};
@@ -191,13 +190,12 @@ fn login(user: &CliUser) -> Result<(String, String), String> {
 }
 
 fn credentials(files: &TlsFiles) -> Result<Arc<TlsCredentials>, String> {
-    let ca = read_file(&files.ca)?;
+    let ca = PemFile::read(&files.ca)?;
     let own = match &files.own {
-        Some((certificate, key)) => Some((read_file(certificate)?, read_file(key)?)),
+        Some((certificate, key)) => Some((PemFile::read(certificate)?, PemFile::read(key)?)),
         None => None,
     };
-    let own = own.as_ref().map(|(certificate, key)| (&certificate[..], &key[..]));
-    TlsCredentials::new(&Pem { ca: &ca, own }).map(Arc::new)
+    TlsCredentials::of_files(&ca, own).map(Arc::new)
 }
 
 fn one_request(

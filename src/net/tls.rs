@@ -24,7 +24,7 @@ pub(crate) use expiry::ChainEnd;
 pub(crate) use issued::IssuedCertificate;
 #[cfg(feature = "server")]
 pub(crate) use other_stores::{StoreTls, StoreTrust, Verification};
-pub(crate) use pem_files::tidy_pem;
+pub(crate) use pem_files::{PemFile, tidy_pem};
 
 use super::buffer::{Flushed, Outbox};
 use super::connection::Connection;

@@ -2,34 +2,32 @@
 
 use crate::cltraft::command_line::import::SourceTls;
 use crate::cltraft::complain;
-use crate::net::tls::{StoreTls, StoreTrust, Verification};
-use crate::util::watched_files::read_file;
+use crate::net::tls::{PemFile, StoreTls, StoreTrust, Verification};
 use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 
 impl SourceTls {
     /// `protocols` are those of ALPN.
     pub(super) fn load(&self, protocols: &[&[u8]]) -> Result<StoreTls, String> {
         let own = match &self.own {
-            Some((certificate, key)) => Some((read_file(certificate)?, read_file(key)?)),
+            Some((certificate, key)) => Some((PemFile::read(certificate)?, PemFile::read(key)?)),
             None => None,
         };
-        let own = own.as_ref().map(|(certificate, key)| (&certificate[..], &key[..]));
         StoreTls::new(self.trust()?, own, protocols)
     }
 
     fn trust(&self) -> Result<StoreTrust, String> {
         let mut trust = StoreTrust { cas: Vec::new(), verification: self.verification };
         if let Some(file) = &self.only_ca {
-            trust.add_pem(&read_file(file)?)?;
+            trust.add_pem(&PemFile::read(file)?)?;
         }
         if self.only_ca.is_some() || self.verification == Verification::None {
             return Ok(trust);
         }
         if let Some(file) = &self.ca_file {
-            trust.add_pem(&read_file(file)?)?;
+            trust.add_pem(&PemFile::read(file)?)?;
         }
         if let Some(text) = &self.ca_text {
-            trust.add_pem(text.as_bytes())?;
+            trust.add_pem(&PemFile::new(text.as_bytes(), None))?;
         }
         if let Some(directory) = &self.ca_directory {
             let found = load_certs_from_paths(None, Some(directory)).certs;

@@ -1,8 +1,8 @@
 //! TLS at Redis's `tls-port`. Its certificate is only for clients, so it need not name the node, and
 //! may come from another CA than those of the members.
 
-use super::credentials::{in_words, provider, roots, server_config};
-use super::{TlsMode, pem_files};
+use super::credentials::{provider, roots, server_config};
+use super::{PemFile, TlsMode, pem_files};
 use rustls::crypto::ring::cipher_suite::*;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, SupportedCipherSuite};
@@ -56,7 +56,10 @@ impl TlsPort {
         let provider = Arc::new(provider);
         let mut clients = WebPkiClientVerifier::no_client_auth();
         if self.client_certificates != TlsMode::Off {
-            let cas = pem_files::certificates("the CA", &contents[2..].join(&b'\n'))?;
+            let (joined, only) =
+                (contents[2..].join(&b'\n'), self.files.get(2).filter(|_| contents.len() == 3));
+            let cas =
+                pem_files::certificates("the CA", &PemFile::new(&joined, only.map(|it| &**it)))?;
             let mut builder =
                 WebPkiClientVerifier::builder_with_provider(roots(&cas)?.into(), provider.clone());
             if self.client_certificates == TlsMode::Optional {
@@ -64,9 +67,12 @@ impl TlsPort {
             }
             clients = builder.build().map_err(|error| format!("the CA: {error}"))?;
         }
-        let own = pem_files::certificates("the certificate", &contents[0])?;
-        let key = pem_files::key(&contents[1], &provider)?;
-        let mut server = server_config(clients, provider, own, key).map_err(in_words)?;
+        let file = |at: usize| PemFile::new(&contents[at], Some(&self.files[at]));
+        let files = (file(0), file(1));
+        let own = pem_files::certificates("the certificate", &files.0)?;
+        let key = pem_files::key(&files.1, &provider)?;
+        let mut server = server_config(clients, provider, own, key)
+            .map_err(|error| pem_files::mismatch(&files, error))?;
         server.ignore_client_order = self.prefers_own_order;
         Ok(PortCredentials { server: server.into(), names_users: self.names_users })
     }

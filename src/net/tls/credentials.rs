@@ -6,7 +6,7 @@
 
 use super::der::CertificateFields;
 use super::expiry::{ChainEnd, end_of_chain};
-use super::pem_files::{self, certificates};
+use super::pem_files::{self, OwnFiles, PemFile, certificates};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::ring::cipher_suite::{TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384};
@@ -44,10 +44,19 @@ impl TlsCredentials {
     /// # Errors
     ///
     /// Says which of the files is wrong, or that they do not fit each other.
-    #[cold]
     pub fn new(pem: &Pem<'_>) -> Result<Self, String> {
+        let file = |bytes| PemFile::new(bytes, None);
+        Self::of_files(
+            &file(pem.ca),
+            pem.own.map(|(certificate, key)| (file(certificate), file(key))),
+        )
+    }
+
+    /// Like `new`, but errors have the paths.
+    #[cold]
+    pub(crate) fn of_files(ca: &PemFile<'_>, own: Option<OwnFiles<'_>>) -> Result<Self, String> {
         let provider = Arc::new(provider());
-        let cas = certificates("the CA", pem.ca)?;
+        let cas = certificates("the CA", ca)?;
         let roots = Arc::new(roots(&cas)?);
         let nodes = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
@@ -60,7 +69,7 @@ impl TlsCredentials {
             .with_protocol_versions(&[&TLS13])
             .map_err(in_words)?
             .with_root_certificates(roots);
-        let Some((certificate, key)) = pem.own else {
+        let Some(files @ (certificate, key)) = &own else {
             let mut client = client.with_no_client_auth();
             client.resumption = Resumption::disabled();
             let client = Arc::new(client);
@@ -68,7 +77,7 @@ impl TlsCredentials {
         };
         let own = certificates("the certificate", certificate)?;
         let key = pem_files::key(key, &provider)?;
-        let unfit = |error| format!("certificate and key do not fit: {}", in_words(error));
+        let unfit = |error| pem_files::mismatch(files, error);
         let mut client =
             client.with_client_auth_cert(own.clone(), key.clone_key()).map_err(unfit)?;
         client.resumption = Resumption::disabled();

@@ -2,7 +2,7 @@
 
 use super::der::{CertificateFields, SEQUENCE, elements, extension, next_of};
 use super::names::common_name;
-use super::pem_files::certificates;
+use super::pem_files::{PemFile, certificates};
 use std::net::IpAddr;
 
 /// id-ce-subjectAltName, and the tags of two kinds of names (RFC 5280, 4.2.1.6).
@@ -21,7 +21,7 @@ pub(crate) struct IssuedCertificate {
 impl IssuedCertificate {
     /// Reads the first certificate of a PEM file.
     pub fn read(file: &[u8]) -> Option<Self> {
-        let chain = certificates("", file).ok()?;
+        let chain = certificates("", &PemFile::new(file, None)).ok()?;
         let fields = CertificateFields::read(chain.first()?)?;
         let names = extension(fields.extensions, ALTERNATIVE_NAMES)
             .and_then(|rest| next_of(elements(rest).last()?.1, SEQUENCE));

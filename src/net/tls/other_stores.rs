@@ -5,6 +5,7 @@
 
 use super::credentials::{in_words, provider, server_name};
 use super::der::{OBJECT_IDENTIFIER, SEQUENCE, next, next_of};
+use super::pem_files::{OwnFiles, PemFile};
 use super::{TlsCredentials, TlsStream, p521, pem_files};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -40,7 +41,7 @@ pub(crate) struct StoreTrust {
 }
 
 impl StoreTrust {
-    pub fn add_pem(&mut self, file: &[u8]) -> Result<(), String> {
+    pub fn add_pem(&mut self, file: &PemFile<'_>) -> Result<(), String> {
         self.cas.extend(pem_files::certificates("the CA", file)?);
         Ok(())
     }
@@ -56,23 +57,24 @@ impl From<&TlsCredentials> for StoreTls {
 }
 
 impl StoreTls {
-    /// `own` is a certificate chain and its key, in PEM. `protocols` are those of ALPN.
+    /// `protocols` are those of ALPN.
     pub fn new(
         trust: StoreTrust,
-        own: Option<(&[u8], &[u8])>,
+        files: Option<OwnFiles<'_>>,
         protocols: &[&[u8]],
     ) -> Result<Self, String> {
         let verifier = StoreVerifier::new(trust)?;
-        let own = match own {
+        let own = match &files {
             Some((chain, key)) => Some((
                 pem_files::certificates("the certificate", chain)?,
                 pem_files::key(key, &verifier.provider)?,
             )),
             None => None,
         };
-        let mut config = verifier
-            .into_config(own)
-            .map_err(|error| format!("certificate and key do not fit: {}", in_words(error)))?;
+        let mut config = verifier.into_config(own).map_err(|error| match &files {
+            Some(files) => pem_files::mismatch(files, error),
+            None => in_words(error),
+        })?;
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         Ok(StoreTls(Arc::new(config)))
     }

@@ -3,11 +3,15 @@
 //! Any of these files may hold a private key, if only by mistake. So no error quotes a file, and none
 //! passes on the text of a parser's error, which would.
 
+use super::credentials::in_words;
 use super::der::SEQUENCE;
 use crate::util::text_file::plain_string;
+use crate::util::watched_files::read_file;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::borrow::Cow;
+use std::path::Path;
 
 const USABLE_KEYS: &str = "use ECDSA with P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
 const ENCRYPTED: &str = "it is encrypted with a passphrase: decrypt it with 'openssl pkey'";
@@ -38,11 +42,42 @@ const OTHER_KEY_KINDS: [(&[u8], &str); 9] = [
 ];
 const ODD_RSA: &str = "an RSA key of this size or exponent";
 
-/// At least one. `what` names the file in errors.
+/// The contents of a file, with the path that errors name. It has no `Debug`, which would show a key.
+pub(crate) struct PemFile<'a> {
+    bytes: Cow<'a, [u8]>,
+    path: Option<&'a Path>,
+}
+
+impl<'a> PemFile<'a> {
+    pub fn new(bytes: &'a [u8], path: Option<&'a Path>) -> Self {
+        PemFile { bytes: bytes.into(), path }
+    }
+
+    pub fn read(path: &'a Path) -> Result<Self, String> {
+        Ok(PemFile { bytes: read_file(path)?.into(), path: Some(path) })
+    }
+
+    /// `what` is the purpose of the file, such as "the key".
+    pub(super) fn name(&self, what: &str) -> String {
+        self.path.map_or(what.to_owned(), |path| format!("{what} {}", path.display()))
+    }
+}
+
+/// A certificate chain and its key.
+pub(crate) type OwnFiles<'a> = (PemFile<'a>, PemFile<'a>);
+
+/// The error for a certificate and a key that are each usable, but not together.
+pub(super) fn mismatch((certificate, key): &OwnFiles<'_>, error: rustls::Error) -> String {
+    let (certificate, key) = (certificate.name("the certificate"), key.name("the key"));
+    format!("{certificate} and {key} do not fit: {}", in_words(error))
+}
+
+/// At least one. `what` is the purpose of the file.
 pub(super) fn certificates(
     what: &str,
-    file: &[u8],
+    file: &PemFile<'_>,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
+    let (what, file) = (file.name(what), &*file.bytes);
     let text = tidy_pem(file);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found =
@@ -57,15 +92,16 @@ pub(super) fn certificates(
 
 /// A key that the provider can sign with.
 pub(super) fn key(
-    file: &[u8],
+    file: &PemFile<'_>,
     provider: &CryptoProvider,
 ) -> Result<PrivateKeyDer<'static>, String> {
+    let (what, file) = (file.name("the key"), &*file.bytes);
     let text = tidy_pem(file);
     let key =
         PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
             match OTHER_KEY_FILES.iter().find(|(sign, _)| text.contains(sign)) {
-                Some((_, why)) => format!("the key: {why}"),
-                None => format!("the key: {}", pem_error(&error, file)),
+                Some((_, why)) => format!("{what}: {why}"),
+                None => format!("{what}: {}", pem_error(&error, file)),
             }
         })?;
     if provider.key_provider.load_private_key(key.clone_key()).is_ok() {
@@ -76,9 +112,9 @@ pub(super) fn key(
     let kind =
         kind.map(|(_, name)| *name).or(matches!(key, PrivateKeyDer::Pkcs1(_)).then_some(ODD_RSA));
     Err(match kind {
-        Some(kind) => format!("the key: {kind} is not supported: {USABLE_KEYS}"),
+        Some(kind) => format!("{what}: {kind} is not supported: {USABLE_KEYS}"),
         None => {
-            format!("the key: it is damaged, or of a kind that is not supported: {USABLE_KEYS}")
+            format!("{what}: it is damaged, or of a kind that is not supported: {USABLE_KEYS}")
         }
     })
 }

@@ -8,7 +8,7 @@
 
 use super::Peers;
 use crate::config::{Config, TlsConfig};
-use crate::net::tls::{ChainEnd, Pem, TlsCredentials, TlsMode};
+use crate::net::tls::{ChainEnd, PemFile, TlsCredentials, TlsMode};
 use crate::net::{ConnId, Entrance, Net};
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::raft::{NodeId, node_id, number};
@@ -90,7 +90,10 @@ impl Certificates {
         let [ca, certificate, key] = self.files.contents()? else {
             unreachable!("there are three files");
         };
-        let credentials = TlsCredentials::new(&Pem { ca, own: Some((certificate, key)) })?;
+        let paths = &self.config;
+        let certificate = PemFile::new(certificate, Some(&paths.certificate));
+        let own = Some((certificate, PemFile::new(key, Some(&paths.key))));
+        let credentials = TlsCredentials::of_files(&PemFile::new(ca, Some(&paths.ca)), own)?;
         credentials.judge_own(&self.name)?;
         let as_client = credentials.check_own_as_client().err();
         let unfit_to_dial = as_client.filter(|_| self.config.peers != TlsMode::Off).map(|why| {

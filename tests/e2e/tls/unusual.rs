@@ -2,7 +2,7 @@
 
 use super::{ALL, start};
 use crate::support::certificates::Certificates;
-use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, STEADY, await_condition, free_ports, run};
 use raftkv::net::tls::{Pem, TlsCredentials};
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -312,6 +312,30 @@ fn no_error_quotes_a_key_in_whichever_file_it_is() {
     }
     for error in errors {
         assert!(!quotes(&error, &key), "{error}");
+    }
+}
+
+#[test]
+fn an_error_names_the_file_of_a_key_that_is_damaged_or_does_not_fit() {
+    let (files, (_, foreign)) =
+        (Certificates::new(), issue("raft-0", BOTH, &ca("root", 900, None)));
+    let (path, cluster) = (files.file("wrong.key"), Cluster::stopped(1, &[]));
+    for text in [&damaged(&foreign)[0], &foreign] {
+        fs::write(&path, text).unwrap();
+        let (mut node, mut port) = (cluster.command(0), cluster.command(0));
+        let mut client = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        client.args(["--servers", &cluster.address(0), "get", "a"]);
+        for command in [&mut node, &mut client] {
+            command.env("RAFTKV_TLS_KEY", &path).env("RAFTKV_TLS_CA", files.file("ca.pem"));
+            command.env("RAFTKV_TLS_CERT", files.file("raft-0.pem"));
+        }
+        port.args(["--tls-port", &free_ports(1)[0].to_string(), "--tls-auth-clients", "no"]);
+        port.arg("--tls-cert-file").arg(files.file("raft-0.pem")).arg("--tls-key-file").arg(&path);
+        for mut command in [node, port, client] {
+            let error = run(&mut command).2;
+            assert!(error.contains(&format!("the key {}", path.display())), "{error}");
+            assert!(!quotes(&error, &foreign), "{error}");
+        }
     }
 }
 

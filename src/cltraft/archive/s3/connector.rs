@@ -1,9 +1,8 @@
 //! Gives `ureq` our resolver, because a static program cannot call `getaddrinfo`, and our TLS.
 
 use super::early_answers::EarlyAnswers;
-use crate::net::tls::{StoreTls, StoreTrust, TlsStream, Verification};
+use crate::net::tls::{PemFile, StoreTls, StoreTrust, TlsStream, Verification};
 use crate::net::{ResolverConfig, resolve_blocking};
-use crate::util::watched_files::read_file;
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, OnceLock};
@@ -63,7 +62,7 @@ impl TlsConnector {
     fn read_settings(&self) -> Result<StoreTls, String> {
         let mut trust = StoreTrust { cas: Vec::new(), verification: Verification::ChainAndName };
         if let Some(file) = &self.ca_file {
-            trust.add_pem(&read_file(file.as_ref())?)?;
+            trust.add_pem(&PemFile::read(file.as_ref())?)?;
         } else {
             trust.cas.extend(rustls_native_certs::load_native_certs().certs);
             trust.cas.extend_from_slice(webpki_root_certs::TLS_SERVER_ROOT_CERTS);
