@@ -52,6 +52,7 @@ fn main() -> ExitCode {
     match invocation {
         Invocation::Help => print(&Config::help()),
         Invocation::Version => print(&version::of("srvraft")),
+        Invocation::RedisVersion => print(&version::of_redis_server()),
         Invocation::Recover(request) => recover_on_request(&request),
         // Kubernetes would call anything but success a failed hook, and stop the node all the same.
         Invocation::Leave(LeaveRequest { set, ordinal, data_dir }) => {

@@ -162,6 +162,8 @@ pub enum Invocation {
     Leave(LeaveRequest),
     Help,
     Version,
+    /// `--version` under the name of Redis's server.
+    RedisVersion,
 }
 
 /// A wrong command line: what is wrong, and what to do.
@@ -177,7 +179,10 @@ pub fn read_command_line(
     let is_redis =
         ["redis-server", "valkey-server"].iter().any(|it| Path::new(&program).ends_with(it));
     let dialect = if is_redis { Dialect::RedisServer } else { Dialect::Node };
-    read_invocation(args.collect(), dialect, env)
+    match read_invocation(args.collect(), dialect, env)? {
+        Invocation::Version if is_redis => Ok(Invocation::RedisVersion),
+        invocation => Ok(invocation),
+    }
 }
 
 #[cold]

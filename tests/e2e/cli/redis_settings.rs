@@ -464,3 +464,14 @@ fn a_stopping_node_refuses_connections_at_every_listener_but_that_for_http() {
     assert_eq!(Resp::over(slow).hear_all_text(), "+PONG\r\n");
     assert!(cluster.await_exit(0).success());
 }
+
+#[test]
+fn under_the_name_of_redis_the_version_is_that_of_info() {
+    let cluster = Cluster::stopped(1, &[]);
+    let mut command = Command::new(cluster.command(0).get_program());
+    let output = command.arg0("/bin/redis-server").arg("--version").output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stdout);
+    let start = format!("Redis server v={} sha=", raftkv::protocol::redis::REDIS_VERSION);
+    let end = concat!(" build=raftkv-", env!("CARGO_PKG_VERSION"), "\n");
+    assert!(said.starts_with(&start) && said.ends_with(end) && said.lines().count() == 1, "{said}");
+}
