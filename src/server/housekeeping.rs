@@ -8,9 +8,9 @@ use super::handlers::Handler;
 use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use super::handlers::redis::Snapshots;
 use super::handlers::sentinel::publish_event;
-use super::observe::View;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
+use super::observe::{Audience, View};
 use crate::kv::SettingChange;
 use crate::net::{ConnId, Port, ask_this_process_to_stop};
 use crate::node::DiskSpace;
@@ -50,6 +50,7 @@ impl<D: Disk> Server<D> {
             is_encrypted: false,
             asking: None,
             port: Port::Main,
+            audience: Audience::Operator,
             now,
         }
     }

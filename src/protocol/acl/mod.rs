@@ -35,7 +35,8 @@ pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, audited_call, check_call, check_sets, names_in};
 pub(crate) use permissions::{admit_call, has_first_argument};
 pub(crate) use requests::{
-    admit_request, admit_request_in, check_leader_change, check_lock, check_subcommand,
+    admit_request, admit_request_in, check_definition, check_leader_change, check_lock,
+    check_subcommand,
 };
 pub use requests::{
     audited_request, check_changes, check_leased, check_request, check_status, check_users,

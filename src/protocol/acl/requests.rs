@@ -122,7 +122,7 @@ fn check_index_change(user: &User, command: &[u8]) -> Result<(), Denial> {
 }
 
 /// A user may index only what it may read. Words that define no index are refused later.
-pub(super) fn check_definition(user: &User, words: &[&[u8]]) -> Result<(), Denial> {
+pub(crate) fn check_definition(user: &User, words: &[&[u8]]) -> Result<(), Denial> {
     let prefixes = Definition::parse(words).map_or_else(|_| Vec::new(), |it| it.prefixes);
     let hidden = prefixes.into_iter().find(|prefix| !user.may_read_prefix(prefix));
     hidden.map_or(Ok(()), |prefix| Err(Denial::Key([&prefix[..], b"*"].concat())))

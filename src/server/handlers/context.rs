@@ -4,7 +4,8 @@ use super::Handlers;
 use super::redis::RedisHandler;
 use super::users::Login;
 use crate::config::Config;
-use crate::net::{ConnId, Port};
+use crate::kv::User;
+use crate::net::{ConnId, Port, SocketUsage};
 use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::message::Counters;
@@ -57,7 +58,11 @@ pub enum Question<'a> {
     Client,
     /// The status request of binary clients, with its id.
     Status(u64),
-    Http(&'a http1::HttpRequest),
+    /// The answer names only the queues and indexes that `user` may read.
+    Http {
+        request: &'a http1::HttpRequest,
+        user: Option<&'a User>,
+    },
     /// Whether a request over HTTP is for another name than this node's. The answer is empty if it is
     /// not.
     IsForeign(&'a http1::HttpRequest),

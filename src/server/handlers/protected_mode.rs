@@ -72,8 +72,16 @@ impl Context<'_> {
             .then_some(STANDS_IN_FOR_REDIS)
     }
 
+    /// Whether the client has come to the port of `--http` from a machine that protected mode denies.
+    /// Nothing is looked up for that port, so it trusts no host.
+    pub(super) fn is_foreign_scraper(&self) -> bool {
+        self.is_http_only
+            && !self.config.is_local(self.remote.ip())
+            && self.shared.is_protected(self.node.users())
+    }
+
     /// Why a request for a page is refused. The port of `--http` is there for scrapers, so it withholds
-    /// only data. Nothing is looked up for that port, so it trusts no host.
+    /// only data and names.
     pub(super) fn refusal_of_page(
         &self,
         request: &HttpRequest,
@@ -81,8 +89,7 @@ impl Context<'_> {
     ) -> Option<&'static str> {
         let users = self.node.users();
         if self.is_http_only {
-            let is_foreign = !self.config.is_local(self.remote.ip());
-            return (shows_data && is_foreign && self.shared.is_protected(users)).then_some(DENIED);
+            return (shows_data && self.is_foreign_scraper()).then_some(DENIED);
         }
         if request.is_probe() {
             return None;

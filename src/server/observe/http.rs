@@ -1,7 +1,8 @@
 //! The pages of this node: the cluster for people, `/livez` and `/readyz` for probes, `/metrics`
 //! for Prometheus.
 
-use super::{View, metrics, page};
+use super::{Audience, View, metrics, page};
+use crate::kv::User;
 use crate::logging::{clean, clean_quoted};
 use crate::protocol::http1::exposition;
 use crate::protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
@@ -31,8 +32,16 @@ fn health(status: Status) -> (Status, &'static str, Cow<'static, [u8]>) {
 }
 
 impl View<'_> {
-    pub(super) fn respond(&self, request: &HttpRequest, out: &mut Vec<u8>) {
-        let (status, content_type, body) = self.answer_to(request);
+    pub(super) fn respond(&self, request: &HttpRequest, user: Option<&User>, out: &mut Vec<u8>) {
+        let refusal = request.host.as_ref().and_then(|host| self.refuse_host(host));
+        // Prometheus scrapes by whatever name its discovery finds. Another site's script may do the
+        // same, so only a password brings names there.
+        let is_for_any_host = request.is_probe() || request.path == "/metrics";
+        let user = user.filter(|user| refusal.is_none() || !user.needs_no_password());
+        let (status, content_type, body) = match refusal.filter(|_| !is_for_any_host) {
+            Some(refusal) => (Status::Misdirected, PLAIN_TEXT, refusal.into_bytes().into()),
+            None => View { audience: Audience::Http(user), ..*self }.answer_to(request),
+        };
         let policy = (content_type == page::HTML).then_some(page::POLICY);
         let response = Response { status, content_type, policy, body: &body };
         response.encode(request.is_head, request.connection, out);
@@ -41,13 +50,6 @@ impl View<'_> {
     /// Status, type and body.
     fn answer_to(&self, request: &HttpRequest) -> (Status, &'static str, Cow<'static, [u8]>) {
         let plain = |status, text: &str| (status, PLAIN_TEXT, Cow::from(text.as_bytes().to_vec()));
-        // Prometheus scrapes by whatever name its discovery finds. Metrics hold no key and no value.
-        let is_for_any_host = request.is_probe() || request.path == "/metrics";
-        if !is_for_any_host
-            && let Some(refusal) = request.host.as_ref().and_then(|host| self.refuse_host(host))
-        {
-            return plain(Status::Misdirected, &refusal);
-        }
         match request.path.as_str() {
             "/" => (Status::Ok, page::HTML, Cow::from(page::PAGE.as_bytes())),
             "/status.json" => (Status::Ok, page::JSON, page::status(self).into_bytes().into()),

@@ -1,8 +1,7 @@
 //! Search indexes as operators see them: in `WHY`, in the metrics and on the dashboard.
-//!
-//! `/readyz` shows problems to anybody, so only remarks have the names of indexes.
 
 use super::View;
+use super::audience::HIDDEN_NAME;
 use super::problems::ProblemKind;
 use crate::kv::IndexSummary;
 use crate::protocol::http1::exposition::Exposition;
@@ -31,9 +30,21 @@ fn percent(share: f64) -> u32 {
 }
 
 impl View<'_> {
-    /// Those that need attention come first, and then the largest.
+    /// Those that need attention come first, and then the largest. All that the audience may not see are
+    /// shown as one, with the progress of the slowest.
     fn shown_indexes(&self) -> Vec<IndexSummary<'_>> {
-        let mut all: Vec<_> = self.node.machine().index_summaries().collect();
+        let (machine, name) = (self.node.machine(), HIDDEN_NAME.as_bytes());
+        let is_seen = |it: &IndexSummary<'_>| {
+            it.name != name && self.audience.may_see_index(machine, it.name)
+        };
+        let (mut all, hidden): (Vec<_>, Vec<_>) = machine.index_summaries().partition(is_seen);
+        all.extend((!hidden.is_empty()).then(|| IndexSummary {
+            name,
+            keys: hidden.iter().map(|it| it.keys).sum(),
+            left_out_keys: hidden.iter().map(|it| it.left_out_keys).sum(),
+            memory_bytes: hidden.iter().map(|it| it.memory_bytes).sum(),
+            built_share: hidden.iter().map(|it| it.built_share).fold(1.0, f64::min),
+        }));
         sorting::sort_by_key(&mut all, |it| {
             (it.is_built(), it.left_out_keys == 0, Reverse(it.memory_bytes))
         });
@@ -69,7 +80,9 @@ impl View<'_> {
     pub(super) fn builds_in_words(&self) -> Option<String> {
         let mut builds = self.builds();
         let words = |it: IndexSummary<'_>| {
-            format!("'{}' is {} % built", shown_name(it.name), percent(it.built_share))
+            let is_seen = self.audience.may_see_index(self.node.machine(), it.name);
+            let name = if is_seen { it.name } else { HIDDEN_NAME.as_bytes() };
+            format!("'{}' is {} % built", shown_name(name), percent(it.built_share))
         };
         let named: Vec<_> = builds.by_ref().take(NAMED_BUILDS_MAX).map(words).collect();
         let others = match builds.count() {

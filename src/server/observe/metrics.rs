@@ -262,7 +262,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
     let help = "Keys that were evicted because the store was nearly full.";
     out.counter("raftkv_evicted_keys_total", help, view.node.evicted_keys());
-    queue_metrics::put_queues(machine, out);
+    queue_metrics::put_queues(machine, view.audience, out);
     out.gauge("raftkv_keys", "Keys in the store.", machine.store().total_keys());
     let bytes = machine.store().total_bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);

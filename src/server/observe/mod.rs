@@ -5,6 +5,7 @@
 
 mod addresses;
 pub mod alarms;
+mod audience;
 mod client_list;
 mod cluster_mode;
 mod etcd_metrics;
@@ -58,6 +59,7 @@ use slow_turns::{SlowTurns, TurnTime};
 use std::time::{Duration, Instant};
 use timed_disk::Syncs;
 
+pub use audience::Audience;
 pub use info::line;
 
 /// What a node remembers only to show it.
@@ -97,6 +99,7 @@ pub struct View<'a> {
     pub asking: Option<ConnId>,
     /// The port whose answers are wanted.
     pub port: Port,
+    pub audience: Audience<'a>,
     pub now: Instant,
 }
 
@@ -196,8 +199,9 @@ impl About for Surroundings<'_> {
             is_stopping,
             is_encrypted,
             // The page links to the port of `--http`, which may listen on loopback only.
-            asking: (!matches!(question, Question::Http(_))).then_some(moment.conn),
+            asking: (!matches!(question, Question::Http { .. })).then_some(moment.conn),
             port,
+            audience: Audience::Operator,
             now,
         };
         let mut text = |text: &str| resp::put_text(out, version, text);
@@ -231,7 +235,7 @@ impl About for Surroundings<'_> {
                 let reply = ReplyFrame { id: *id, body: ReplyBody::Status(fields.collect()) };
                 frame::put_frame(out, |out| reply.encode(out));
             }
-            Question::Http(request) => view.respond(request, out),
+            Question::Http { request, user } => view.respond(request, *user, out),
             Question::OwnAddress => out.extend(view.own_address_for_client().bytes()),
             Question::IsUnhealthy => out.extend((!view.is_healthy()).then_some(b'1')),
             Question::IsForeign(request) => {

@@ -2,6 +2,7 @@
 //! all show this one, so that they never contradict each other.
 
 use super::View;
+use super::audience::{Audience, HIDDEN_NAME};
 use super::recovery_advice::two_clusters;
 use crate::kv::{Store, parked_elements, parked_queues};
 use crate::logging;
@@ -286,7 +287,7 @@ impl View<'_> {
         {
             add(ProblemKind::SaveFailed, what.clone());
         }
-        if let Some(what) = parked_jobs(node.machine().store()) {
+        if let Some(what) = parked_jobs(node.machine().store(), self.audience) {
             add(ProblemKind::JobsParked, what);
         }
         if let Some(what) = node.cluster_limits().trouble(&node.config().limits) {
@@ -350,8 +351,9 @@ impl View<'_> {
     }
 }
 
-fn parked_jobs(store: &Store) -> Option<String> {
+fn parked_jobs(store: &Store, audience: Audience<'_>) -> Option<String> {
     let (db, queue, _) = parked_queues(store).next()?;
+    let queue = if audience.may_see_key(db, queue) { queue } else { HIDDEN_NAME.as_bytes() };
     Some(format!(
         "jobs are parked, and do not run: {} in all, also of '{}' in database {db}. They have returned \
          too often, so look whether they end their workers. `cltraft queues unpark` puts them back",

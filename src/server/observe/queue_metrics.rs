@@ -1,19 +1,20 @@
 //! The metrics of protected queues. Others have none, because the names of keys are data.
 
+use super::audience::{Audience, HIDDEN_NAME};
 use crate::kv::collections::Type;
 use crate::kv::{
     CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, Machine, Queues, Store, glob, has_known_jobs,
     parked_elements,
 };
 use crate::protocol::http1::exposition::Exposition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One scrape looks at so many keys for queues.
 const SCRAPED_KEYS_MAX: usize = 2048;
 /// A queue with a longer name has no metric.
 const SCRAPED_NAME_BYTES_MAX: usize = 256;
 
-pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
+pub(super) fn put_queues(machine: &Machine, audience: Audience<'_>, out: &mut Exposition) {
     let help =
         "Elements that were popped from protected queues, and whose delivery is unconfirmed.";
     out.gauge("raftkv_held_elements", help, machine.queues().held_elements());
@@ -21,7 +22,7 @@ pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
     out.counter("raftkv_returned_elements_total", help, machine.queues().returned_elements());
     let help = "Elements in raftkv:parked:* keys, which have returned too often.";
     out.gauge("raftkv_parked_elements", help, parked_elements(machine.store()));
-    let mut lengths = BTreeMap::new();
+    let mut lengths = BTreeMap::<_, usize>::new();
     let mut keys_left = SCRAPED_KEYS_MAX;
     for (db, store) in
         machine.store().databases().filter(|(_, store)| !store.collections().is_empty())
@@ -31,7 +32,9 @@ pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
             if let Some(queue) =
                 queue.filter(|it| matches!(it.key_type(), Type::List | Type::SortedSet))
             {
-                lengths.insert((db, key.escape_ascii().to_string()), queue.cardinality());
+                let name = if audience.may_see_key(db, key) { key } else { HIDDEN_NAME.as_bytes() };
+                *lengths.entry((db, name.escape_ascii().to_string())).or_default() +=
+                    queue.cardinality();
             }
         }
     }
@@ -48,7 +51,11 @@ pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
 }
 
 /// The names in one database that may be those of protected queues.
-fn candidates<'a>(machine: &Machine, store: &'a Store, keys_left: &mut usize) -> Vec<&'a [u8]> {
+fn candidates<'a>(
+    machine: &Machine,
+    store: &'a Store,
+    keys_left: &mut usize,
+) -> BTreeSet<&'a [u8]> {
     let mut keys_with = |prefix: &[u8]| {
         let keys = store.collections().between(prefix, None).map(|record| record.key);
         let keys: Vec<_> =
@@ -56,7 +63,7 @@ fn candidates<'a>(machine: &Machine, store: &'a Store, keys_left: &mut usize) ->
         *keys_left -= keys.len();
         keys.into_iter().filter(|key| key.len() <= SCRAPED_NAME_BYTES_MAX)
     };
-    let (mut found, level) = (Vec::new(), machine.membership().level);
+    let (mut found, level) = (BTreeSet::new(), machine.membership().level);
     for protected in machine.queues().patterns() {
         let keys = keys_with(glob::literal_prefix(&protected.pattern));
         found.extend(keys.filter(|key| glob::matches(&protected.pattern, key)));

@@ -114,6 +114,13 @@ fn another_machine_gets_only_health_checks() {
         assert!(page(STRANGER, address, path).starts_with("HTTP/1.1 200 "), "{address}{path}");
     }
 
+    local.expect(&[("FT.CREATE acme SCHEMA a TAG", "+OK"), ("FT.SEARCH acme *", "[:0]")]);
+    for path in ["/metrics", "/status.json"] {
+        let [foreign, local] = [STRANGER, own].map(|source| page(source, pages, path));
+        assert!(foreign.contains("(hidden)") && !foreign.contains("acme"), "{foreign}");
+        assert!(local.contains("acme"), "{local}");
+    }
+
     local.expect(&[("CONFIG SET protected-mode no", "+OK")]);
     assert_eq!(get(STRANGER, &cluster), "value");
     local.expect(&[("CONFIG SET protected-mode yes", "+OK")]);

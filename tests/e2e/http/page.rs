@@ -4,6 +4,7 @@
 
 mod data;
 mod indexes;
+mod names;
 mod queues;
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK, await_condition, wait_for_exit};

@@ -39,14 +39,15 @@ impl Context<'_> {
         if request.path == "/readyz" && request.query == "close-clients" && self.node.is_cut_off() {
             self.shared.closing_balancer = Some(self.remote.ip());
         }
-        if !request.is_probe()
-            && connection_user(self).is_none()
-            && let Err(status) = request_user(self, request)
-        {
-            put_refusal(status, request, &mut response);
-            return response;
-        }
-        self.answer_about(&Question::Http(request), None)
+        let name = match (!request.is_probe()).then(|| page_user(self, request)).transpose() {
+            Ok(name) => name.filter(|_| !self.is_foreign_scraper()),
+            Err(status) => {
+                put_refusal(status, request, &mut response);
+                return response;
+            }
+        };
+        let user = name.and_then(|name| self.node.users().get(&name));
+        self.answer_about(&Question::Http { request, user }, None)
     }
 
     /// Defers a request for a page whose password or user this node would refuse.
@@ -124,6 +125,16 @@ fn connection_user(context: &Context<'_>) -> Option<String> {
     let may = |user: &User| acl::check_sets(user, acl::check_status).is_ok();
     let user = context.login.user(context.node.users());
     user.is_some_and(may).then(|| context.login.name().to_owned())
+}
+
+/// The user of a request for a page that needs no more than `INFO`. A login may bring more names than
+/// the user of the connection sees, and a failed one takes nothing away.
+fn page_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<String, Status> {
+    let sees_all = context.login.user(context.node.users()).is_some_and(User::may_do_everything);
+    match connection_user(context) {
+        Some(name) if sees_all => Ok(name),
+        name => request_user(context, request).or_else(|status| name.ok_or(status)),
+    }
 }
 
 /// The user that the request names with its password, if it may see the page.

@@ -16,6 +16,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-HoYLCSmgXrzdVzm+l+B8X/e4OVInuBvdrB9DjuuIykU='; \
+    script-src 'sha256-itRIZoXnnxYYMQCbVCHTk03hi565tNpxrgHxdd67HFc='; \
     style-src 'sha256-O9Wta/R13h8Qiijjw5FTZIcpoQP33XScNNKC77B0Ays='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
