@@ -84,6 +84,8 @@ pub(super) struct Connection {
     pub(super) inbox: Inbox,
     pub(super) outbox: SharingOutbox,
     pub(super) outbox_max: usize,
+    /// Bytes that were read from the socket.
+    pub(super) received: u64,
     /// Bytes that the socket has taken.
     pub(super) taken: u64,
     /// For a client: its unsent bytes at the last count.
@@ -164,6 +166,7 @@ impl Connection {
             inbox: Inbox::new(limits.inbox_max),
             outbox: SharingOutbox::default(),
             outbox_max: limits.outbox_max,
+            received: 0,
             taken: 0,
             counted_unsent: 0,
             counted_unserved: 0,

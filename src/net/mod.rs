@@ -37,6 +37,7 @@ pub mod transport;
 mod turn;
 mod unix;
 
+pub use counts::SocketUsage;
 pub(crate) use dialer::seconds;
 pub(crate) use host_lookup::HostLookup;
 pub(crate) use ports::{Entrance, Port};

@@ -444,8 +444,9 @@ impl Net {
         let budget = self.intake(conn, budget);
         let Some(connection) = self.connections.get_mut(conn.slot as usize) else { return 0 };
         let result = connection.read(&mut self.scratch, budget);
-        self.received_bytes += result.bytes as u64;
         if result.bytes > 0 {
+            self.received_bytes += result.bytes as u64;
+            connection.received += result.bytes as u64;
             connection.active_at = self.now;
             connection.read_at = self.woke;
         }

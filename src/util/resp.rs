@@ -68,6 +68,14 @@ pub fn put_map(out: &mut Vec<u8>, version: Version, pairs: usize) {
     }
 }
 
+/// A finite number with a fraction, which is a string in RESP2.
+pub fn put_fraction(out: &mut Vec<u8>, version: Version, number: f64) {
+    match version {
+        Version::Resp2 => put_bulk(out, number.to_string().as_bytes()),
+        Version::Resp3 => put_line(out, b',', &number.to_string()),
+    }
+}
+
 /// A text for people.
 pub fn put_text(out: &mut Vec<u8>, version: Version, text: &str) {
     match version {

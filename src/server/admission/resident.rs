@@ -36,11 +36,16 @@ pub fn warn_of_small_container(limit_bytes: usize) -> bool {
     true
 }
 
-fn detected_memory_bytes() -> Option<usize> {
+/// The memory of the machine, whatever the limit of the container is.
+pub fn machine_memory_bytes() -> Option<usize> {
     crate::host::return_if_simulated!(|_host| None);
     let meminfo = read_front(Path::new("/proc/meminfo"))?;
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let machine = total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024;
+    Some(total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024)
+}
+
+fn detected_memory_bytes() -> Option<usize> {
+    let machine = machine_memory_bytes()?;
     let cgroups = read_front(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let cgroup = cgroup_limit(&cgroups, Path::new("/sys/fs/cgroup")).unwrap_or(usize::MAX);
     Some(machine.min(cgroup))

@@ -95,6 +95,8 @@ pub trait About {
         version: Version,
         out: &mut Vec<u8>,
     );
+
+    fn socket_of(&self, conn: ConnId) -> SocketUsage;
 }
 
 /// The rest of the server, as one handler sees it.
@@ -144,8 +146,7 @@ impl Context<'_> {
 
     pub fn new_redis_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
-        let mut info = self.shared.new_client_info(self.remote, self.now);
-        info.port = self.port;
+        let mut info = self.shared.new_client_info(self.remote, self.port, self.now);
         info.sends_lines = self.unread.first() != Some(&b'*');
         info.login = match self.config.local_admin && self.config.is_local(self.remote.ip()) {
             true => Login::of_operator(),
@@ -153,6 +154,10 @@ impl Context<'_> {
         };
         let Admission { backlog, memory, .. } = &*self.admission;
         RedisHandler::new(info, &backlog.held, &memory.kept)
+    }
+
+    pub fn socket(&self) -> SocketUsage {
+        SocketUsage { inbox_bytes: self.unread.len(), ..self.about.socket_of(self.conn) }
     }
 
     /// Why a new client that speaks text has to go.

@@ -17,6 +17,9 @@ pub struct ClientCounts {
     pub wrong_passwords: u64,
     /// Commands that were refused because of the client's user.
     pub denied: u64,
+    /// Those of them in which a key was the reason, or a channel.
+    pub denied_keys: u64,
+    pub denied_channels: u64,
     /// Reads that were answered, and those of them that this node answered from what it has.
     pub reads: u64,
     pub local_reads: u64,
@@ -34,6 +37,11 @@ pub struct ClientCounts {
 impl ClientCounts {
     fn resettable(&self) -> [u64; 4] {
         [self.requests, self.errors, self.hits, self.misses]
+    }
+
+    /// The denials for which neither a key nor a channel was the reason.
+    pub fn denied_commands(&self) -> u64 {
+        self.denied - self.denied_keys - self.denied_channels
     }
 
     pub fn reset_stats(&mut self) {

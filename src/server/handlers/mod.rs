@@ -36,7 +36,7 @@ pub mod users;
 
 use crate::config::Config;
 use crate::host;
-use crate::net::ConnId;
+use crate::net::{ConnId, Port};
 use crate::node;
 use crate::protocol::binary::credentials::Exchange;
 use crate::protocol::binary::frame::MAGIC;
@@ -339,17 +339,16 @@ impl Handlers {
         EtcdCalls::of(self)
     }
 
-    pub fn local_address(&self) -> SocketAddr {
-        self.local_address
-    }
-
     /// The work that all commands so far have caused outside the node.
     pub fn work(&self) -> u64 {
         self.requests.work + self.redis.publishing_work
     }
 
-    fn new_client_info(&mut self, remote: SocketAddr, now: Instant) -> ClientInfo {
-        ClientInfo::new(self.client_ids.issue(), remote, now)
+    fn new_client_info(&mut self, remote: SocketAddr, port: Port, now: Instant) -> ClientInfo {
+        let mut info = ClientInfo::new(self.client_ids.issue(), remote, now);
+        info.local = Some(port.address(self.local_address));
+        info.port = port;
+        info
     }
 
     /// Whether there is nothing to publish and no connection to close.

@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 struct Stub;
 
 impl About for Stub {
+    fn socket_of(&self, _: ConnId) -> crate::net::SocketUsage {
+        Default::default()
+    }
+
     fn answer(&self, question: &Question<'_>, _: &Moment<'_>, _: Version, out: &mut Vec<u8>) {
         let name = format!("{question:?}");
         let name = name.split([' ', '{', '(']).next().unwrap_or_default();

@@ -166,23 +166,15 @@ fn put_shards(nodes: &[ShardNode], version: Version, out: &mut Vec<u8>) {
     put_bulk(out, b"nodes");
     put_array(out, nodes.len());
     for node in nodes {
-        let (host, port) = (&*node.address.host, i64::from(node.address.port));
-        let texts = [
-            ("id", &*node.id),
-            ("ip", host),
-            ("endpoint", host),
-            ("role", if node.is_master { "master" } else { "replica" }),
-            ("health", if node.is_up { "online" } else { "fail" }),
-        ];
-        let numbers = [("port", port), ("replication-offset", node.offset as i64)];
-        put_map(out, version, texts.len() + numbers.len());
-        for (name, text) in texts {
-            put_bulk(out, name.as_bytes());
-            put_bulk(out, text.as_bytes());
-        }
-        for (name, number) in numbers {
-            put_bulk(out, name.as_bytes());
-            put_integer(out, number);
-        }
+        let put_words = |out: &mut Vec<u8>, words: &[&str]| {
+            words.iter().for_each(|word| put_bulk(out, word.as_bytes()));
+        };
+        let (host, role) = (&*node.address.host, if node.is_master { "master" } else { "replica" });
+        put_map(out, version, 7);
+        put_words(out, &["id", &node.id, "port"]);
+        put_integer(out, node.address.port.into());
+        put_words(out, &["ip", host, "endpoint", host, "role", role, "replication-offset"]);
+        put_integer(out, node.offset as i64);
+        put_words(out, &["health", if node.is_up { "online" } else { "fail" }]);
     }
 }

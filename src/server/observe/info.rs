@@ -1,9 +1,10 @@
 //! What a node says of itself: `INFO` in Redis's form, and the same fields for the binary status
 //! request.
 //!
-//! What Redis has too has Redis's name and unit, so that its tools find it. Some tools look for the
-//! first place where a name occurs, so free text and longer names come after short names such as
-//! `used_memory`.
+//! What Redis has too has Redis's name, unit and order, so that its tools find it. A figure that a node
+//! does not measure is left out. It is 0 only if the thing does not exist here, such as a child process.
+//! Some tools look for the first place where a name occurs, so free text and longer names come after
+//! short names such as `used_memory`.
 
 use super::View;
 use super::problems::Problem;
@@ -11,6 +12,7 @@ use super::{log_lines, process};
 use crate::kv::following::{FollowStage, FollowedRedis};
 use crate::kv::parked_elements;
 use crate::logging::{self, clean};
+use crate::net::SocketUsage;
 use crate::node::{DiskSpace, NoGrowth};
 use crate::protocol::etcd::Method;
 use crate::protocol::redis::REDIS_VERSION;
@@ -18,6 +20,7 @@ use crate::raft::{Member, NodeId, Role, number};
 use crate::server::admission::Admission;
 use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
+use crate::server::admission::resident::machine_memory_bytes;
 use crate::server::handlers::command_stats::CommandStats;
 use crate::server::handlers::redis::settings::maxmemory_in_force;
 use std::fmt::Display;
@@ -69,13 +72,19 @@ impl View<'_> {
         separate_store_section(&mut sections, self.port.is_standalone());
         let module =
             |(name, ver): &(_, _)| ("module".to_owned(), format!("name={name},ver={ver},api=1"));
-        sections.push(("Modules", crate::protocol::redis::MODULES.iter().map(module).collect()));
         sections.push(("Search", self.search_section()));
+        let modules = crate::protocol::redis::MODULES.iter().map(module).collect();
+        let mut of_commands = vec![("Modules", modules)];
         let is_asked =
             |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
-        sections.extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
-        sections.extend(is_asked("latencystats").then(|| ("Latencystats", stats.latency_fields())));
-        sections.extend(is_asked("errorstats").then(|| ("Errorstats", stats.error_fields())));
+        of_commands
+            .extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
+        of_commands.extend(is_asked("errorstats").then(|| ("Errorstats", stats.error_fields())));
+        of_commands
+            .extend(is_asked("latencystats").then(|| ("Latencystats", stats.latency_fields())));
+        let at =
+            sections.iter().position(|(title, _)| *title == "Cluster").unwrap_or(sections.len());
+        sections.splice(at..at, of_commands);
         sections
     }
 
@@ -116,6 +125,7 @@ impl View<'_> {
             ("server_time_usec", &(self.node.wall_ms() * 1000)),
             ("uptime_in_seconds", &uptime),
             ("uptime_in_days", &(uptime / (24 * 60 * 60))),
+            ("io_threads_active", &0),
             ("cluster", &self.config.cluster),
             ("cluster_id", &format_args!("{:016x}", identity.cluster_id)),
             ("incarnation", &format_args!("{:016x}", identity.incarnation)),
@@ -126,13 +136,23 @@ impl View<'_> {
     fn clients_section(&self) -> Vec<(String, String)> {
         let watches =
             || self.handlers.redis_clients().map(|(_, client)| client.collected.watches());
+        let largest = |bytes: fn(SocketUsage) -> usize| {
+            let all = self.handlers.redis_clients().map(|(conn, _)| self.net.usage_of(conn));
+            all.map(bytes).max().unwrap_or(0)
+        };
         fields(&[
             ("connected_clients", &self.net.clients()),
             ("cluster_connections", &self.peers.peers_connected()),
             ("encrypted_connections", &self.net.encrypted()),
             ("unencrypted_clients", &self.net.unencrypted_clients()),
             ("maxclients", &self.config.connections_max),
+            ("client_recent_max_input_buffer", &largest(|it| it.inbox_bytes)),
+            ("client_recent_max_output_buffer", &largest(|it| it.outbox_bytes)),
             ("blocked_clients", &self.handlers.redis.blocking.blocked_clients()),
+            ("tracking_clients", &self.handlers.redis.tracking().clients()),
+            ("pubsub_clients", &self.handlers.redis.pubsub().clients()),
+            ("watching_clients", &watches().filter(|keys| *keys > 0).count()),
+            ("total_watched_keys", &watches().sum::<usize>()),
             ("total_blocking_keys", &self.node.wait_queues().keys()),
             ("total_blocking_keys_on_nokey", &self.node.wait_queues().group_keys()),
             ("requests_received", &self.handlers.counts.requests),
@@ -142,10 +162,6 @@ impl View<'_> {
             ("unserved_bytes", &self.net.clients_unserved()),
             ("unserved_clients_closed", &self.net.unserved_closed()),
             ("change_streams", &self.handlers.streams.len()),
-            ("pubsub_clients", &self.handlers.redis.pubsub().clients()),
-            ("tracking_clients", &self.handlers.redis.tracking().clients()),
-            ("watching_clients", &watches().filter(|keys| *keys > 0).count()),
-            ("total_watched_keys", &watches().sum::<usize>()),
             ("etcd_watches", &self.handlers.etcd.watches().len()),
             ("etcd_watch_streams", &self.watch_streams()),
         ])
@@ -164,6 +180,9 @@ impl View<'_> {
         let peak = self.admission.memory.peak.max(used);
         let resident = memory::resident_bytes().unwrap_or(0);
         let maxmemory = maxmemory_in_force(self.node, self.config).unwrap_or(0);
+        let system = machine_memory_bytes().unwrap_or(0);
+        let percent =
+            |part, whole: usize| format!("{:.2}%", 100.0 * part as f64 / whole.max(1) as f64);
         let mut section = fields(&[
             ("used_memory", &used),
             ("used_memory_human", &human(used)),
@@ -171,12 +190,16 @@ impl View<'_> {
             ("used_memory_rss_human", &human(resident as usize)),
             ("used_memory_peak", &peak),
             ("used_memory_peak_human", &human(peak)),
+            ("used_memory_peak_perc", &percent(used, peak)),
             ("used_memory_overhead", &(used - data)),
             ("used_memory_dataset", &data),
-            ("used_memory_scripts", &self.handlers.script_bytes()),
+            ("used_memory_dataset_perc", &percent(data, used)),
+            ("total_system_memory", &system),
+            ("total_system_memory_human", &human(system)),
             ("number_of_cached_scripts", &self.handlers.redis.cached_scripts()),
             ("number_of_functions", &self.node.machine().functions().count()),
             ("number_of_libraries", &self.node.machine().functions().libraries().len()),
+            ("used_memory_scripts", &self.handlers.script_bytes()),
             ("maxmemory", &maxmemory),
             ("maxmemory_human", &human(maxmemory)),
             ("maxmemory_policy", &self.node.eviction_policy().name()),
@@ -186,8 +209,11 @@ impl View<'_> {
                 &format_args!("{:.2}", resident as f64 / used.max(1) as f64),
             ),
             ("mem_fragmentation_bytes", &(resident as usize).saturating_sub(used)),
+            ("mem_replication_backlog", &0),
+            ("mem_clients_slaves", &0),
             ("mem_clients_normal", &buffers.clients),
             ("mem_cluster_links", &buffers.peers),
+            ("mem_allocator", &"mimalloc"),
             ("used_memory_reclaimable", &store.reclaimable_bytes()),
             ("active_defrag_running", &u8::from(self.node.is_defragmenting())),
             ("lazyfree_pending_objects", &store.garbage_items()),
@@ -253,19 +279,28 @@ impl View<'_> {
             ("evicted_clients", &self.admission.memory.closed.count),
             ("keyspace_hits", &hits),
             ("keyspace_misses", &misses),
-            ("total_error_replies", &errors),
-            ("client_output_buffer_limit_disconnections", &self.admission.backlog.closed.count),
-            ("rejected_peer_messages", &self.peers.rejected),
-            ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
-            ("acl_access_denied", &self.handlers.counts.denied),
             ("pubsub_channels", &(pubsub.channels() - pubsub.shard_channels())),
-            ("pubsubshard_channels", &pubsub.shard_channels()),
             ("pubsub_patterns", &pubsub.patterns()),
-            ("pubsub_messages_dropped", &pubsub.dropped()),
+            ("pubsubshard_channels", &pubsub.shard_channels()),
+            ("latest_fork_usec", &0),
+            ("total_forks", &self.handlers.redis.saves.count()),
+            ("migrate_cached_sockets", &0),
+            ("slave_expires_tracked_keys", &0),
             ("tracking_total_keys", &self.handlers.redis.tracking().keys()),
             ("tracking_total_items", &self.handlers.redis.tracking().items()),
-            ("total_forks", &self.handlers.redis.saves.count()),
             ("tracking_total_prefixes", &self.handlers.redis.tracking().prefixes.count()),
+            ("total_error_replies", &errors),
+            ("io_threaded_reads_processed", &0),
+            ("io_threaded_writes_processed", &0),
+            ("client_query_buffer_limit_disconnections", &net.unserved_closed()),
+            ("client_output_buffer_limit_disconnections", &self.admission.backlog.closed.count),
+            ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
+            ("acl_access_denied_cmd", &self.handlers.counts.denied_commands()),
+            ("acl_access_denied_key", &self.handlers.counts.denied_keys),
+            ("acl_access_denied_channel", &self.handlers.counts.denied_channels),
+            ("acl_access_denied", &self.handlers.counts.denied),
+            ("rejected_peer_messages", &self.peers.rejected),
+            ("pubsub_messages_dropped", &pubsub.dropped()),
         ])
     }
 
@@ -372,6 +407,7 @@ impl View<'_> {
             ("rdb_last_bgsave_time_sec", &saves.times().last_s()),
             ("rdb_current_bgsave_time_sec", &saves.times().current_s(self.now)),
             ("rdb_saves", &saves.count()),
+            ("rdb_last_cow_size", &0),
             ("aof_enabled", &u8::from(files.is_none_or(|it| it.is_append_only()))),
             ("aof_rewrite_in_progress", &u8::from(files.is_some_and(|it| it.in_progress().aof))),
             ("aof_rewrite_scheduled", &0),
@@ -379,6 +415,9 @@ impl View<'_> {
             ("aof_current_rewrite_time_sec", &aof_times.current_s(self.now)),
             ("aof_last_bgrewrite_status", &aof_status),
             ("aof_last_write_status", &status(!self.is_out_of_space() && appends)),
+            ("aof_last_cow_size", &0),
+            ("module_fork_in_progress", &0),
+            ("module_fork_last_cow_size", &0),
         ])
     }
 
@@ -524,7 +563,12 @@ impl Lately {
 pub(super) fn cpu_section() -> Vec<(String, String)> {
     let Some([user, system]) = process::cpu_times() else { return Vec::new() };
     let seconds = |time: Duration| format!("{:.6}", time.as_secs_f64());
-    fields(&[("used_cpu_sys", &seconds(system)), ("used_cpu_user", &seconds(user))])
+    fields(&[
+        ("used_cpu_sys", &seconds(system)),
+        ("used_cpu_user", &seconds(user)),
+        ("used_cpu_sys_children", &seconds(Duration::ZERO)),
+        ("used_cpu_user_children", &seconds(Duration::ZERO)),
+    ])
 }
 
 /// As Redis writes it: `1.50M`.

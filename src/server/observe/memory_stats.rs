@@ -1,7 +1,7 @@
-//! `MEMORY STATS`: those of Redis's figures that this node counts.
+//! `MEMORY STATS`: those of Redis's figures that this node counts, in Redis's order.
 
 use super::View;
-use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_map};
+use crate::protocol::redis::resp::{Version, put_bulk, put_fraction, put_integer, put_map};
 use crate::server::admission::memory::resident_bytes;
 
 impl View<'_> {
@@ -13,6 +13,8 @@ impl View<'_> {
         let counts = [
             ("peak.allocated", peak),
             ("total.allocated", used),
+            ("replication.backlog", 0),
+            ("clients.slaves", 0),
             ("clients.normal", buffers.clients),
             ("cluster.links", buffers.peers),
             ("lua.caches", self.handlers.script_bytes()),
@@ -20,7 +22,6 @@ impl View<'_> {
             ("keys.count", keys),
             ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),
             ("dataset.bytes", data),
-            ("fragmentation.bytes", resident.saturating_sub(used)),
         ];
         let ratio = |part: usize, whole: usize| part as f64 / whole.max(1) as f64;
         let ratios = [
@@ -28,17 +29,16 @@ impl View<'_> {
             ("peak.percentage", 100.0 * ratio(used, peak)),
             ("fragmentation", ratio(resident, used)),
         ];
-        put_map(out, version, counts.len() + ratios.len());
+        put_map(out, version, counts.len() + ratios.len() + 1);
         for (name, count) in counts {
             put_bulk(out, name.as_bytes());
             put_integer(out, count as i64);
         }
         for (name, ratio) in ratios {
             put_bulk(out, name.as_bytes());
-            match version {
-                Version::Resp2 => put_bulk(out, ratio.to_string().as_bytes()),
-                Version::Resp3 => out.extend_from_slice(format!(",{ratio}\r\n").as_bytes()),
-            }
+            put_fraction(out, version, ratio);
         }
+        put_bulk(out, b"fragmentation.bytes");
+        put_integer(out, resident.saturating_sub(used) as i64);
     }
 }

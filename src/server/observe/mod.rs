@@ -39,7 +39,7 @@ mod totals;
 mod why;
 
 use crate::config::Config;
-use crate::net::{ConnId, Net, Port};
+use crate::net::{ConnId, Net, Port, SocketUsage};
 use crate::node::{DiskSpace, Node};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
@@ -174,6 +174,10 @@ impl Records {
 }
 
 impl About for Surroundings<'_> {
+    fn socket_of(&self, conn: ConnId) -> SocketUsage {
+        self.net.usage_of(conn)
+    }
+
     fn answer(
         &self,
         question: &Question<'_>,

@@ -122,6 +122,7 @@ impl View<'_> {
         let membership = raft.membership();
         let mut fields = self.instance(name, &leader.unwrap_or_default(), run_id, flags);
         fields.extend(self::fields(&[
+            ("info-refresh", &0),
             ("role-reported", &"master"),
             ("role-reported-time", &"0"),
             ("config-epoch", &raft.term()),
@@ -156,7 +157,6 @@ impl View<'_> {
             ("last-ok-ping-reply", &0),
             ("last-ping-reply", &0),
             ("down-after-milliseconds", &self.config.election.as_millis()),
-            ("info-refresh", &0),
         ]));
         instance
     }
@@ -188,6 +188,7 @@ impl View<'_> {
             let master = master.clone().unwrap_or_default();
             let mut fields = self.instance(&name, &place, self.run_id(id), flags);
             fields.extend(self::fields(&[
+                ("info-refresh", &0),
                 ("role-reported", &"slave"),
                 ("role-reported-time", &"0"),
                 ("master-link-down-time", &"0"),
@@ -289,6 +290,7 @@ impl View<'_> {
                 ("last-hello-message", &"0"),
                 ("voted-leader", &"?"),
                 ("voted-leader-epoch", &"0"),
+                ("info-refresh", &0),
             ]));
             Some(fields)
         };
@@ -359,19 +361,28 @@ impl View<'_> {
         node.raft().leader().is_some_and(|leader| node.is_connected(leader))
     }
 
-    /// Offsets can be compared where this is the same.
-    pub(super) fn replication_id(&self) -> String {
-        format!("{:040x}", self.node.raft().membership().cluster_id)
-    }
-
     /// Redis's section of `INFO`: some libraries look there for the role.
     pub fn replication_section(&self) -> InstanceFields {
+        let mut section = self.role_fields();
+        section.extend(fields(&[
+            // Offsets can be compared where this is the same.
+            ("master_replid", &format_args!("{:040x}", self.node.raft().membership().cluster_id)),
+            ("master_repl_offset", &self.node.machine().applied()),
+            // Without `PSYNC`, there is no second history and no backlog.
+            ("second_repl_offset", &-1),
+            ("repl_backlog_active", &0),
+            ("repl_backlog_size", &0),
+            ("repl_backlog_first_byte_offset", &0),
+            ("repl_backlog_histlen", &0),
+        ]));
+        section
+    }
+
+    fn role_fields(&self) -> InstanceFields {
         if self.port.is_standalone() {
-            return self.standalone_replication_section();
+            return fields(&[("role", &"master"), ("connected_slaves", &0)]);
         }
         let node = self.node;
-        let applied = node.machine().applied();
-        let history = self.replication_id();
         if node.raft().is_leader() {
             let matches = node.raft().match_indexes();
             let others: Vec<_> = self.others().filter(|(_, _, is_up)| *is_up).collect();
@@ -381,8 +392,6 @@ impl View<'_> {
                 let text = format!("ip={host},port={port},state=online,offset={offset},lag=0");
                 section.push((format!("slave{at}"), text));
             }
-            section
-                .extend(fields(&[("master_replid", &history), ("master_repl_offset", &applied)]));
             return section;
         }
         let MasterAddress { host, port } = self.leader_address().unwrap_or_default();
@@ -393,14 +402,12 @@ impl View<'_> {
             ("master_port", &port),
             ("master_link_status", &link),
             ("slave_read_repl_offset", &node.raft().log().last().index),
-            ("slave_repl_offset", &applied),
+            ("slave_repl_offset", &node.machine().applied()),
             ("slave_priority", &100),
             // Any node takes writes, and passes them on.
             ("slave_read_only", &"0"),
             ("replica_announced", &1),
             ("connected_slaves", &0),
-            ("master_replid", &history),
-            ("master_repl_offset", &applied),
         ])
     }
 }

@@ -5,7 +5,6 @@
 //! raftkv's own sections of `INFO` stay truthful, because no Redis library reads them.
 
 use super::View;
-use super::info::fields;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer};
 
 /// What `CONFIG GET` says about replication at a master with Redis's defaults.
@@ -26,15 +25,6 @@ impl View<'_> {
         put_bulk(out, b"master");
         put_integer(out, self.node.machine().applied() as i64);
         put_array(out, 0);
-    }
-
-    pub(super) fn standalone_replication_section(&self) -> Vec<(String, String)> {
-        fields(&[
-            ("role", &"master"),
-            ("connected_slaves", &0),
-            ("master_replid", &self.replication_id()),
-            ("master_repl_offset", &self.node.machine().applied()),
-        ])
     }
 
     /// The value of a setting that only the standalone port has.

@@ -15,7 +15,11 @@ impl View<'_> {
         for (name, value) in &[
             ("acl_access_denied", counts.denied),
             ("acl_access_denied_auth", counts.wrong_passwords),
+            ("acl_access_denied_channel", counts.denied_channels),
+            ("acl_access_denied_cmd", counts.denied_commands()),
+            ("acl_access_denied_key", counts.denied_keys),
             ("client_output_buffer_limit_disconnections", admission.backlog.closed.count),
+            ("client_query_buffer_limit_disconnections", net.unserved_closed()),
             ("evicted_clients", admission.memory.closed.count),
             ("evicted_keys", evicted),
             ("expired_keys", expired),

@@ -295,3 +295,33 @@ fn a_subscriber_that_does_not_read_is_closed_and_others_are_told() {
     });
     assert!(count > 5, "{count} messages are fewer than what a subscriber may leave unread");
 }
+
+/// Libraries parse all three with one function, which fails if a field is missing.
+#[test]
+fn a_client_has_the_same_fields_in_its_info_in_the_list_and_in_the_acl_log() {
+    const NAMES: &str = "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf \
+        qbuf-free argv-mem multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp lib-name \
+        lib-ver io-thread tot-net-in tot-net-out tot-cmds";
+    let cluster = one_node();
+    let (mut client, mut other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    assert_eq!(
+        client.pipeline(&["SET a 1", "SET a 2", "GET a", "GET a"]),
+        ["+OK", "+OK", "2", "2"]
+    );
+    let info = client.ask("CLIENT INFO");
+    let totals = ["tot-cmds", "tot-net-in", "tot-net-out"].map(|name| field(info.trim(), name));
+    assert_eq!(totals, ["5", "120", "24"]);
+    other.expect(&[("ACL SETUSER ann on nopass +client", "+OK"), ("AUTH ann any", "+OK")]);
+    assert!(other.ask("GET a").starts_with("-NOPERM "));
+    other.send(&["CLIENT", "a b=c"]);
+    assert!(other.hear().starts_with("-ERR "));
+    cluster.nc(0, "GET /keys.json HTTP/1.0\r\nAuthorization: Basic YSBiOmM=\r\n\r\n");
+    let (list, log) = (client.ask("CLIENT LIST"), client.ask("ACL LOG"));
+    let logged = log.split(" client-info ").skip(1).filter_map(|it| it.split(" entry-id ").next());
+    let lines: Vec<&str> = info.lines().chain(list.lines()).chain(logged).collect();
+    assert_eq!(lines.len(), 5, "{lines:?}");
+    for line in lines {
+        let names: Vec<_> = line.split(' ').filter_map(|it| it.split('=').next()).collect();
+        assert_eq!(names.join(" "), NAMES);
+    }
+}

@@ -43,7 +43,10 @@ fn resp3_begins_with_its_greeting_and_ends_with_reset() {
     assert_eq!(client.ask("GET none"), "(nil2)");
     let greeting = client.ask("HELLO 3 SETNAME me");
     assert!(greeting.starts_with("{server redis version "), "{greeting}");
-    assert!(greeting.contains(" role master proto :3 "), "{greeting}");
+    assert!(
+        greeting.contains(" proto :3 id :") && greeting.contains(" mode standalone role master "),
+        "{greeting}"
+    );
     client.expect(&[
         ("GET none", "(nil)"),
         ("CLIENT GETNAME", "me"),

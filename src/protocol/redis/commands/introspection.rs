@@ -7,7 +7,7 @@ use crate::protocol::acl::names_in;
 use crate::protocol::redis::key_flags::KeyFlags;
 use crate::protocol::redis::logged::LOGGED;
 use crate::protocol::redis::resp::{
-    Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
+    Version, put_array, put_bulk, put_integer, put_map, put_null, put_set, put_simple,
 };
 use crate::protocol::redis::table::{CATEGORIES, Call, find, names, rows};
 
@@ -143,8 +143,7 @@ impl CommandQuery {
                 put_array(out, wanted.len());
                 for name in wanted {
                     match name.and_then(|name| find(name.as_bytes())) {
-                        Some(row) => row.put_info(out),
-                        None if version == Version::Resp2 => out.extend_from_slice(b"*-1\r\n"),
+                        Some(row) => row.put_info(out, version),
                         None => put_null(out, version),
                     }
                 }
@@ -173,7 +172,7 @@ impl Row {
 
     /// Its entry in `COMMAND INFO`: name, arity, flags, key positions, categories and subcommands.
     /// Cluster clients find keys by them. The lists of tips and of key specs are empty.
-    pub fn put_info(&self, out: &mut Vec<u8>) {
+    pub fn put_info(&self, out: &mut Vec<u8>, version: Version) {
         put_array(out, 10);
         put_bulk(out, self.name.as_bytes());
         // Redis counts the name, and a negative arity means that more arguments may follow.
@@ -186,17 +185,20 @@ impl Row {
         let names_others = self.logged.is_some_and(|row| row.may_search());
         let is_movable = names_others || self.keys.iter().any(KeySpec::is_movable);
         flags.extend(is_movable.then_some("movablekeys"));
-        put_array(out, flags.len());
+        put_set(out, version, flags.len());
         flags.iter().for_each(|flag| put_simple(out, flag));
         let (first, last, step) = reported_range(self.keys);
         let place = |place: i64| if place > 0 { place + names - 1 } else { place };
         [place(first), place(last), step].into_iter().for_each(|number| put_integer(out, number));
         let categories = || CATEGORIES.into_iter().filter(|name| self.categories.contains(name));
-        put_array(out, categories().count());
+        put_set(out, version, categories().count());
         categories().for_each(|name| put_simple(out, &format!("@{name}")));
-        (0..2).for_each(|_| put_array(out, 0));
-        put_array(out, self.subcommands.len());
-        self.subcommands.iter().for_each(|row| row.put_info(out));
+        (0..2).for_each(|_| put_set(out, version, 0));
+        match self.subcommands.len() {
+            0 => put_set(out, version, 0),
+            count => put_array(out, count),
+        }
+        self.subcommands.iter().for_each(|row| row.put_info(out, version));
     }
 
     /// Its entry in `COMMAND DOCS`.

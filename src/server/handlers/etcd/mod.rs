@@ -367,7 +367,7 @@ pub fn is_call(context: &Context<'_>) -> bool {
 impl Context<'_> {
     fn new_etcd_client(&mut self, wire: CallWire) -> EtcdClient {
         self.has_spoken = true;
-        let number = self.shared.new_client_info(self.remote, self.now).id;
+        let number = self.shared.client_ids.issue();
         EtcdClient {
             wire,
             output: GatedOutput::new(&self.shared.etcd.sync_gate, self.conn),

@@ -25,10 +25,14 @@ pub struct ClientInfo {
     /// Rises with every Redis client of this process.
     pub id: u64,
     pub remote: SocketAddr,
+    /// The address of its port. `None`: the client speaks another protocol.
+    pub local: Option<SocketAddr>,
     pub port: Port,
     pub since: Instant,
     pub last_command_at: Instant,
     pub command: CommandName,
+    /// How many commands it has sent.
+    pub commands: u64,
     pub version: Version,
     pub db: Db,
     pub name: String,
@@ -90,10 +94,12 @@ impl ClientInfo {
         ClientInfo {
             id,
             remote,
+            local: None,
             port: Port::Main,
             since: now,
             last_command_at: now,
             command: CommandName::default(),
+            commands: 0,
             version: Version::default(),
             db: 0,
             name: String::new(),
@@ -118,7 +124,9 @@ impl ClientInfo {
         self.login.reset();
         *self = ClientInfo {
             login: std::mem::take(&mut self.login),
+            local: self.local,
             port: self.port,
+            commands: self.commands,
             last_command_at: self.last_command_at,
             library_name: std::mem::take(&mut self.library_name),
             library_version: std::mem::take(&mut self.library_version),
@@ -132,8 +140,10 @@ impl ClientInfo {
         names.iter().map(|name| name.capacity()).sum::<usize>() + self.login.bytes()
     }
 
-    /// Takes note of a command. Returns whether the client wants no reply to it.
-    pub fn note_command(&mut self, command: CommandName, now: Instant) -> bool {
+    /// Takes note of `count` commands, and of the last one's name. Returns whether the client wants no
+    /// reply.
+    pub fn note_command(&mut self, command: CommandName, count: usize, now: Instant) -> bool {
+        self.commands += count as u64;
         (self.last_command_at, self.command) = (now, command);
         let is_silent = self.replies != Replies::On;
         if self.replies == Replies::SkipNext {
@@ -168,33 +178,26 @@ impl ClientInfo {
 }
 
 impl ClientInfo {
-    /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name. `main` is the address of the
-    /// main port.
-    pub fn is_one_of(
-        &self,
-        clients: &Clients,
-        is_subscribed: bool,
-        main: SocketAddr,
-        now: Instant,
-    ) -> bool {
+    /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name.
+    pub fn is_one_of(&self, clients: &Clients, is_subscribed: bool, now: Instant) -> bool {
         let Clients { ids, address, local_address, kind, user, age_min, not_me: _ } = clients;
         let kind_of = if is_subscribed { ClientKind::PubSub } else { ClientKind::Normal };
         let age = (now - self.since).as_secs();
-        let is = |wanted: &Option<String>, address: SocketAddr| {
-            wanted.as_ref().is_none_or(|wanted| *wanted == address.to_string())
+        let is = |wanted: &Option<String>, address: Option<SocketAddr>| {
+            wanted.is_none() || *wanted == address.map(|it| it.to_string())
         };
         (ids.is_empty() || ids.contains(&self.id))
             && kind.is_none_or(|kind| kind == kind_of)
             && user.as_ref().is_none_or(|wanted| wanted == self.login.name())
             && age_min.is_none_or(|least| age >= least)
-            && is(address, self.remote)
-            && is(local_address, self.port.address(main))
+            && is(address, Some(self.remote))
+            && is(local_address, self.local)
     }
 }
 
 impl RedisHandler {
-    pub fn is_one_of(&self, clients: &Clients, local: SocketAddr, now: Instant) -> bool {
-        self.info.is_one_of(clients, !self.subscriptions.is_empty(), local, now)
+    pub fn is_one_of(&self, clients: &Clients, now: Instant) -> bool {
+        self.info.is_one_of(clients, !self.subscriptions.is_empty(), now)
     }
 }
 
@@ -299,8 +302,7 @@ impl RedisHandler {
 
     /// Closes the connections that are meant. Returns how many they are.
     fn kill(&mut self, context: &mut Context<'_>, clients: &Clients) -> u64 {
-        let is_me =
-            !clients.not_me && self.is_one_of(clients, context.shared.local_address, context.now);
+        let is_me = !clients.not_me && self.is_one_of(clients, context.now);
         if is_me {
             context.leave(self);
         }
@@ -311,8 +313,7 @@ impl RedisHandler {
 impl Handlers {
     /// Closes these clients, except one that is being read. Returns how many they are.
     pub(crate) fn kill_clients(&mut self, clients: &Clients, now: Instant) -> u64 {
-        let matching =
-            self.redis_clients().filter(|(_, it)| it.is_one_of(clients, self.local_address, now));
+        let matching = self.redis_clients().filter(|(_, it)| it.is_one_of(clients, now));
         let matching: Vec<_> = matching.map(|(conn, _)| conn).collect();
         for conn in &matching {
             self.all.close(*conn, "a client has said CLIENT KILL");

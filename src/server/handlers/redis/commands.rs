@@ -366,7 +366,8 @@ impl RedisHandler {
         context.consume(words.bytes);
         self.shared_wait.note_command(words.bytes);
         context.shared.counts.requests += 1;
-        context.is_silent = self.info.note_command(CommandName::new(row, &words.args), context.now);
+        context.is_silent =
+            self.info.note_command(CommandName::new(row, &words.args), 1, context.now);
     }
 
     /// Like `consume_command`, for an `EXEC` that stays in the inbox until its reply ends.
@@ -621,28 +622,11 @@ impl RedisHandler {
         let info = &mut self.info;
         info.version = version.unwrap_or(info.version);
         info.name = name.unwrap_or_else(|| std::mem::take(&mut info.name));
-        let id = info.id as i64;
+        let id = info.id;
         let mode = context.shared.redis.mode(info.port);
         let leads = context.node.raft().is_leader() || info.port.is_standalone();
-        context.say(self, |out, version| {
-            resp::put_map(out, version, 7);
-            let mut field = |name: &str, value: &str| {
-                resp::put_bulk(out, name.as_bytes());
-                resp::put_bulk(out, value.as_bytes());
-            };
-            // redis-py refuses its client-side cache under any other name. `INFO` has the real one.
-            field("server", "redis");
-            // Some libraries decide by its first number what they may send.
-            field("version", redis::REDIS_VERSION);
-            field("mode", mode);
-            field("role", if leads { "master" } else { "replica" });
-            resp::put_bulk(out, b"proto");
-            resp::put_integer(out, if version == Version::Resp3 { 3 } else { 2 });
-            resp::put_bulk(out, b"id");
-            resp::put_integer(out, id);
-            resp::put_bulk(out, b"modules");
-            redis::put_modules(out, version);
-        })
+        let role = if leads { "master" } else { "replica" };
+        context.say(self, |out, version| redis::put_hello(out, version, id, mode, Some(role)))
     }
 
     /// `RAFT CLUSTER id`. Sessions, changes and versions of keys are named by log indexes, which

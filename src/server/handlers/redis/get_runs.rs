@@ -280,7 +280,7 @@ impl RedisHandler {
         self.command = Some(first.row);
         let (commands, index) = (context.unread[..bytes].into(), context.node.machine().applied());
         context.consume(bytes);
-        self.info.note_command(CommandName::new(self.command, &[]), context.now);
+        self.info.note_command(CommandName::new(self.command, &[]), count, context.now);
         let (row, further_commands) = (first.row, count as u32 - 1);
         let run = GetRun { replies, row, commands, index, further_commands };
         let slot = self.slots.next_id();

@@ -151,8 +151,9 @@ impl RedisHandler {
         });
         let (refused, user) = (checked.err()?, self.info.login.name());
         if let NotAllowed::Denied(denial) = &refused {
-            let (client, remote) = (Some(self.info.id), self.info.remote);
-            let asker = Asker { user, client, remote, at: host::now() };
+            let (conn, at) = (context.asked.recipient.conn, host::now());
+            let line = self.line(conn, context.redis, Default::default(), at);
+            let asker = Asker { user, client: Some(&line), remote: self.info.remote, at };
             context.access.note_denial(asker, denial, "toplevel", context.counts);
         }
         Some(error_reply(&refused.error(user)))

@@ -7,6 +7,7 @@
 
 pub(super) mod admin;
 pub mod blocking;
+pub mod client_line;
 pub mod clients;
 pub mod commands;
 pub(crate) mod frequencies;

@@ -108,7 +108,7 @@ impl RedisHandler {
             context.admission.served(0, Cost::default());
             count += 1;
         }
-        self.info.note_command(CommandName::new(self.command, &[]), context.now);
+        self.info.note_command(CommandName::new(self.command, &[]), count, context.now);
         self.info.end_caching();
         self.caught_up = None;
         self.message_barrier = Default::default();

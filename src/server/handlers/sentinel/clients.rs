@@ -4,10 +4,11 @@
 use super::SentinelClient;
 use super::commands::{SentinelReply, not_at_sentinel};
 use crate::kv::DEFAULT_USER;
-use crate::logging::clean;
-use crate::protocol::redis::resp::{self, Version};
+use crate::net::ConnId;
+use crate::protocol::redis::resp;
 use crate::protocol::redis::{CLIENT_HELP, Call, ClientCommand, Clients, Replies};
 use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::client_line::ClientActivity;
 use crate::util::sorting;
 
 impl SentinelClient {
@@ -24,7 +25,9 @@ impl SentinelClient {
             ClientCommand::GetName if self.info.name.is_empty() => resp::put_null(out, version),
             ClientCommand::GetName => resp::put_bulk(out, self.info.name.as_bytes()),
             ClientCommand::Help => resp::put_lines(out, CLIENT_HELP),
-            ClientCommand::Info => resp::put_text(out, version, &self.line(context)),
+            ClientCommand::Info => {
+                resp::put_text(out, version, &(self.line(context.conn, context) + "\n"))
+            }
             ClientCommand::List(clients) => {
                 resp::put_text(out, version, &self.list(context, &clients));
             }
@@ -61,42 +64,27 @@ impl SentinelClient {
     }
 
     fn is_one_of(&self, clients: &Clients, context: &Context<'_>) -> bool {
-        self.info.is_one_of(
-            clients,
-            self.is_subscribed(),
-            context.shared.local_address,
-            context.now,
-        )
+        self.info.is_one_of(clients, self.is_subscribed(), context.now)
     }
 
     /// The clients that `clients` selects, oldest first.
     fn list(&self, context: &Context<'_>, clients: &Clients) -> String {
-        let all = context.shared.sentinel_clients().map(|(_, client)| client).chain([self]);
-        let mut wanted: Vec<_> = all.filter(|client| client.is_one_of(clients, context)).collect();
-        sorting::sort_by_key(&mut wanted, |client| client.info.id);
-        wanted.iter().map(|client| client.line(context)).collect()
+        let all = context.shared.sentinel_clients().chain([(context.conn, self)]);
+        let mut wanted: Vec<_> =
+            all.filter(|(_, client)| client.is_one_of(clients, context)).collect();
+        sorting::sort_by_key(&mut wanted, |(_, client)| client.info.id);
+        wanted.iter().map(|(conn, client)| client.line(*conn, context) + "\n").collect()
     }
 
-    /// The fields of Redis's line that have a meaning here.
-    fn line(&self, context: &Context<'_>) -> String {
-        let info = &self.info;
-        format!(
-            "id={} addr={} laddr={} name={} age={} idle={} flags={} db=0 sub={} psub={} ssub=0 \
-             multi=-1 cmd={} user={DEFAULT_USER} redir=-1 resp={} lib-name={} lib-ver={}\n",
-            info.id,
-            info.remote,
-            info.port.address(context.shared.local_address),
-            info.name,
-            context.now.saturating_duration_since(info.since).as_secs(),
-            context.now.saturating_duration_since(info.last_command_at).as_secs(),
-            if self.is_subscribed() { 'P' } else { 'N' },
-            self.subscriptions.channels.len(),
-            self.subscriptions.patterns.len(),
-            clean(&info.command.to_string()),
-            if info.version == Version::Resp3 { 3 } else { 2 },
-            info.library_name,
-            info.library_version,
-        )
+    pub(super) fn line(&self, conn: ConnId, context: &Context<'_>) -> String {
+        let activity = ClientActivity {
+            channels: self.subscriptions.channels.len(),
+            patterns: self.subscriptions.patterns.len(),
+            kept_bytes: self.kept_bytes(),
+            socket: context.about.socket_of(conn),
+            ..ClientActivity::default()
+        };
+        self.info.line(DEFAULT_USER, &activity, context.now)
     }
 }
 

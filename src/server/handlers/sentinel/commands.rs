@@ -45,7 +45,7 @@ impl SentinelClient {
     pub(super) fn dispatch(&mut self, context: &mut Context<'_>, words: &[&[u8]]) -> Step {
         let row = redis::find(words[0]).filter(|row| COMMANDS.contains(&row.name));
         context.shared.sentinel.commands += 1;
-        context.is_silent = self.info.note_command(CommandName::new(row, words), context.now);
+        context.is_silent = self.info.note_command(CommandName::new(row, words), 1, context.now);
         let mut reply = SentinelReply::default();
         let executed = match row {
             Some(row) => self.execute(context, row, words, &mut reply),
@@ -138,14 +138,16 @@ impl SentinelClient {
             return Err(NO_PASSWORD.to_owned());
         }
         if !password.accepts(wanted) {
-            context.note_wrong_password(wanted.name.as_deref().unwrap_or(DEFAULT_USER), None);
+            let line = self.line(context.conn, context);
+            context
+                .note_wrong_password(wanted.name.as_deref().unwrap_or(DEFAULT_USER), Some(&line));
             return Err(WRONG_PASSWORD.to_owned());
         }
         self.is_authenticated = true;
         Ok(())
     }
 
-    /// `HELLO`. As in Redis, a sentinel's reply has no `role`.
+    /// `HELLO`.
     fn greet(
         &mut self,
         context: &mut Context<'_>,
@@ -163,17 +165,7 @@ impl SentinelClient {
         }
         let version = greeting.version.unwrap_or(self.info.version);
         self.info.version = version;
-        resp::put_map(out, version, 6);
-        for text in ["server", "redis", "version", redis::REDIS_VERSION, "proto"] {
-            resp::put_bulk(out, text.as_bytes());
-        }
-        resp::put_integer(out, if version == Version::Resp3 { 3 } else { 2 });
-        resp::put_bulk(out, b"id");
-        resp::put_integer(out, self.info.id as i64);
-        for text in ["mode", "sentinel", "modules"] {
-            resp::put_bulk(out, text.as_bytes());
-        }
-        resp::put_array(out, 0);
+        redis::put_hello(out, version, self.info.id, "sentinel", None);
         Ok(())
     }
 

@@ -73,8 +73,7 @@ impl SentinelClient {
             return Err(Pause::Refused(refused));
         }
         context.has_spoken = true;
-        let mut info = context.shared.new_client_info(context.remote, context.now);
-        info.port = context.port;
+        let info = context.shared.new_client_info(context.remote, context.port, context.now);
         let state = &mut context.shared.sentinel;
         state.connections += 1;
         Ok(SentinelClient {

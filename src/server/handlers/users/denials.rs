@@ -2,12 +2,18 @@
 //! nobody floods it.
 
 use super::Access;
+use crate::kv::DEFAULT_USER;
 use crate::logging::clean;
 use crate::net::ConnId;
 use crate::protocol::acl::Denial;
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
+use crate::protocol::redis::resp::{
+    Version, put_array, put_bulk, put_fraction, put_integer, put_map,
+};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
+use crate::server::handlers::redis::client_line::ClientActivity;
+use crate::server::handlers::redis::clients::ClientInfo;
+use crate::util::stamp::unix_ms;
 use log::warn;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -29,6 +35,7 @@ pub struct Denials {
     /// When the log was told of a wrong password.
     told_at: Option<Instant>,
     entries_max: Option<usize>,
+    next_id: u64,
 }
 
 #[derive(Debug)]
@@ -40,19 +47,30 @@ struct DenialEntry {
     object: String,
     user: String,
     client: String,
+    /// The time of the newest refusal.
     at: Instant,
+    id: u64,
+    /// Unix times of the first refusal and of the newest.
+    created_ms: u64,
+    updated_ms: u64,
 }
 
 impl Denials {
-    fn note(&mut self, new: DenialEntry) {
+    fn note(&mut self, mut new: DenialEntry) {
         let is_same = |known: &DenialEntry| {
             (known.reason, known.context) == (new.reason, new.context)
                 && (&known.object, &known.user) == (&new.object, &new.user)
                 && new.at.saturating_duration_since(known.at) < SAME_WITHIN
         };
-        let same = self.entries.iter().position(is_same).and_then(|at| self.entries.remove(at));
-        let count = new.count + same.map_or(0, |same| same.count);
-        self.entries.push_front(DenialEntry { count, ..new });
+        match self.entries.iter().position(is_same).and_then(|at| self.entries.remove(at)) {
+            Some(same) => {
+                new.count += same.count;
+                new.id = same.id;
+                new.created_ms = same.created_ms;
+            }
+            None => self.next_id += 1,
+        }
+        self.entries.push_front(new);
         self.entries.truncate(self.entries_max());
     }
 
@@ -74,35 +92,60 @@ impl Denials {
         let short = |name: &str| {
             clean(name).chars().take(DENIED_NAME_BYTES_MAX / char::MAX.len_utf8()).collect()
         };
-        let number = client.map(|id| format!("id={id} ")).unwrap_or_default();
-        let (object, user) = (short(object), short(user));
-        let client = format!("{number}addr={remote}");
-        self.note(DenialEntry { count: 1, reason, context, object, user, client, at });
+        // A client of another protocol has no id. With a wrong password, it is not logged in.
+        let login = if reason == "auth" { DEFAULT_USER } else { user };
+        let of_other =
+            || ClientInfo::new(0, remote, at).line(login, &ClientActivity::default(), at);
+        let line = client.map_or_else(of_other, str::to_owned);
+        let fields = line.split(' ').map(|it| &it[..it.floor_char_boundary(DENIED_NAME_BYTES_MAX)]);
+        let now_ms = unix_ms();
+        self.note(DenialEntry {
+            count: 1,
+            reason,
+            context,
+            object: short(object),
+            user: short(user),
+            client: fields.collect::<Vec<_>>().join(" "),
+            at,
+            id: self.next_id,
+            created_ms: now_ms,
+            updated_ms: now_ms,
+        });
     }
 
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 
-    /// The fields of Redis 7.0.
     pub fn put(&self, out: &mut Vec<u8>, version: Version, entries_max: usize, now: Instant) {
         put_array(out, self.entries.len().min(entries_max));
         for entry in self.entries.iter().take(entries_max) {
-            put_map(out, version, 7);
+            put_map(out, version, 10);
             put_bulk(out, b"count");
             put_integer(out, entry.count as i64);
-            let age = now.saturating_duration_since(entry.at).as_secs_f64();
-            let fields = [
+            let texts = [
                 ("reason", entry.reason),
                 ("context", entry.context),
                 ("object", &entry.object),
                 ("username", &entry.user),
-                ("age-seconds", &format!("{age:.3}")),
-                ("client-info", &entry.client),
             ];
-            for (name, value) in fields {
+            for (name, text) in texts {
                 put_bulk(out, name.as_bytes());
-                put_bulk(out, value.as_bytes());
+                put_bulk(out, text.as_bytes());
+            }
+            put_bulk(out, b"age-seconds");
+            let age_ms = now.saturating_duration_since(entry.at).as_millis();
+            put_fraction(out, version, age_ms as f64 / 1000.0);
+            put_bulk(out, b"client-info");
+            put_bulk(out, entry.client.as_bytes());
+            let numbers = [
+                ("entry-id", entry.id),
+                ("timestamp-created", entry.created_ms),
+                ("timestamp-last-updated", entry.updated_ms),
+            ];
+            for (name, number) in numbers {
+                put_bulk(out, name.as_bytes());
+                put_integer(out, number as i64);
             }
         }
     }
@@ -112,8 +155,8 @@ impl Denials {
 #[derive(Debug, Clone, Copy)]
 pub struct Asker<'a> {
     pub user: &'a str,
-    /// The number of a client that has one.
-    pub client: Option<u64>,
+    /// The line of a Redis client, as in `CLIENT INFO`.
+    pub client: Option<&'a str>,
     pub remote: SocketAddr,
     pub at: Instant,
 }
@@ -128,6 +171,8 @@ impl Access {
         counts: &mut ClientCounts,
     ) {
         counts.denied += 1;
+        counts.denied_keys += u64::from(matches!(denial, Denial::Key(_)));
+        counts.denied_channels += u64::from(matches!(denial, Denial::Channel(_)));
         let (reason, object) = (denial.reason(), denial.object());
         self.audit_event(asker.remote, "denied", asker.user, reason, Some(object.as_bytes()));
         self.denials.note_entry(asker, reason, context, &object);
@@ -160,11 +205,11 @@ impl Access {
 }
 
 impl Context<'_> {
-    /// Notes a denial for the client of this connection. `client`: its number, if it has one.
+    /// Notes a denial for the client of this connection. `client`: its line, if it has one.
     pub fn note_denial(
         &mut self,
         user: &str,
-        client: Option<u64>,
+        client: Option<&str>,
         denial: &Denial,
         context: &'static str,
     ) {
@@ -173,7 +218,7 @@ impl Context<'_> {
     }
 
     /// Notes a wrong password of the client of this connection.
-    pub fn note_wrong_password(&mut self, user: &str, client: Option<u64>) {
+    pub fn note_wrong_password(&mut self, user: &str, client: Option<&str>) {
         let asker = Asker { user, client, remote: self.remote, at: self.now };
         self.shared.access.note_wrong_password(self.conn, asker, &mut self.shared.counts);
     }
@@ -183,20 +228,25 @@ impl Context<'_> {
 mod tests {
     use super::*;
 
-    fn entry(object: usize, at: Instant) -> DenialEntry {
-        let (object, user, client) = (object.to_string(), String::new(), String::new());
-        DenialEntry { count: 1, reason: "key", context: "toplevel", object, user, client, at }
+    fn note(denials: &mut Denials, object: usize, at: Instant) {
+        let client = format!("id=1 name={} db=0", "n".repeat(1000));
+        let asker =
+            Asker { user: "ann", client: Some(&client), remote: ([127, 0, 0, 1], 1).into(), at };
+        denials.note_entry(asker, "key", "toplevel", &object.to_string());
     }
 
     #[test]
     fn equal_refusals_are_one_entry_and_the_oldest_goes_first() {
         let (mut denials, now) = (Denials::default(), Instant::now());
-        denials.note(entry(0, now));
-        denials.note(entry(0, now));
+        note(&mut denials, 0, now);
+        note(&mut denials, 0, now);
+        let DenialEntry { id, client, .. } = &denials.entries[0];
+        assert!(*id == 0 && client.len() < 2 * DENIED_NAME_BYTES_MAX && client.ends_with("n db=0"));
         assert_eq!((denials.entries.len(), denials.entries[0].count), (1, 2));
-        denials.note(entry(0, now + SAME_WITHIN));
+        note(&mut denials, 0, now + SAME_WITHIN);
+        assert_eq!(denials.entries[0].id, 1);
         assert_eq!((denials.entries.len(), denials.entries[0].count), (2, 1));
-        (1..=DENIALS_MAX).for_each(|object| denials.note(entry(object, now)));
+        (1..=DENIALS_MAX).for_each(|object| note(&mut denials, object, now));
         assert_eq!(denials.entries.len(), DENIALS_MAX);
         assert_eq!(denials.entries.back().unwrap().object, "1");
     }

@@ -14,7 +14,6 @@ mod tried_password;
 
 use super::context::Context;
 use super::redis::RedisHandler;
-use super::redis::clients::ClientInfo;
 use crate::kv::{DEFAULT_USER, Grant, User, Users};
 use crate::node::{Node, Service};
 use crate::protocol::acl::{self, Credentials, Denial};
@@ -377,8 +376,9 @@ impl RedisHandler {
                     return Err(error);
                 }
                 let place = if self.collected.is_queueing() { "multi" } else { "toplevel" };
-                let ClientInfo { login, id, .. } = &self.info;
-                context.note_denial(login.name(), Some(*id), &denial, place);
+                let line =
+                    self.line(context.conn, &context.shared.redis, context.socket(), context.now);
+                context.note_denial(self.info.login.name(), Some(&line), &denial, place);
             }
             return Err(error);
         }
@@ -404,7 +404,9 @@ impl RedisHandler {
             Ok(()) => info.asks_sentinel |= wanted.name.as_deref() == Some(SENTINEL_USER),
             Err(LoginError::WrongPassword) => {
                 let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
-                context.note_wrong_password(name, Some(self.info.id));
+                let line =
+                    self.line(context.conn, &context.shared.redis, context.socket(), context.now);
+                context.note_wrong_password(name, Some(&line));
             }
             Err(_) => {}
         }

@@ -50,7 +50,11 @@ fn clients_learn_how_many_arguments_a_command_has_and_which_are_keys() {
     ] {
         let head = format!("*10 ${} {name} :{arity}", name.len());
         let [two, three] = replies(&format!("COMMAND INFO {name}"));
-        assert!(two == three && two.starts_with(&format!("*1 {head} {flags} {keys} *")), "{two}");
+        assert!(two.starts_with(&format!("*1 {head} {flags} {keys} *")), "{two}");
+        assert!(
+            three.replace('~', "*") == two && three.contains(&flags.replace('*', "~")),
+            "{three}"
+        );
     }
     let [get, _] = replies("COMMAND INFO get");
     assert!(get.ends_with(":1 *3 +@read +@string +@fast *0 *0 *0"), "{get}");
@@ -62,7 +66,7 @@ fn clients_ask_about_all_commands_or_about_some() {
     let all = redis::markdown_table().lines().count() - 2;
     let both = |reply: &str| [reply.to_owned(), reply.to_owned()];
     assert_eq!(replies("COMMAND COUNT"), both(&format!(":{all}")));
-    assert_eq!(replies("COMMAND INFO nothing"), ["*1 *-1", "*1 _"]);
+    assert_eq!(replies("COMMAND INFO nothing"), ["*1 $-1", "*1 _"]);
     assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *GETE?"), both("*2 $5 getex $6 hgetex"));
     assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *|no-e*"), both("*1 $15 client|no-evict"));
     let sketches = "*3 $5 pfadd $7 pfcount $7 pfmerge";

@@ -210,9 +210,10 @@ impl RedisHandler {
         is_tracked: bool,
     ) {
         let Recipient { conn, arrived: at, .. } = context.asked.recipient;
-        let ClientInfo { login, id, remote, skips_own_writes, .. } = &self.info;
+        let ClientInfo { login, remote, skips_own_writes, .. } = &self.info;
         for denial in &notes.denials {
-            let asker = Asker { user: login.name(), client: Some(*id), remote: *remote, at };
+            let line = self.line(conn, context.redis, Default::default(), at);
+            let asker = Asker { user: login.name(), client: Some(&line), remote: *remote, at };
             context.access.note_denial(asker, denial, "lua", context.counts);
         }
         let own_write = (notes.has_entry && *skips_own_writes).then_some(index);

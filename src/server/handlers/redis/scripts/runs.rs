@@ -90,7 +90,7 @@ impl RedisHandler {
         }
         context.shared.script_runner.account_for_time(began, context.node, context.admission);
         context.now = context.shared.script_runner.time_in_turn(context.now);
-        self.info.note_command(CommandName::new(self.command, &[]), context.now);
+        self.info.note_command(CommandName::new(self.command, &[]), count, context.now);
         self.info.end_caching();
         (self.caught_up, self.surveys) = (None, None);
         self.message_barrier = Default::default();

@@ -107,7 +107,7 @@ impl RedisHandler {
         let mut out = Vec::new();
         resp::put_map(&mut out, info.version, 3);
         resp::put_bulk(&mut out, b"flags");
-        resp::put_array(&mut out, flags.len());
+        resp::put_set(&mut out, info.version, flags.len());
         flags.iter().for_each(|flag| resp::put_bulk(&mut out, flag.as_bytes()));
         resp::put_bulk(&mut out, b"redirect");
         resp::put_integer(&mut out, tracking.redirect_id(context.conn));
