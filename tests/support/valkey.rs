@@ -26,16 +26,21 @@ impl Valkey {
     }
 
     pub fn start_program(program: &str, flags: &[&str]) -> Self {
+        Self::start_command(Command::new(program), flags)
+    }
+
+    /// `command` may have a configuration file, which must be the first argument.
+    pub fn start_command(mut command: Command, flags: &[&str]) -> Self {
         let port = free_ports(1)[0];
         // `SORT ALPHA` follows the locale.
-        let process = Command::new(program)
+        let process = command
             .env("LC_ALL", "C")
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""])
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
-            .unwrap_or_else(|error| panic!("{program}: {error}"));
+            .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let valkey = Valkey { process, port };
         await_condition("Valkey to listen", || TcpStream::connect(valkey.address()).is_ok());
         valkey

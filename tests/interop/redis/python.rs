@@ -95,7 +95,8 @@ fn its_sentinel_client_writes_through_the_death_of_the_leader() {
     sentinel_client_survives_the_leader(client);
 }
 
-/// The sequences go to each node in turn. `differential/leeway.py` says what may differ.
+/// The sequences go to each node in turn. `differential/leeway.py` says what may differ. The run ends
+/// with the named fields of `differential/fields.py`.
 #[test]
 #[ignore = "needs python3 and Redis 8"]
 fn random_commands_of_every_type_get_the_replies_of_redis() {
@@ -105,6 +106,44 @@ fn random_commands_of_every_type_get_the_replies_of_redis() {
     let mut client = python_with("differential");
     let (status, report, errors) = run(client.args([nodes.join(","), redis.address()]));
     assert_eq!(status, Some(0), "{report}{errors}");
+}
+
+#[test]
+#[ignore = "needs python3 and Redis 8"]
+fn cluster_mode_and_the_sentinel_port_have_the_fields_of_redis() {
+    let mut cluster = Cluster::stopped(2, &[&STEADY[..], &["--cluster-enabled", "yes"]].concat());
+    let ports: Vec<String> = free_ports(3).iter().map(u16::to_string).collect();
+    for (node, port) in ports[..2].iter().enumerate() {
+        let mut command = cluster.command(node);
+        command.args(["--sentinel-port", port]);
+        cluster.start_command(node, command);
+    }
+    let leader = cluster.await_voters(&[0, 1]);
+    let start = |name: &str, settings: String, flags: &[&str]| {
+        let directory = cluster.log_path(0).with_file_name(name);
+        std::fs::create_dir(&directory).expect("the directory is the test's own");
+        std::fs::write(directory.join("redis.conf"), settings).expect("the same");
+        let mut command =
+            Command::new(std::env::var("REDIS_SERVER").unwrap_or("redis-server".into()));
+        command.arg("redis.conf").current_dir(directory);
+        Valkey::start_command(command, flags)
+    };
+    let shard = start("shard", format!("cluster-enabled yes\ncluster-port {}\n", ports[2]), &[]);
+    Resp::over(shard.connect()).expect(&[("CLUSTER ADDSLOTSRANGE 0 16383", "+OK")]);
+    // One Redis stands for the master, its replica and the other sentinel.
+    let watched = Valkey::start_redis();
+    let (at, id) = (watched.address().replace(':', " "), "a".repeat(40));
+    let settings = format!(
+        "sentinel monitor mymaster {at} 2\nsentinel known-replica mymaster {at}\n\
+         sentinel known-sentinel mymaster {at} {id}\nsentinel down-after-milliseconds mymaster 600000\n"
+    );
+    let sentinel = start("sentinel", settings, &["--sentinel"]);
+    let sentinel_port = format!("127.0.0.1:{}", ports[leader]);
+    for (ours, theirs) in [(cluster.address(leader), shard), (sentinel_port, sentinel)] {
+        let mut client = python_with("differential");
+        let (status, report, errors) = run(client.args([&ours, &theirs.address(), "--seeds", "0"]));
+        assert_eq!(status, Some(0), "{report}{errors}");
+    }
 }
 
 #[test]

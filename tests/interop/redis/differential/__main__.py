@@ -1,6 +1,8 @@
 """Sends seeded random commands to raftkv and to a real Redis 8, and compares the replies.
 
 It deletes all data on both servers. commands.txt says what is sent, and leeway.py what may differ.
+At the end, fields.py compares the replies with named fields. With --seeds 0, that also works in cluster mode
+and at a sentinel's port.
 Start Redis with LC_ALL=C, because SORT ALPHA follows the locale.
 """
 
@@ -8,6 +10,7 @@ import argparse
 import sys
 from collections import Counter
 
+import fields
 from compare import Pair
 from report import describe, kind_of
 from sequences import FAMILIES, Generator
@@ -61,7 +64,9 @@ def main() -> int:
     for (label, kind_text), count in sorted(kinds.items()):
         print(f"{count:5} {label:22} {kind_text}")
     print(f"{options.seeds} seeds, {sent} commands, {kinds.total()} differences of {len(kinds)} kinds")
-    return 1 if kinds else 0
+    of_fields = dict.fromkeys(fields.differences(nodes, options.theirs))
+    print(*of_fields, f"{len(of_fields)} differences in named fields", sep="\n")
+    return 1 if kinds or of_fields else 0
 
 
 if __name__ == "__main__":

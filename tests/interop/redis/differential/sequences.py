@@ -15,8 +15,10 @@ SCRIPTS = [
     "redis.setresp(3) return redis.call(unpack(ARGV))",
     "redis.setresp(3) return redis.pcall(unpack(ARGV))",
     "return type(redis.pcall(unpack(ARGV)))",
-    ("redis.setresp(3) local r = redis.pcall(unpack(ARGV)) "
-    "return type(r) == 'table' and (r.err and 'err' or next(r)) or type(r)"),
+    (
+        "redis.setresp(3) local r = redis.pcall(unpack(ARGV)) "
+        "return type(r) == 'table' and (r.err and 'err' or next(r)) or type(r)"
+    ),
 ]
 TOKEN = re.compile(r"<\w+>|\)[+#*]|[\[\]{}|(]|[^\s\[\]{}|()]+")
 LINE = re.compile(r"(?:(\d+)\* )?(?:([?!]) )?(.*)")
@@ -139,7 +141,9 @@ class Generator:
         at, junk = self.random.randint(1, len(whole)), self.random.choice(words.JUNK)
         if self.chance(0.15):
             return tuple(word.lower() for word in whole)
-        if at < len(whole) and (self.chance(0.25) or whole[at] in [*words.KEYS, *words.SKETCHES, *words.PLACES, b"lex"]):
+        if at < len(whole) and (
+            self.chance(0.25) or whole[at] in [*words.KEYS, *words.SKETCHES, *words.PLACES, b"lex"]
+        ):
             return whole[:at]
         return (*whole[:at], junk, *whole[at + 1 :])
 
