@@ -217,7 +217,7 @@ impl About for Surroundings<'_> {
                 text(&info::text(&view.sections_of_all(sections, totals), sections))
             }
             Question::SentinelInfo { sections, is_subscribed } => {
-                text(&info::text(&view.sentinel_sections(*is_subscribed), sections))
+                view.put_sentinel_info(sections, *is_subscribed, out);
             }
             Question::Why => text(&view.why().text()),
             Question::Word(word) => text(&view.word(*word)),

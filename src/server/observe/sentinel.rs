@@ -5,7 +5,7 @@
 //! The sentinel port also names the main ports of the master and of the replicas, because libraries
 //! check there that a node has the role that they were told. Only its list of sentinels differs.
 
-use super::info::{Sections, cpu_section, fields};
+use super::info::{self, cpu_section, fields};
 use super::{View, log_lines};
 use crate::config::parse_host_port;
 use crate::node::{DiskSpace, Node};
@@ -232,7 +232,12 @@ impl View<'_> {
 
     /// `INFO` at the sentinel port. It has no figure of the data or of their clients. `is_subscribed` is
     /// about the client that asks, which is not among the handlers meanwhile.
-    pub(super) fn sentinel_sections(&self, is_subscribed: bool) -> Sections {
+    pub(super) fn put_sentinel_info(
+        &self,
+        wanted: &[String],
+        is_subscribed: bool,
+        out: &mut Vec<u8>,
+    ) {
         let (state, others) = (&self.handlers.sentinel, || self.handlers.sentinel_clients());
         let subscribers = others().filter(|(_, client)| client.is_subscribed()).count();
         let clients = fields(&[
@@ -244,13 +249,15 @@ impl View<'_> {
             ("total_connections_received", &state.connections),
             ("total_commands_processed", &state.commands),
         ]);
-        vec![
+        let sections = vec![
             ("Server", self.server_section()),
             ("Clients", clients),
             ("Stats", stats),
             ("CPU", cpu_section()),
             ("Sentinel", self.sentinel_section()),
-        ]
+        ];
+        // Unlike a server, a sentinel sends a plain string in RESP3 too.
+        put_bulk(out, info::text(&sections, wanted).as_bytes());
     }
 
     fn sentinel_section(&self) -> InstanceFields {
