@@ -161,7 +161,7 @@ def set_up(server: Connection, address: str) -> None:
 
 def observe(address: str) -> tuple[bytes, dict[tuple[str, int], Reply]]:
     """The server's mode, and its replies by request and protocol."""
-    replies = {}
+    replies: dict[tuple[str, int], Reply] = {}
     with closing(Connection(address)) as server:
         mode = as_map(server.ask("HELLO", "2"))["mode"].value
         if mode == b"standalone":
