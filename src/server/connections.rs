@@ -18,7 +18,7 @@ use super::peers::{Evidence, Peers};
 use super::silence::Links;
 use crate::config::Config;
 use crate::net::tls::HANDSHAKE_FAILED;
-use crate::net::{ConnId, Net};
+use crate::net::{ConnId, Net, SocketUsage};
 use crate::node::{self, Node};
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::redis::resp;
@@ -42,6 +42,10 @@ struct Lent<'a> {
 }
 
 impl About for Lent<'_> {
+    fn socket_of(&self, conn: ConnId) -> SocketUsage {
+        self.links.net().usage_of(conn)
+    }
+
     fn answer(
         &self,
         question: &Question<'_>,
