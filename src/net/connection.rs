@@ -312,7 +312,13 @@ impl Connection {
             // A peer's messages are large, so the rest of one is read directly into the inbox.
             let in_place = keep && self.peer.is_some() && !self.inbox.bytes().is_empty();
             let place = if in_place { self.inbox.spare(most) } else { &mut scratch[..most] };
-            match transport.read(place) {
+            // Most clients close without TLS's alert. Their requests say themselves where they end.
+            let is_secured = transport.tls().is_some_and(|it| !it.is_handshaking());
+            let read = transport.read(place).or_else(|error| match error.kind() {
+                ErrorKind::UnexpectedEof if is_secured => Ok(0),
+                _ => Err(error),
+            });
+            match read {
                 Ok(0) => {
                     self.half_closed = true;
                     self.may_read = false;
