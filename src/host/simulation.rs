@@ -54,6 +54,8 @@ pub trait Socket: Read + Write {
     fn take_error(&self) -> io::Result<Option<io::Error>>;
     fn shut_sending(&self);
     fn set_user_timeout(&self, timeout: Duration);
+    /// `None` after a reset.
+    fn unacknowledged_bytes(&self) -> Option<usize>;
 }
 
 impl fmt::Debug for dyn Listener {

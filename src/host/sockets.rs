@@ -94,6 +94,13 @@ impl TcpStream {
         Ok(())
     }
 
+    /// At least the written bytes that the other side's kernel lacks, and 0 once it has all. `None`: the
+    /// connection has failed.
+    #[cfg(feature = "server")]
+    pub fn unacknowledged_bytes(&self) -> Option<usize> {
+        either!(self, |it| send_queue_bytes(it), |it| it.unacknowledged_bytes())
+    }
+
     pub fn shut_sending(&self) -> io::Result<()> {
         either!(self, |it| it.shutdown(Shutdown::Write)?, |it| it.shut_sending());
         Ok(())
@@ -114,6 +121,18 @@ impl TcpStream {
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
         either!(self, |it| it.take_error())
     }
+}
+
+/// The memory of the segments that the kernel keeps until they are acknowledged. A Unix socket has none.
+#[cfg(feature = "server")]
+fn send_queue_bytes(socket: &mio::net::TcpStream) -> Option<usize> {
+    use nix::{getsockopt_impl, libc, sockopt_impl};
+    const QUEUED: usize = libc::SK_MEMINFO_WMEM_QUEUED as usize;
+    sockopt_impl!(MemInfo, GetOnly, libc::SOL_SOCKET, libc::SO_MEMINFO, [u32; QUEUED + 1]);
+    // A sandbox may lack the option. What its socket has taken then counts as received.
+    let queued = nix::sys::socket::getsockopt(socket, MemInfo).map_or(0, |it| it[QUEUED]);
+    // A reset empties the queue, too, and leaves the socket without a peer.
+    SockRef::from(socket).peer_addr().ok().map(|_| queued as usize)
 }
 
 impl Read for TcpStream {

@@ -129,9 +129,9 @@ pub use machine::session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen
 pub(crate) use machine::settings::{ClusterSetting, Override, SettingChange, Settings};
 pub(crate) use machine::steps::moment_of;
 pub(crate) use queues::{
-    CELERY_BINDINGS, Confirmation, HeldPop, Holder, KNOWN_QUEUE_PREFIXES, PARKED_PREFIX,
-    PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Recorder, has_known_jobs, is_pop,
-    may_be_known_schedule, may_pop_known_job, parked_elements, parked_queues,
+    CELERY_BINDINGS, Confirmation, HeldPop, Holder, KNOWN_QUEUE_PREFIXES, Marks, PARKED_PREFIX,
+    PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, has_known_jobs, is_pop, marks_of_pop,
+    marks_of_schedule, may_be_known_schedule, may_pop_known_job, parked_elements, parked_queues,
 };
 pub use redis::Db;
 #[cfg(feature = "server")]

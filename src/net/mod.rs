@@ -521,6 +521,15 @@ impl Net {
         self.known(conn).is_some_and(|it| it.hung_up_at.is_none_or(|at| at < it.read_at + AT_ONCE))
     }
 
+    /// `None`: the connection has failed.
+    #[cfg(feature = "server")]
+    pub(crate) fn send_progress(&self, conn: ConnId) -> Option<SendProgress> {
+        let known = self.known(conn)?;
+        let lacking = known.unsent() + known.socket()?.unacknowledged_bytes()?;
+        let written = known.taken + known.outbox.len() as u64;
+        Some(SendProgress { written, acknowledged: written.saturating_sub(lacking as u64) })
+    }
+
     /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether
     /// it does.
     pub(crate) fn limit_unacknowledged(&mut self, conn: ConnId, timeout: Duration) -> bool {
@@ -541,6 +550,14 @@ impl Net {
     pub(crate) fn reached_addr(&self, conn: ConnId) -> Option<SocketAddr> {
         self.known(conn)?.socket()?.local_addr().ok()
     }
+}
+
+/// Bytes that were put into a connection's outbox since it began.
+#[cfg(feature = "server")]
+pub(crate) struct SendProgress {
+    pub written: u64,
+    /// The other side's kernel has at least these.
+    pub acknowledged: u64,
 }
 
 /// What happened to a connection, in words, because error numbers mean nothing to most people.

@@ -29,6 +29,8 @@ pub(super) struct Checked {
     pub defines_index: bool,
     /// A step makes a value out of whole keys.
     pub builds: bool,
+    /// A step is a pop that may take from a protected queue.
+    pub has_holder: bool,
     /// The most that the words of a long step take while it runs.
     pub running_bytes: usize,
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
@@ -258,11 +260,12 @@ impl Node {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let times = (self.raft.is_leader() && Command::may_set_times(bytes)).then(|| self.times());
         let (mut of_steps, mut earliest_ms) = (NeedsSum::default(), NEVER_MS);
-        let (mut builds, mut running_bytes) = (false, 0);
+        let (mut builds, mut has_holder, mut running_bytes) = (false, false, 0);
         let command = limits.decode_visiting(bytes, Counts::Unlimited, |step| {
             of_steps.add(step, store);
             if let Op::Command(command) = &step.op {
                 builds |= command.grows && command.builds_from_keys();
+                has_holder |= command.holder.is_some();
                 if command.words.len() > SHORT_BYTES_MAX {
                     running_bytes = command.running_bytes().max(running_bytes);
                 }
@@ -293,6 +296,7 @@ impl Node {
                     answer_bytes,
                     id,
                     builds: builds && measured_growth.is_none(),
+                    has_holder,
                     running_bytes,
                     earliest_expiry_ms: times.map(|_| earliest_ms),
                     is_of_script: measured_growth.is_some(),

@@ -73,6 +73,7 @@ pub(crate) use clock::{PULSE_EVERY, Pulse};
 pub use commands::CallHost;
 pub(crate) use commands::UNKNOWN_COMMAND;
 pub(crate) use functions::NO_FUNCTION;
+pub(crate) use held_pops::ScriptHold;
 pub use keys::KnownKeys;
 pub(crate) use keys::{Seen, written_key};
 pub use loading::Loading;

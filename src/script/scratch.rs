@@ -3,6 +3,7 @@
 //! changed yet.
 
 use super::clock::{Clock, Pulse};
+use super::held_pops::ScriptHold;
 use super::keys::{Keys, KnownKeys, Seen};
 use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
@@ -152,7 +153,7 @@ pub(crate) struct Scratch<'a> {
     pub(super) keys: Keys<'a>,
     pub(super) clock: Rc<Clock>,
     pub(super) pulse: Pulse<'a>,
-    steps: StepBuffer,
+    pub(super) steps: StepBuffer,
     published: Vec<Published>,
     used: Used,
     /// The reply of the first step, if that is a command.
@@ -161,8 +162,7 @@ pub(crate) struct Scratch<'a> {
     failure: Option<String>,
     pub(super) has_read_functions: bool,
     pub(super) lacks_space: bool,
-    /// A protected key, and the [`Invocation::holder`] for what the script takes from it.
-    pub hold: Option<(&'a [u8], &'a [u8; 32])>,
+    pub hold: Option<ScriptHold<'a>>,
 }
 
 impl<'a> Scratch<'a> {

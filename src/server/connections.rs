@@ -121,8 +121,12 @@ impl<D: Disk> Server<D> {
                 break pause;
             }
         };
-        if let Handler::Etcd(client) = &handler {
-            self.net.set_provided_for(conn, client.has_grants());
+        match &mut handler {
+            Handler::Etcd(client) => self.net.set_provided_for(conn, client.has_grants()),
+            Handler::Redis(client) if client.consumer.has_held_pops() => {
+                client.consumer.is_between_pipelines = self.unread(conn) == 0;
+            }
+            _ => {}
         }
         if matches!(pause, Pause::NeedMore | Pause::TurnIsOver) {
             let incomplete = if matches!(pause, Pause::NeedMore) { self.unread(conn) } else { 0 };
@@ -189,6 +193,9 @@ impl<D: Disk> Server<D> {
             return Err(Pause::TurnIsOver);
         }
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
+        if let Handler::Redis(client) = handler {
+            handlers.redis.held_pops.look_at(client, net);
+        }
         let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = greeting(handler, conn, replica.node(), peers, net);
@@ -393,19 +400,18 @@ impl<D: Disk> Server<D> {
         if handler.has_stream() && half_closed {
             return self.handlers.streams.note_half_closed(&mut self.handlers.all, conn);
         }
+        let may_end = half_closed || handler.is_leaving();
         if half_closed {
             self.handlers.redis.blocking.note_half_closed(conn, self.replica.inputs());
-            self.handlers.redis.held_pops.note_end_of_input(
-                &mut self.handlers.all.redis(),
-                conn,
-                &self.net,
-            );
+        }
+        if may_end && let Some(Handler::Redis(client)) = self.handlers.all.get_mut(&conn) {
+            self.handlers.redis.held_pops.look_at(client, &self.net);
         }
         let Some(handler) = self.handlers.all.get(&conn) else { return };
         if handler.owes_answers() || !self.admission.admits(conn) {
             return;
         }
-        if handler.is_leaving() || half_closed {
+        if may_end {
             self.let_go(conn);
         }
     }
@@ -457,7 +463,7 @@ impl<D: Disk> Server<D> {
         let handler = self.handlers.all.get(&conn);
         self.expect_pending_work(handler.map_or(0, Handler::pending_bytes));
         self.handlers.redis.blocking.forget(conn, self.replica.inputs());
-        self.handlers.forget(conn);
+        self.handlers.forget(conn, &self.net);
         self.admission.forget(conn);
     }
 

@@ -474,9 +474,10 @@ impl<D: Disk> Server<D> {
         self.drop_not_sent();
         self.handlers.all.tidy();
         self.read_ahead();
-        let Server { handlers, replica, net, admission, .. } = self;
-        let ended = handlers.etcd_calls().tick(replica.inputs(), net, admission, now);
-        handlers.redis.held_pops.settle(&mut handlers.all.redis(), replica.inputs(), net, now);
+        let Server { handlers, replica, net, peers, admission, .. } = self;
+        let mut ended = handlers.etcd_calls().tick(replica.inputs(), net, admission, now);
+        let (held_pops, clients) = (&mut handlers.redis.held_pops, &mut handlers.all.redis());
+        ended.extend(held_pops.tick(clients, replica.inputs(), peers, net, now));
         handlers.redis.blocking.tick(replica.node(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);

@@ -39,6 +39,7 @@ impl<D: Disk> Server<D> {
                     self.replica.inputs().spread_commit();
                 }
             }
+            Message::FailedClient => self.handlers.redis.held_pops.note_failure_elsewhere(now),
             Message::HasListeners(has_listeners) => self.peers.note_listeners(from, has_listeners),
             Message::KnownMembers(members) => self.peers.note_known_members(from, members),
             Message::LeaderPriority(priority) => self.receive_priority(from, priority, now),

@@ -240,10 +240,11 @@ impl<D: Disk> Server<D> {
             let files = self.handlers.redis.saves.files.as_ref();
             let awaits_exit = files.is_some_and(|it| it.awaiting_stop.contains(&conn));
             let Some(handler) = self.handlers.all.get_mut(&conn) else { continue };
-            if let Handler::Redis(client) = handler
-                && (!may_publish || step == StopStep::Receipt)
-            {
-                client.stop_listening();
+            if let Handler::Redis(client) = handler {
+                self.handlers.redis.held_pops.look_at(client, &self.net);
+                if !may_publish || step == StopStep::Receipt {
+                    client.stop_listening();
+                }
             }
             if !handler.is_leaving() || handler.owes_answers() {
                 are_closed = false;

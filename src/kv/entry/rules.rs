@@ -5,7 +5,7 @@
 //! never changes or goes once it is released. The rows of commands and opcodes have their own levels.
 
 use super::level::{
-    FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13,
+    FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, LEVEL_14,
 };
 
 /// A lease may have any number of keys.
@@ -115,3 +115,6 @@ pub const BOUNDED_JSON_WRITES: FeatureLevel = LEVEL_13;
 pub const KNOWN_JOBS: FeatureLevel = LEVEL_13;
 /// The node of a waiting client claims a pop before it replies, and nobody else returns it then.
 pub const CLAIMED_DELIVERIES: FeatureLevel = LEVEL_13;
+
+/// The entry of a pop says which elements are jobs, and apply recognises none.
+pub const MARKED_JOBS: FeatureLevel = LEVEL_14;

@@ -150,6 +150,7 @@ impl Machine {
             (_, EntryKind::Queues) => {
                 let at = EntryMoment { index: revision, now_ms: self.clock_ms };
                 let outcome = self.queues.apply(QueuesChange::decode(bytes)?, &mut self.store, at);
+                self.count_holds();
                 Some(Executed { index: entry.index, outcome })
             }
             (_, EntryKind::Command) => {
@@ -239,6 +240,7 @@ impl Machine {
         // A job that was popped before must not return into the copy.
         if is_accepted && begins_alone {
             self.queues.drop_all_holds(self.store.agreed_level());
+            self.count_holds();
         }
         Ok(outcome)
     }
@@ -525,8 +527,14 @@ impl Machine {
         {
             let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
             self.queues.note_write(&op.ops(), outcome, index, &mut self.store, at);
+            self.count_holds();
         }
         outcome
+    }
+
+    /// The holds may have changed. They count in the size of the store.
+    pub(super) fn count_holds(&mut self) {
+        self.store.set_held_bytes(self.queues.held_bytes());
     }
 
     fn execute_on_keys(

@@ -1,7 +1,7 @@
 //! What one pop has taken from a protected queue, and who has to confirm it.
 
 use super::jobs::{self, Job, Recorder};
-use super::{execute, known};
+use super::{Marks, execute, level_13};
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Invocation, put_db, read_db};
 use crate::kv::{EntryMoment, Store};
@@ -17,7 +17,7 @@ pub(crate) struct Holder {
     pub node: NodeId,
     /// The node never uses it for another connection, in this process or a later one.
     pub connection: u64,
-    /// The pops of a connection count from 1.
+    /// It rises with each pop of the connection, and is at least 1.
     pub pop: u64,
 }
 
@@ -30,6 +30,9 @@ const IS_PART: u64 = 1 << 63;
 const PART_BITS: u32 = 24;
 
 impl Holder {
+    /// The length of [`Holder::to_bytes`].
+    pub const BYTES: usize = 32;
+
     /// The pop itself, if this is the holder of one of its parts.
     pub fn whole(self) -> Holder {
         let pop =
@@ -38,14 +41,26 @@ impl Holder {
     }
 
     /// For [`Invocation::holder`]. The pop also confirms those of its connection up to `confirmed`.
-    pub fn to_bytes(self, confirmed: u64) -> [u8; 32] {
+    pub fn to_bytes(self, confirmed: u64) -> [u8; Holder::BYTES] {
         let numbers = [self.node, self.connection, self.pop, confirmed].map(u64::to_be_bytes);
         std::array::from_fn(|at| numbers[at / 8][at % 8])
     }
 
-    pub(super) fn from_bytes(bytes: &[u8; 32]) -> (Self, u64) {
+    /// Also returns the pop up to which it confirms, and the marks that follow.
+    pub(super) fn from_bytes(bytes: &[u8]) -> (Self, u64, Marks<'_>) {
         let number = |at: usize| u64::from_be_bytes(bytes.as_chunks().0[at]);
-        (Holder { node: number(0), connection: number(1), pop: number(2) }, number(3))
+        let holder = Holder { node: number(0), connection: number(1), pop: number(2) };
+        (holder, number(3), Marks(&bytes[Holder::BYTES..]))
+    }
+
+    /// The holder of a delivery may name only a node. No connection would confirm its hold.
+    pub fn is_of_connection(bytes: &[u8]) -> bool {
+        Holder::from_bytes(bytes).0.pop > 0
+    }
+
+    /// Those bytes with these marks.
+    pub fn marked(bytes: &[u8], marks: Marks<'_>) -> Vec<u8> {
+        [&bytes[..Holder::BYTES], marks.0].concat()
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -87,6 +102,12 @@ pub(crate) fn is_pop(name: &str) -> bool {
     )
 }
 
+/// The list to which a pop moves its element.
+pub(super) fn moved_to<'a>(pop: &Invocation<'a>) -> Option<&'a [u8]> {
+    let name = pop.row.signature.name;
+    pop.arguments().nth(1).filter(|_| name.ends_with("lmove") || name.ends_with("rpoplpush"))
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HeldPop {
     pub holder: Holder,
@@ -115,9 +136,8 @@ impl HeldPop {
     ) -> Option<HeldPop> {
         let name = Some(pop.row.signature.name).filter(|name| is_pop(name))?;
         let mut words = strings_in(reply);
-        let moves = name.ends_with("lmove") || name.ends_with("rpoplpush");
-        let moved_to = pop.arguments().nth(1).filter(|_| moves).map(Box::from);
-        let names_key = !moves && (name.starts_with('b') || name.ends_with("mpop"));
+        let moved_to = moved_to(pop).map(Box::from);
+        let names_key = moved_to.is_none() && (name.starts_with('b') || name.ends_with("mpop"));
         let key = if names_key { words.next()? } else { pop.arguments().next()? };
         let place = match name.trim_start_matches('b') {
             "lpop" => Place::Head,
@@ -150,7 +170,7 @@ impl HeldPop {
     }
 
     /// Who may record its job.
-    pub fn recorder(&self) -> Option<Recorder> {
+    pub(super) fn recorder(&self) -> Option<Recorder> {
         self.job.map(|job| job.recorder)
     }
 
@@ -158,10 +178,14 @@ impl HeldPop {
         self.recorder() == Some(Recorder::Celery) && jobs::is_celery_task(&self.words[0])
     }
 
+    pub(super) fn all_have(&self, marks: Marks<'_>) -> bool {
+        self.words.iter().step_by(self.words_per_element()).all(|element| marks.are_in(element))
+    }
+
     pub(super) fn has_only_known_jobs(&self, store: &Store) -> bool {
         let mut elements = self.words.iter().step_by(self.words_per_element());
         store.database(self.db).is_some_and(|store| {
-            elements.all(|it| known::is_known_job(store, &self.key, self.key_type(), it))
+            elements.all(|it| level_13::is_known_job(store, &self.key, self.key_type(), it))
         })
     }
 

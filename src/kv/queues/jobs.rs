@@ -18,7 +18,7 @@ const UUID_BYTES: usize = 36;
 
 /// Who takes the job, and with which write it records it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Recorder {
+pub(super) enum Recorder {
     /// `HSET unacked TAG ...`
     Celery = 0,
     /// `HSET rq:job:ID status started`, because RQ 3.1 retries an abandoned job only if it has this

@@ -1,6 +1,6 @@
 //! Protected queues. A pop from one keeps its elements in a *hold* until they are known to be safe.
 //! Otherwise they return to the end that they left. Patterns name such queues, and the jobs of the known
-//! libraries need none (`known.rs`).
+//! libraries need none (`libraries.rs`).
 //!
 //! A hold ends when the log shows the library's own record of its job (`records.rs`), or the next pop of
 //! its connection. Each node decides about the other holds of its own connections, and the leader about
@@ -12,7 +12,9 @@ mod change;
 mod deliveries;
 mod hold;
 mod jobs;
-mod known;
+mod level_13;
+mod libraries;
+mod marks;
 mod parking;
 mod records;
 mod rules;
@@ -21,24 +23,25 @@ mod tests;
 
 pub(crate) use change::QueuesChange;
 pub(crate) use hold::{HeldPop, Holder, is_pop};
-pub(crate) use jobs::Recorder;
-pub(crate) use known::{
-    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, has_known_jobs, may_be_known_schedule, may_pop_known_job,
+pub(crate) use libraries::{
+    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, has_known_jobs, marks_of_pop, marks_of_schedule,
+    may_be_known_schedule, may_pop_known_job,
 };
+pub(crate) use marks::Marks;
 pub(crate) use parking::{PARKED_PREFIX, parked_elements, parked_queues};
 pub(crate) use rules::{Confirmation, Protected};
 
 use super::entry::op::{Op, Ops, Report, Step};
 use super::redis::{Db, Invocation, row_named};
 use super::{EntryMoment, FeatureLevel, Outcome, Store, glob, parse_integer};
-use crate::kv::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, NOTED_COPIES, RECORDED_JOBS};
+use crate::kv::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, MARKED_JOBS, NOTED_COPIES, RECORDED_JOBS};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_integer};
 use crate::util::sorting;
 use crate::util::vec_map::VecMap;
 use deliveries::{Deliveries, key_hash};
-use jobs::JobId;
+use jobs::{JobId, Recorder};
 use records::WaitingCopy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -130,23 +133,23 @@ impl Queues {
     }
 
     /// Whether the jobs of the known libraries are protected without a pattern.
-    pub fn knows_jobs(level: FeatureLevel) -> bool {
+    fn knows_jobs(level: FeatureLevel) -> bool {
         level >= KNOWN_JOBS
     }
 
-    /// Whether a pop with a holder keeps these elements.
-    pub fn protects(&self, taken: &HeldPop, store: &Store) -> bool {
+    /// Whether a pop with a holder and these marks keeps these elements.
+    pub fn protects(&self, taken: &HeldPop, marks: Marks<'_>, store: &Store) -> bool {
         let level = store.agreed_level();
         self.rule_of(&taken.key).is_some()
             || (self.covers_celery(level) && taken.is_celery_task())
-            || (Queues::knows_jobs(level) && taken.has_only_known_jobs(store))
+            || taken.all_have(marks)
+            || ((KNOWN_JOBS..MARKED_JOBS).contains(&level) && taken.has_only_known_jobs(store))
     }
 
-    /// Who is expected to record the job of a hold. Messages like Celery's also serve programs that
-    /// record nothing, for which there is the rule `delivered`.
-    pub fn recorder_of(&self, hold: &HeldPop, level: FeatureLevel) -> Option<Recorder> {
-        hold.recorder().filter(|recorder| match recorder {
-            _ if level < RECORDED_JOBS => false,
+    /// Whether a library is expected to record the job of a hold. Messages like Celery's also serve
+    /// programs that record nothing, for which there is the rule `delivered`.
+    pub fn awaits_record(&self, hold: &HeldPop) -> bool {
+        hold.recorder().is_some_and(|recorder| match recorder {
             Recorder::Celery => self.rule_of(&hold.key) != Some(Confirmation::Delivered),
             Recorder::SidekiqWorker => false,
             Recorder::Rq | Recorder::SidekiqScheduler | Recorder::HueyScheduler => true,
@@ -164,6 +167,10 @@ impl Queues {
 
     pub fn held_elements(&self) -> usize {
         self.held_elements
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes
     }
 
     pub fn returned_elements(&self) -> u64 {
@@ -274,7 +281,9 @@ impl Queues {
         store: &Store,
     ) -> bool {
         let level = store.agreed_level();
-        let Some((holder, confirmed)) = pop.holder.map(Holder::from_bytes) else { return false };
+        let Some((holder, confirmed, marks)) = pop.holder.map(Holder::from_bytes) else {
+            return false;
+        };
         // The leader has named only the node, so no connection would confirm a hold.
         if pop.is_delivery && holder.pop == 0 {
             return false;
@@ -284,7 +293,7 @@ impl Queues {
             self.remove(holder);
         }
         let taken = HeldPop::of_reply((holder, index), (db, pop), reply);
-        let Some(taken) = taken.filter(|taken| self.protects(taken, store)) else { return false };
+        let Some(taken) = taken.filter(|it| self.protects(it, marks, store)) else { return false };
         for mut hold in if level >= RECORDED_JOBS { taken.into_parts() } else { vec![taken] } {
             if !self.returns.is_empty() {
                 hold.returns = self.returns.remove(&hold.fingerprint()).unwrap_or(0);

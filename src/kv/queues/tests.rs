@@ -33,7 +33,8 @@ fn run_in(
     let row = row_named(line.split(' ').next().unwrap());
     let words = &Invocation::encode_words(row.signature.name, &words[1..]);
     let plain = Invocation::new(row, words, 1000);
-    let invocation = Invocation { version, level: LEVEL_8, holder: holder.as_ref(), ..plain };
+    let invocation =
+        Invocation { version, level: LEVEL_8, holder: holder.as_ref().map(|it| &it[..]), ..plain };
     let op = RedisOp::to_write(db, Writing::Command(invocation));
     apply(machine, Command::Write { request: None, op }.to_bytes())
 }
@@ -280,6 +281,30 @@ fn a_known_job_is_held_without_a_pattern_from_level_13_on() {
         assert_eq!(machine.queues().returned_elements(), held as u64);
         machine.begin_snapshot();
         assert_eq!(finish_and_load_snapshot(machine).1.queues(), machine.queues());
+    }
+}
+
+#[test]
+fn from_level_14_on_only_the_marks_of_its_entry_make_an_element_a_job() {
+    let job = r#"{"class":"Mail","jid":"a"}"#;
+    let other_library = Marks(b"id name\nticket\n");
+    for (marks, element, held) in [
+        (Marks::NONE, job, 0),
+        (Marks::ANY, "permit", 1),
+        (other_library, "name,id", 1),
+        (other_library, "ticket", 1),
+        (other_library, job, 0),
+    ] {
+        let machine = &mut Machine::default();
+        machine.store_to_read().set_agreed_level(MARKED_JOBS);
+        run(machine, &format!("rpush queue:a {element}"));
+        let words = &Invocation::encode_words("rpop", &[b"queue:a"]);
+        let holder = Holder::marked(&holder(1, 1).to_bytes(0), marks);
+        let pop = Invocation::new(row_named("rpop"), words, 1000).held_by(&holder);
+        let op = RedisOp::to_write(0, Writing::Command(pop));
+        assert_eq!(apply(machine, Command::Write { request: None, op }.to_bytes()), element);
+        assert_eq!(machine.queues().held_elements(), held, "{element}");
+        assert_eq!(machine.store().stored_bytes() > 0, held > 0);
     }
 }
 

@@ -7,9 +7,10 @@ use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Sees, Writing, commands, extent};
 use crate::kv::collections::{Collection, Type};
+use crate::kv::rules::MARKED_JOBS;
 use crate::kv::{
-    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LEVEL_8, LEVEL_10, LEVEL_12, LEVEL_13,
-    NEVER_MS, NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, Holder, ITEM_BYTES, LEVEL_8, LEVEL_10, LEVEL_12,
+    LEVEL_13, Marks, NEVER_MS, NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -47,8 +48,8 @@ pub(crate) struct Invocation<'a> {
     /// The time in milliseconds and the random seed with which a script has run it. Otherwise both come
     /// from the entry.
     pub moment: Option<(u64, u64)>,
-    /// For a pop that may take from a protected queue: [`crate::kv::Holder::to_bytes`].
-    pub holder: Option<&'a [u8; 32]>,
+    /// For a pop that may take from a protected queue: [`Holder::to_bytes`], and perhaps [`Marks`].
+    pub holder: Option<&'a [u8]>,
     /// The leader pops for a client that waits at the holder's node (`kv/queues/deliveries/`).
     pub is_delivery: bool,
     /// That is another node, which has to claim the delivery before it sends the reply.
@@ -78,8 +79,9 @@ impl<'a> Invocation<'a> {
     }
 
     /// The same pop, which may take from a protected queue.
-    pub fn held_by(self, holder: &'a [u8; 32]) -> Self {
-        Invocation { holder: Some(holder), level: self.level.max(LEVEL_8), ..self }
+    pub fn held_by(self, holder: &'a [u8]) -> Self {
+        let level = if holder.len() > Holder::BYTES { MARKED_JOBS } else { LEVEL_8 };
+        Invocation { holder: Some(holder), level: self.level.max(level), ..self }
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -386,12 +388,13 @@ fn put_words(out: &mut Vec<u8>, name: &str, args: &[&[u8]]) {
     }
 }
 
-fn read_holder<'a>(
-    reader: &mut Reader<'a>,
-    level: FeatureLevel,
-) -> Result<&'a [u8; 32], Malformed> {
-    let holder = reader.blob("holder")?.try_into().ok().filter(|_| level >= LEVEL_8);
-    holder.ok_or(Malformed("holder of a pop"))
+fn read_holder<'a>(reader: &mut Reader<'a>, level: FeatureLevel) -> Result<&'a [u8], Malformed> {
+    let holder = reader.blob("holder")?;
+    match holder.get(Holder::BYTES..) {
+        Some([]) if level >= LEVEL_8 => Ok(holder),
+        Some(marks) if level >= MARKED_JOBS => Marks::check(marks).map(|()| holder),
+        _ => Err(Malformed("holder of a pop")),
+    }
 }
 
 fn read_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Malformed> {

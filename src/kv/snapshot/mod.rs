@@ -417,6 +417,7 @@ impl Loader {
         machine.settings = head.settings;
         machine.indexes = Indexes::of(definitions);
         (machine.functions, machine.queues) = (functions, queues);
+        machine.count_holds();
         Ok(match self.history.finish(machine.store().revision())? {
             Some(history) => machine.with_history(history),
             None => machine,

@@ -107,7 +107,7 @@ impl Store {
             || self.others.0.iter().any(|other| other.key_count() > 0)
     }
 
-    /// Memory of all keys, values and search indexes, in bytes. It does not include sessions, the
+    /// Memory of all keys, values, held jobs and search indexes, in bytes. It does not include sessions, the
     /// history of changes, and old records that a snapshot still needs.
     #[inline]
     pub fn stored_bytes(&self) -> usize {
@@ -116,7 +116,8 @@ impl Store {
         let unfinished =
             self.intake.unfinished.as_ref().map_or(0, |slot| slot.collection.heap_bytes());
         let bytes = own(self) + self.others.0.iter().map(own).sum::<usize>() + unfinished;
-        (bytes + self.reclaimed.index_bytes).max(self.reclaimed.stored_bytes_min)
+        (bytes + self.reclaimed.index_bytes + self.reclaimed.held_bytes)
+            .max(self.reclaimed.stored_bytes_min)
     }
 
     pub(crate) fn digests(&self) -> Digests {

@@ -23,6 +23,8 @@ pub(super) struct Reclaimed {
     pub stored_bytes_min: usize,
     /// The memory of this node's search indexes.
     pub index_bytes: usize,
+    /// The memory of the jobs that have left their keys, and may return (`kv/queues/`).
+    pub held_bytes: usize,
     reserved_bytes: usize,
 }
 
@@ -33,6 +35,10 @@ impl fmt::Debug for Reclaimed {
 }
 
 impl Store {
+    pub(in crate::kv) fn set_held_bytes(&mut self, bytes: usize) {
+        self.reclaimed.held_bytes = bytes;
+    }
+
     pub(super) fn replace_table(&mut self, kind: TableKind, new: Table) {
         let table =
             if kind == TableKind::Strings { &mut self.strings } else { &mut self.collections };

@@ -7,6 +7,7 @@
 pub(super) mod announcing;
 pub(super) mod fences;
 mod gate;
+mod marking;
 pub(super) mod pending_writes;
 mod proposals;
 pub(super) mod queue;

@@ -52,6 +52,7 @@ impl Node {
         routing: Routing,
         checked: &Checked,
     ) {
+        let request = if checked.has_holder { self.with_marks(request) } else { request };
         let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),

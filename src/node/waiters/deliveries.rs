@@ -3,7 +3,7 @@
 //! That is a delivery in the state (`kv/queues/deliveries/`).
 
 use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::rules::{CLAIMED_DELIVERIES, DELIVERIES};
+use crate::kv::rules::CLAIMED_DELIVERIES;
 use crate::kv::{Answer, Command, HeldPop, Holder, Request};
 use crate::node::Node;
 use crate::raft::{Index, NodeId};
@@ -13,30 +13,24 @@ impl Node {
     pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
         let (db, pop, None) = pop.invocation()? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
-        let level = if self.claims_deliveries() { CLAIMED_DELIVERIES } else { DELIVERIES };
         let pop = Writing::Command(Invocation {
             holder: pop.holder.or(Some(&of_node)),
-            level: pop.level.max(level),
+            level: pop.level.max(CLAIMED_DELIVERIES),
             is_delivery: true,
-            awaits_claim: self.claims_deliveries() && node != self.raft.id(),
+            awaits_claim: node != self.raft.id(),
             ..pop
         });
         let command = Command::Write { request: None, op: RedisOp::to_write(db, pop) };
         Some(Request::Write { command: command.to_bytes().into() })
     }
 
-    /// Whether a follower has to claim what the leader pops for it. It gets the answer only once its log
-    /// has the pop, and so the level at which that was proposed.
-    pub(crate) fn claims_deliveries(&self) -> bool {
-        self.raft.membership().level >= CLAIMED_DELIVERIES
-    }
-
     /// Whether a session remembers this reply, or a protected queue holds its elements.
     pub(crate) fn is_kept_elsewhere(&self, pop: &Request, reply: &[u8]) -> bool {
         let Some((db, pop, None)) = pop.invocation() else { return true };
+        let (queues, store) = (self.machine.queues(), self.machine.store());
         pop.holder.is_some()
             && HeldPop::of_reply((Holder::default(), 0), (db, &pop), reply)
-                .is_some_and(|taken| self.machine.queues().protects(&taken, self.machine.store()))
+                .is_some_and(|taken| queues.protects(&taken, self.marks_of(db, &pop), store))
     }
 
     /// Whether this node has applied a pop of its own clients for which the leader's answer is missing.

@@ -142,7 +142,6 @@ impl Handlers {
         let conn = asked.recipient.conn;
         let Handlers { all, requests, redis, access, counts, .. } = self;
         let Some(Handler::Redis(client)) = all.get_mut(&conn) else { return };
-        client.consumer.note_reply(conn, net);
         if let Some(value) = client.long_value(slot, &answer)
             && !asked.recipient.is_silent
             && redis.streamed.send_value(client, (slot, asked), value, node, net)

@@ -35,8 +35,7 @@ mod unauthenticated;
 pub mod users;
 
 use crate::config::Config;
-use crate::host;
-use crate::net::{ConnId, Port};
+use crate::net::{ConnId, Net, Port};
 use crate::node;
 use crate::protocol::binary::credentials::Exchange;
 use crate::protocol::binary::frame::MAGIC;
@@ -221,6 +220,7 @@ impl Handler {
     /// that it has gone.
     pub fn owes_answers(&self) -> bool {
         matches!(self, Handler::Etcd(client) if client.owes_answers())
+            || matches!(self, Handler::Redis(client) if client.consumer.awaits_acknowledgement)
             || self.owed().answers > 0
             || self.has_stream()
     }
@@ -357,9 +357,9 @@ impl Handlers {
     }
 
     /// The connection has ended. Its requests stay until the node answers them.
-    pub fn forget(&mut self, conn: ConnId) {
-        if let Some(Handler::Redis(client)) = self.all.remove(&conn) {
-            self.redis.held_pops.end(&client, host::now());
+    pub fn forget(&mut self, conn: ConnId, net: &Net) {
+        if let Some(Handler::Redis(mut client)) = self.all.remove(&conn) {
+            self.redis.held_pops.end(&mut client, net);
             self.redis.tracking.forget_listener(client.info.id);
         }
         self.streams.forget(conn);

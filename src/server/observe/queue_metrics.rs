@@ -3,8 +3,7 @@
 use super::audience::{Audience, HIDDEN_NAME};
 use crate::kv::collections::Type;
 use crate::kv::{
-    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, Machine, Queues, Store, glob, has_known_jobs,
-    parked_elements,
+    CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, Machine, Store, glob, has_known_jobs, parked_elements,
 };
 use crate::protocol::http1::exposition::Exposition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +68,7 @@ fn candidates<'a>(
         found.extend(keys.filter(|key| glob::matches(&protected.pattern, key)));
     }
     let covers_celery = machine.queues().covers_celery(level);
-    let is_known = |key: &&[u8]| Queues::knows_jobs(level) && has_known_jobs(store, key);
+    let is_known = |key: &&[u8]| has_known_jobs(store, key);
     let declared = keys_with(CELERY_BINDINGS).map(|key| &key[CELERY_BINDINGS.len()..]);
     found.extend(declared.filter(|key| covers_celery || is_known(key)));
     for prefix in KNOWN_QUEUE_PREFIXES {

@@ -148,6 +148,17 @@ fn cluster_mode_and_the_sentinel_port_have_the_fields_of_redis() {
 
 #[test]
 #[ignore = "needs python3 and Redis 8"]
+fn while_nothing_fails_jobs_are_taken_as_from_redis() {
+    let (cluster, redis) = (Cluster::start(3, &STEADY), Valkey::start_redis());
+    cluster.await_voters(&[0, 1, 2]);
+    let nodes: Vec<String> = (0..3).map(|node| cluster.address(node)).collect();
+    let mut client = python_with("differential/jobs.py");
+    let (status, report, errors) = run(client.args([nodes.join(","), redis.address()]));
+    assert_eq!(status, Some(0), "{report}{errors}");
+}
+
+#[test]
+#[ignore = "needs python3 and Redis 8"]
 fn transactions_and_scripts_take_every_command_that_redis_takes_there() {
     let (cluster, redis) = (Cluster::start(3, &STEADY), Valkey::start_redis());
     let follower = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;

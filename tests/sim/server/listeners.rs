@@ -218,17 +218,19 @@ pub async fn work_on_protected_queue(run: &Run) {
         await_applied(run).await;
         ("LPUSH jobs #", "BRPOP jobs 0")
     };
+    let pops_in_flight = any(&[1, 1, 2, 8]);
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
+    let take = |job: &str| received.borrow_mut().insert(last_number(job));
     let work = async || {
         while !is_over.get() {
             let mut client = run.connect().await;
             client.timeout = fastrand::u64(10 * MS..LOOK_EVERY);
             client.is_listening = true;
-            client.send(&[pop]);
+            client.send(&vec![pop; pops_in_flight]);
             while !(is_over.get() || needs_pop && leaves()) {
                 match client.receive().await {
                     Ok(job) if job.starts_with('[') => {
-                        received.borrow_mut().insert(last_number(&job));
+                        take(&job);
                         if leaves() {
                             break;
                         }
@@ -236,6 +238,13 @@ pub async fn work_on_protected_queue(run: &Run) {
                     }
                     Err(Lost::TimedOut) => {}
                     _ => break,
+                }
+            }
+            // A worker that closes in order has run all the jobs that it has read.
+            (client.timeout, client.needs_excuses, client.login) = (0, false, None);
+            while let Ok(reply) = client.receive().await {
+                if reply.starts_with('[') {
+                    take(&reply);
                 }
             }
         }
@@ -251,6 +260,9 @@ pub async fn work_on_protected_queue(run: &Run) {
             jobs.retain(|job| !received.borrow().contains(job));
         }
         run.count("workers have all jobs");
+        if pops_in_flight > 1 {
+            run.count("workers with overlapping pops have all jobs");
+        }
         is_over.set(true);
     };
     let tasks: Vec<Task<'_>> = vec![Box::pin(work()), Box::pin(work()), Box::pin(check)];

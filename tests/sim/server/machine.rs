@@ -201,6 +201,11 @@ impl Socket for Stream {
         self.machine.tcp.borrow_mut().ends[self.id].user_timeout =
             Some(timeout.as_micros() as Micros);
     }
+
+    fn unacknowledged_bytes(&self) -> Option<usize> {
+        let end = &self.machine.tcp.borrow().ends[self.id];
+        end.error.is_none().then_some(end.unacknowledged_bytes)
+    }
 }
 
 impl Drop for Stream {

@@ -111,6 +111,7 @@ const EXPECTED: &[&str] = &[
     "indexes fill the memory",
     "the level is raised",
     "workers have all jobs",
+    "workers with overlapping pops have all jobs",
 ];
 
 type Counts = BTreeMap<String, u64>;

@@ -41,6 +41,8 @@ pub struct End {
     pub error: Option<ErrorKind>,
     pub user_timeout: Option<Micros>,
     pub inbox: VecDeque<u8>,
+    /// What it has written, and the other machine has not accepted.
+    pub unacknowledged_bytes: usize,
     is_closed: bool,
     in_flight: VecDeque<InFlight>,
     /// What it has written, and the other side has not read.
@@ -118,6 +120,7 @@ impl Tcp {
         }
         let length = bytes.len().min(WINDOW_BYTES - end.unread_bytes);
         end.unread_bytes += length;
+        end.unacknowledged_bytes += length;
         self.trace.mix(now ^ id as u64);
         self.trace.bytes(&bytes[..length]);
         let cut = if self.rng.u8(..8) == 0 { self.rng.usize(..=length) } else { length };
@@ -212,7 +215,10 @@ impl Tcp {
             Segment::Reset => return self.fail(id, ErrorKind::ConnectionRefused),
             Segment::Fin => end.has_fin = end.error.is_none(),
             _ if end.is_closed || end.error.is_some() => return self.send(id, Segment::Reset, now),
-            Segment::Data(bytes) => end.inbox.extend(bytes),
+            Segment::Data(bytes) => {
+                end.inbox.extend(&bytes);
+                self.ends[id ^ 1].unacknowledged_bytes -= bytes.len();
+            }
             Segment::SynAck => end.is_connected = true,
             Segment::Syn => {
                 let Some(backlog) = self.backlogs.get_mut(&end.machine) else {

@@ -207,7 +207,7 @@ impl Deliveries {
     /// That pop has ended with this reply, which is empty if a protected queue holds its elements.
     pub(super) fn end_pop(&mut self, db: Db, pop: &Invocation<'_>, index: Index, reply: &[u8]) {
         let expires_at = std::mem::take(&mut self.popped_expires_at);
-        let Some((Holder { node, .. }, _)) = pop.holder.map(Holder::from_bytes) else { return };
+        let Some((Holder { node, .. }, ..)) = pop.holder.map(Holder::from_bytes) else { return };
         if reply.len() > HELD_REPLY_BYTES_MAX {
             return;
         }

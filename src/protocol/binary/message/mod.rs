@@ -38,6 +38,8 @@ pub(crate) enum Message {
         counters: Counters,
     },
     Durability(Durability),
+    /// The sender has just failed a client's request, or is closing its clients.
+    FailedClient,
     /// The answer to the [`Message::Query`] with this id.
     Finding {
         id: u64,
@@ -123,6 +125,7 @@ newer_kinds! {
     LoadedScript = 0x7c;
     Subscribers = 0x7d;
     SearchState = 0x7e;
+    FailedClient = 0x7f;
 }
 
 impl Message {
@@ -135,6 +138,7 @@ impl Message {
             Message::Clock(ClockMessage::Answer(_)) => NewerKind::Clock,
             Message::Durability(Durability::Ask(_)) => NewerKind::AskDurable,
             Message::Durability(Durability::Has(_)) => NewerKind::Durable,
+            Message::FailedClient => NewerKind::FailedClient,
             Message::HasListeners(_) => NewerKind::HasListeners,
             Message::KnownMembers(_) => NewerKind::KnownMembers,
             Message::LeaderPriority(_) => NewerKind::LeaderPriority,
@@ -170,6 +174,7 @@ impl Message {
             Message::Durability(Durability::Ask(index) | Durability::Has(index)) => {
                 put_u64(out, *index)
             }
+            Message::FailedClient => {}
             Message::HasListeners(has_listeners) => put_bool(out, *has_listeners),
             Message::KnownMembers(membership) => put_membership(out, membership),
             Message::LeaderPriority(priority) => put_u8(out, *priority),
@@ -227,6 +232,7 @@ impl Message {
                 asked_at_ms: reader.u64("time of the question")?,
             }),
             NewerKind::Clock => Message::Clock(ClockMessage::Answer(bodies::read_clock(reader)?)),
+            NewerKind::FailedClient => Message::FailedClient,
             NewerKind::HasListeners => Message::HasListeners(reader.bool("has listeners")?),
             NewerKind::Query => {
                 Message::Query { id: reader.u64("id")?, query: Query::read(reader)? }

@@ -50,6 +50,7 @@ fn the_bytes_are_the_documented_ones_and_no_others_are_taken() {
             b"\x79\0\0\0\0\0\0\0\x05\x01\0\0\0\x01c\0\0\0\x02hi",
         ),
         (Message::LongTurn(turn), b"\x7a\0\0\x01\x02\x01"),
+        (Message::FailedClient, b"\x7f"),
         (Message::Memory(MemoryReport::Limit(1 << 30)), b"\x7b\0\0\0\0\x40\0\0\0"),
         (script, b"\x7c\0\0\0\0\0\0\0\x05\x01\0\0\0\x01a"),
         (Message::Subscribers(counts), b"\x7d\0\0\0\x01\x01\0\0\0\x02n*\0\0\0\x03"),

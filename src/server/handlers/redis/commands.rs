@@ -257,7 +257,7 @@ impl RedisHandler {
         {
             return step;
         }
-        if self.hold_pops(context, (&call, words.bytes), &mut action) {
+        if self.hold_pops(context, &call, &mut action) {
             context.leave(self);
             return Err(Pause::NeedMore);
         }
@@ -322,7 +322,7 @@ impl RedisHandler {
                 Ok(true) => {
                     self.consume_command(context, words, Some(call.command));
                     self.collected.fail();
-                    context.shared.redis.held_pops.note_refusal(&self.consumer);
+                    self.note_failure(&failure, &mut context.shared.redis.held_pops);
                     return Some(context.say_failed(self, failure));
                 }
             }

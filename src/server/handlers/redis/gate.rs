@@ -146,7 +146,7 @@ impl RedisHandler {
         }
         // Its queue may be protected by an entry that this node has not applied.
         self.consumer.is_worker |= is_pop(name);
-        self.note_failure(FailureCode::NoLeader, &mut context.shared.redis.held_pops);
+        self.note_no_majority(FailureCode::NoLeader, &mut context.shared.redis.held_pops);
         self.leave_after(FailureCode::NoLeader);
         if self.consumer.is_cut_off {
             return Some(Err(Pause::NeedMore));

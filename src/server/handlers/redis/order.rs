@@ -124,7 +124,6 @@ impl RedisHandler {
     pub(super) fn stall(&mut self) -> Pause {
         self.is_blocked = true;
         self.has_stalled = true;
-        self.consumer.note_stall();
         Pause::Stalled
     }
 

@@ -61,8 +61,8 @@ impl RedisHandler {
             && unbundled.is_none()
             && self.context().is_none()
             && match run {
-                RunOf::Reads => !consumer.has_held_pops(),
-                RunOf::Writes => held_since.is_none() && !consumer.has_held_pops(),
+                RunOf::Reads => true,
+                RunOf::Writes => held_since.is_none(),
                 RunOf::Replies => subscriptions.is_empty() && !consumer.is_cut_off,
             }
     }

@@ -226,7 +226,6 @@ impl Handlers {
         {
             return None;
         }
-        client.consumer.note_reply(conn, net);
         let (count, newest) =
             client.answer_writes(&first, answers, requests, counts, net.outbox(conn)?);
         if count == 0 {

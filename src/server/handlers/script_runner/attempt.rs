@@ -6,9 +6,9 @@ use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
 use super::transaction;
 use crate::kv::redis::{Db, RedisOp, Writing};
 use crate::kv::{
-    BUFFER_BYTES_MIN, Command, Found, Functions, Held, Outcome, Request, RequestId,
+    BUFFER_BYTES_MIN, Command, Found, Functions, Held, Holder, Marks, Outcome, Request, RequestId,
     SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Store, TimedOp, Transaction, Users,
-    WatchedBuffer, WriteOp,
+    WatchedBuffer, WriteOp, marks_of_schedule,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, LeaseUse};
@@ -17,8 +17,8 @@ use crate::protocol::redis::resp::{Version, error_reply};
 use crate::protocol::redis::{self, DisabledCommands, Local, Published};
 use crate::raft::Bytes;
 use crate::script::{
-    Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, Scripts, Seen,
-    Setting, UNKNOWN_COMMAND, Unapplied, convert_reply,
+    Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, ScriptHold,
+    Scripts, Seen, Setting, UNKNOWN_COMMAND, Unapplied, convert_reply,
 };
 use crate::server::admission::allocator::purge;
 use crate::server::admission::resident::ResidentMeter;
@@ -216,6 +216,15 @@ pub fn run_script(
     scripts.execute(script, &arguments, scratch, host).unwrap_or_else(|error| error_reply(&error))
 }
 
+/// `None`: the script's key is not protected.
+fn hold_of<'a>(eval: &Eval<'a>, holder: &[u8], node: &Node) -> Option<ScriptHold<'a>> {
+    let key = *eval.keys.first()?;
+    let marks = marks_of_schedule(key);
+    let is_protected = marks.is_some() || node.machine().queues().rule_of(key).is_some();
+    let marks = marks.filter(|_| node.marks_jobs()).unwrap_or(Marks::NONE);
+    is_protected.then(|| ScriptHold::new(key, Holder::marked(holder, marks)))
+}
+
 /// `None`: this node measures nothing.
 pub(super) fn process_memory(node: &Node) -> Option<ProcessMemory> {
     let base_bytes = Some(node.process_bytes()).filter(|bytes| *bytes > 0)?;
@@ -274,12 +283,11 @@ impl Attempt {
         let reply = match &call.body {
             Body::Script(eval) => {
                 let script = site.script.cloned().or_else(|| find_script(eval, scripts))?;
-                let hold = eval.keys.first().copied().zip(call.holder.as_ref());
-                scratch.hold = hold.filter(|(key, _)| {
-                    node.machine().queues().rule_of(key).is_some()
-                        || crate::kv::may_be_known_schedule(node.machine().store(), eval.db, key)
-                });
-                Ok(run_script((&script, eval), call.version, scripts, &mut scratch, &mut host))
+                scratch.hold = call.holder.and_then(|holder| hold_of(eval, &holder, node));
+                let reply =
+                    run_script((&script, eval), call.version, scripts, &mut scratch, &mut host);
+                scratch.hold_returned_members(&reply);
+                Ok(reply)
             }
             Body::Transaction { watched, parts } => {
                 let found = transaction::find_scripts(parts, scripts)?;

@@ -10,6 +10,23 @@ fn await_held(cluster: &Cluster, node: usize, held: usize) {
     await_condition(&format!("{held} held elements"), has);
 }
 
+/// A socket that is closed with an unread reply resets its connection.
+fn reset(mut worker: Resp) {
+    worker.send_line("PING");
+    sleep(Duration::from_millis(100));
+}
+
+/// A script that takes the due jobs of this key, as a scheduler does.
+fn take_due(key: &str) -> String {
+    let due = "redis.call('zrangebyscore',KEYS[1],'-inf',2)";
+    format!("EVAL return({{{due},redis.call('zremrangebyscore',KEYS[1],'-inf',2)}})[1] 1 {key}")
+}
+
+/// A script that takes this job, and returns it.
+fn take(key: &str, job: &str) -> String {
+    format!("EVAL return({{false,ARGV[1]}})[redis.call('zrem',KEYS[1],ARGV[1])+1] 1 {key} {job}")
+}
+
 /// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
 /// is confirmed.
 #[test]
@@ -66,13 +83,13 @@ fn a_recorded_task_of_any_queue_stays_with_its_worker_whatever_ends() {
 /// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
 /// is confirmed.
 #[test]
-fn a_job_without_a_record_returns_a_grace_period_after_its_connection() {
+fn a_job_without_a_record_returns_a_grace_period_after_its_reset() {
     let (cluster, leader, follower) = protecting("rq");
     let mut client = Resp::connect(&cluster, leader);
     let mut worker = Resp::connect(&cluster, follower);
     worker.expect(&[("RPUSH rq:queue:a 7", ":1"), ("LPOP rq:queue:a", "7")]);
-    sleep(Duration::from_secs(60));
-    drop(worker);
+    sleep(Duration::from_secs(8));
+    reset(worker);
     sleep(Duration::from_secs(4));
     client.expect(&[("LLEN rq:queue:a", ":0")]);
     sleep(Duration::from_secs(2));
@@ -100,20 +117,20 @@ fn pipelined_reads_confirm_the_pop_before_them() {
 }
 
 #[test]
-fn the_due_jobs_that_huey_has_not_pushed_return() {
-    let (cluster, leader, follower) = protecting("huey");
+fn the_due_jobs_that_huey_has_not_pushed_return_after_a_failure_however_long_it_has_pushed() {
+    let (mut cluster, leader, follower) = protecting("huey");
     let mut huey = Resp::connect(&cluster, follower);
     let jobs: Vec<_> = (0..5000).map(|it| format!("{it:08}-4f3a-4c2b-9d7e-5a1f2b3c4d5e")).collect();
-    let take_due = "EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 huey.schedule.a";
-    huey.expect(&[
-        (&format!("ZADD huey.schedule.a 1 {}", jobs.join(" 1 ")), ":5000"),
-        (take_due, ":5000"),
-    ]);
+    let take_due = &take_due("huey.schedule.a");
+    huey.expect(&[(&format!("ZADD huey.schedule.a 1 {}", jobs.join(" 1 ")), ":5000")]);
+    assert_eq!(huey.ask(take_due), format!("[{}]", jobs.join(" ")));
     for job in &jobs[..3] {
-        sleep(Duration::from_secs(3));
+        sleep(Duration::from_secs(8));
         huey.ask(&format!("LPUSH huey.redis.a {job}"));
-        huey.expect(&[(take_due, ":0")]);
     }
+    cluster.kill(3 - leader - follower);
+    sleep(Duration::from_secs(1));
+    huey.expect(&[(take_due, "[]")]);
     await_held(&cluster, leader, 0);
     huey.expect(&[("ZCARD huey.schedule.a", ":4997")]);
 }
@@ -125,11 +142,10 @@ fn a_job_that_cannot_be_pushed_into_a_full_store_is_never_parked() {
     let job = r#"{"jid":"a"}"#;
     scheduler
         .expect(&[(&format!("ZADD schedule 1 {job}"), ":1"), ("CONFIG SET maxmemory 1", "+OK")]);
-    let take = format!("EVAL return(redis.call('zrem',KEYS[1],ARGV[1])) 1 schedule {job}");
     let push = format!("LPUSH queue:a {job}");
     for lines in [&[&*push][..], &["MULTI", &push, "EXEC"]].repeat(12) {
         sleep(Duration::from_secs(1));
-        scheduler.expect(&[(&take, ":1")]);
+        scheduler.expect(&[(&take("schedule", job), job)]);
         assert!(scheduler.pipeline(lines).iter().any(|reply| reply.starts_with("-OOM")));
     }
 }
@@ -191,8 +207,6 @@ const CELERY_TASK: &str = r#"{"body":"","headers":{"task":"add"},"properties":{"
 /// is confirmed.
 #[test]
 fn without_a_setting_the_jobs_of_the_known_libraries_return_and_nothing_else() {
-    let take_due =
-        |key| format!("EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 {key}");
     let (of_sidekiq, of_huey) = (take_due("schedule"), take_due("huey.schedule.a"));
     let resque_job = r#"{"class":"Mail","args":[]}"#;
     let queues = [
@@ -202,8 +216,8 @@ fn without_a_setting_the_jobs_of_the_known_libraries_return_and_nothing_else() {
         ("LPUSH mail", CELERY_TASK, "BRPOP mail 0"),
         ("RPUSH rq:queue:a", "7", "LPOP rq:queue:a"),
         ("RPUSH resque:queue:a", resque_job, "LPOP resque:queue:a"),
-        ("LPUSH huey.redis.a", "..huey.registry..", "BRPOP huey.redis.a 0"),
-        ("ZADD huey.schedule.a 1", "..huey.registry..", &of_huey),
+        ("LPUSH huey.redis.a", "in-any-encoding", "BRPOP huey.redis.a 0"),
+        ("ZADD huey.schedule.a 1", "in-any-encoding", &of_huey),
     ];
     for (are_jobs, is_at_leader) in [(true, false), (true, true), (false, false), (false, true)] {
         let mut cluster = Cluster::start(3, &STEADY);
@@ -221,7 +235,9 @@ fn without_a_setting_the_jobs_of_the_known_libraries_return_and_nothing_else() {
         client.expect(&[("DBSIZE", ":1")]);
         cluster.kill(victim);
         sleep(Duration::from_secs(30));
-        client.expect(&[("DBSIZE", if are_jobs { ":9" } else { ":1" })]);
+        // The keys of RQ and Huey are nobody else's.
+        client.expect(&[("DBSIZE", if are_jobs { ":9" } else { ":4" })]);
+        client.expect(&[("EXISTS rq:queue:a huey.redis.a huey.schedule.a", ":3")]);
     }
 }
 
@@ -282,7 +298,9 @@ fn without_a_setting_a_job_that_ends_its_workers_is_parked_and_del_drops_a_hold(
     let mut client = Resp::connect(&cluster, 0);
     client.expect(&[("HSET rq:job:7 status queued", ":1"), ("RPUSH rq:queue:a 7", ":1")]);
     for _ in 0..10 {
-        Resp::connect(&cluster, 0).expect(&[("LPOP rq:queue:a", "7")]);
+        let mut worker = Resp::connect(&cluster, 0);
+        worker.expect(&[("LPOP rq:queue:a", "7")]);
+        reset(worker);
         sleep(Duration::from_secs(6));
     }
     client.expect(&[("LLEN rq:queue:a", ":0"), ("QUEUES UNPARK", ":1"), ("LPOP rq:queue:a", "7")]);
@@ -306,20 +324,19 @@ fn the_due_jobs_that_a_script_has_taken_return_if_its_node_fails() {
     let (mut cluster, leader, victim) = protecting("sidekiq huey");
     let (mut sidekiq, mut huey) =
         (Resp::connect(&cluster, victim), Resp::connect(&cluster, victim));
-    let take = |job| format!("EVAL return(redis.call('zrem',KEYS[1],'{job}')) 1 retry");
-    let take_due = "EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 huey.schedule.a";
+    let (take, take_due) = (|job| take("retry", job), &take_due("huey.schedule.a"));
     sidekiq.expect(&[
-        ("ZADD retry 1 pushed 2.5 taken 3 later 4 cancelled", ":4"),
-        (&take("cancelled"), ":1"),
-        (&take("missing"), ":0"),
-        (&take("pushed"), ":1"),
-        (&take("taken"), ":1"),
+        ("ZADD retry 1 pushed 2.5 taken 3 later 4 last", ":4"),
+        (&take("last"), "last"),
+        (&take("missing"), "(nil2)"),
+        (&take("pushed"), "pushed"),
+        (&take("taken"), "taken"),
         ("ZRANGE retry 0 -1", "[later]"),
     ]);
     huey.expect(&[
         ("SELECT 1", "+OK"),
         ("ZADD huey.schedule.a 1 a 2 b 3 c", ":3"),
-        (take_due, ":2"),
+        (take_due, "[a b]"),
     ]);
     // A worker that borrows the connection confirms nothing for the scheduler.
     huey.expect(&[("BRPOP huey.redis.a 0.01", "(nil2)")]);
@@ -329,7 +346,7 @@ fn the_due_jobs_that_a_script_has_taken_return_if_its_node_fails() {
     await_held(&cluster, leader, 0);
     let mut client = Resp::connect(&cluster, leader);
     client.expect(&[("ZRANGE retry 0 -1 WITHSCORES", "[taken 2.5 later 3]"), ("SELECT 1", "+OK")]);
-    client.expect(&[(take_due, ":2"), (take_due, ":0")]);
+    client.expect(&[(take_due, "[a b]"), (take_due, "[]")]);
     await_held(&cluster, leader, 0);
     client.expect(&[("ZRANGE huey.schedule.a 0 -1", "[c]")]);
     let moves =
@@ -354,4 +371,144 @@ fn a_job_returns_if_the_next_command_of_its_worker_finds_no_majority() {
     others.into_iter().for_each(|other| cluster.start_node(other));
     await_held(&cluster, node, 0);
     Resp::connect(&cluster, node).expect(&[("LRANGE rq:queue:a 0 -1", "[7]")]);
+}
+
+/// Each has a push, a pop, and the library's record of the job.
+const RECORDED: [[&str; 3]; 2] = [
+    ["RPUSH rq:queue:a 7", "LPOP rq:queue:a", "HSET rq:job:7 status started"],
+    [
+        r#"RPUSH mail {"body":"","headers":{"task":"add"},"properties":{"delivery_tag":"t"}}"#,
+        "BRPOP mail mail:9 0",
+        "HSET unacked t message",
+    ],
+];
+
+fn returned_elements(cluster: &Cluster, node: usize) -> String {
+    cluster.info(node).expect("it answers")["returned_elements"].clone()
+}
+
+/// Promise: While nothing fails, no popped element returns.
+#[test]
+fn while_nothing_fails_no_job_returns_and_every_hold_ends() {
+    let clients: [fn(Resp, &str) -> Option<Resp>; 4] = [
+        |mut pooled, pop| {
+            pooled.ask(pop);
+            Some(pooled)
+        },
+        |mut one_shot, pop| {
+            one_shot.ask(pop);
+            None
+        },
+        |mut quitting, pop| {
+            quitting.pipeline(&[pop, "QUIT"]);
+            None
+        },
+        |mut piping, pop| {
+            piping.send_line(pop);
+            piping.shut_sending();
+            assert!(!piping.hear_all_text().is_empty());
+            None
+        },
+    ];
+    for size in [1, 3] {
+        let cluster = Cluster::start(size, &STEADY);
+        let leader = cluster.await_voters(&Vec::from_iter(0..size));
+        cluster.set_latency(Duration::from_millis(20));
+        let mut client = Resp::connect(&cluster, leader);
+        for ([push, pop, _], take) in RECORDED.iter().flat_map(|it| clients.map(|take| (it, take)))
+        {
+            client.expect(&[(push, ":1")]);
+            let _open = take(Resp::connect(&cluster, (leader + 1) % size), pop);
+            sleep(Duration::from_secs(11));
+            assert_eq!(cluster.info(leader).expect("it answers")["held_elements"], "0", "{pop}");
+            client.expect(&[("DBSIZE", ":0")]);
+        }
+        assert_eq!(returned_elements(&cluster, leader), "0");
+    }
+}
+
+/// Promise: An element of a protected queue returns unless its library has recorded it, or its delivery
+/// is confirmed.
+#[test]
+fn a_job_returns_if_the_node_that_was_to_record_it_fails_and_its_worker_closes_in_order() {
+    let failures: [fn(&mut Cluster, usize, &str); 5] = [
+        |cluster, node, _| cluster.kill(node),
+        |cluster, node, _| cluster.cut_power(node),
+        |cluster, node, _| cluster.pause(node),
+        |cluster, node, _| cluster.ask_to_stop(node),
+        |cluster, node, record| {
+            let mut recorder = Resp::connect(cluster, node);
+            recorder.expect(&[("CONFIG SET maxmemory 1", "+OK")]);
+            assert!(recorder.ask(record).starts_with("-OOM"));
+        },
+    ];
+    // A worker notices at once, or after its timeout.
+    for (fail, seconds) in failures.into_iter().flat_map(|it| [(it, 0), (it, 20)]) {
+        for [push, pop, record] in RECORDED {
+            let mut cluster = Cluster::start(3, &["--election", "1s"]);
+            let leader = cluster.await_voters(&[0, 1, 2]);
+            let mut worker = Resp::connect(&cluster, (leader + 1) % 3);
+            worker.expect(&[(push, ":1")]);
+            worker.ask(pop);
+            fail(&mut cluster, (leader + 2) % 3, record);
+            sleep(Duration::from_secs(seconds));
+            drop(worker);
+            sleep(Duration::from_secs(15));
+            Resp::connect(&cluster, leader).expect(&[("DBSIZE", ":1")]);
+        }
+    }
+}
+
+#[test]
+fn a_move_and_a_cancellation_stay_done_after_a_failure_and_so_does_a_pop_long_after_it() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let victim = (leader + 1) % 3;
+    let [mut operator, mut client] = [victim, leader].map(|node| Resp::connect(&cluster, node));
+    let cancel =
+        format!("EVAL return(redis.call('zrem',KEYS[1],ARGV[1])) 1 schedule {SIDEKIQ_JOB}");
+    operator.expect(&[
+        ("RPUSH rq:queue:a 7", ":1"),
+        ("RPOPLPUSH rq:queue:a rq:queue:b", "7"),
+        (&format!("ZADD schedule 1 {SIDEKIQ_JOB}"), ":1"),
+        (&cancel, ":1"),
+    ]);
+    cluster.kill(victim);
+    sleep(Duration::from_secs(40));
+    client.expect(&[("KEYS *", "[rq:queue:b]")]);
+    Resp::connect(&cluster, leader).expect(&[("LPOP rq:queue:b", "7")]);
+    sleep(Duration::from_secs(20));
+    client.expect(&[("DBSIZE", ":0")]);
+}
+
+/// Promise: While nothing fails, no popped element returns.
+#[test]
+fn overlapping_pops_are_confirmed_one_by_one_and_count_as_data_until_then() {
+    let job = |number| format!(r#"{{"class":"Mail","args":"{:x<5000}","jid":"{number}"}}"#, "");
+    for (in_flight, is_reset) in [(2, false), (2, true), (32, false), (32, true)] {
+        let cluster = Cluster::start(3, &STEADY);
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let mut producer = Resp::connect(&cluster, leader);
+        let mut worker = Resp::connect(&cluster, (leader + 1) % 3);
+        let figure = |name: &str| -> usize {
+            cluster.info(leader).expect("it answers")[name].parse().expect("a number")
+        };
+        worker.send_at_once(&vec!["BRPOP queue:a 0"; in_flight]);
+        for number in 0..100 {
+            producer.ask(&format!("LPUSH queue:a {}", job(number)));
+            assert_eq!(worker.hear(), format!("[queue:a {}]", job(number)));
+            worker.send_line("BRPOP queue:a 0");
+        }
+        sleep(Duration::from_secs(1));
+        let held = figure("held_elements");
+        assert!((1..=2).contains(&held) && figure("used_memory_dataset") > 5000 * held, "{held}");
+        if is_reset {
+            producer.ask(&format!("LPUSH queue:a {}", job(100)));
+            sleep(Duration::from_secs(1));
+        }
+        drop(worker);
+        await_held(&cluster, leader, 0);
+        let returned = figure("returned_elements");
+        assert!(if is_reset { (1..=2).contains(&returned) } else { returned == 0 }, "{returned}");
+    }
 }

@@ -10,7 +10,7 @@ use super::{PAGE_LOOKED_KEYS_MAX, PAGE_ROWS_MAX, Refusal, Viewer};
 use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
 use crate::kv::redis::{DATABASES, Db, USUAL_DATABASES};
-use crate::kv::{KeyRecord, PARKED_PREFIX, Queues, has_known_jobs};
+use crate::kv::{KeyRecord, PARKED_PREFIX, has_known_jobs};
 use crate::util::base64;
 use crate::util::json::Object;
 use crate::util::sorting;
@@ -182,7 +182,7 @@ impl<'a> Viewer<'a> {
     fn is_protected(&self, found: &Candidate<'_>) -> bool {
         let (queues, level) = (self.machine.queues(), self.machine.membership().level);
         let is_of_celery = found.library.as_ref().is_some_and(|it| it.library == "Celery");
-        let store = self.machine.store().database(found.db).filter(|_| Queues::knows_jobs(level));
+        let store = self.machine.store().database(found.db);
         match found.key_type {
             _ if store.is_some_and(|store| has_known_jobs(store, found.key)) => true,
             Type::List if is_of_celery && queues.covers_celery(level) => true,

@@ -65,7 +65,7 @@ impl Waking<'_> {
     fn settle_pop(&mut self, id: WaiterId, index: Index, reply: &[u8], node: &Node) -> bool {
         let Blocking { waiters, departed, settlements, .. } = &mut *self.blocking;
         let (pop, dispatch) = match (waiters.get(&id), departed.get(&id)) {
-            (Some(waiter), _) if waiter.is_registered && node.claims_deliveries() => {
+            (Some(waiter), _) if waiter.is_registered => {
                 (waiter.command.as_request(), Dispatch::Undecided)
             }
             (Some(waiter), _) => (waiter.command.as_request(), Dispatch::Sent),
@@ -103,7 +103,7 @@ impl Waking<'_> {
             Ending::Failed(failure) => {
                 let is_leaderless = failure.code == FailureCode::NotLeader;
                 let code = if is_leaderless { FailureCode::NoLeader } else { failure.code };
-                client.note_failure(code, self.held_pops);
+                client.note_failure(&Failure { code, ..failure.clone() }, self.held_pops);
                 client.leave_after(code);
                 if failure.cause() == Some(Cause::Loading) {
                     client.leave();
@@ -113,7 +113,6 @@ impl Waking<'_> {
         };
         self.counts.replied(&reply, client.command);
         self.slow_log.note_blocking(&waiter.command, &client.info);
-        client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);
         client.has_popped = true;
         let reply = if waiter.is_silent || client.consumer.is_cut_off { &[] } else { &*reply };

@@ -1,11 +1,16 @@
 //! The holds of this node's connections (`kv/queues/`): what each client has received, and so which
 //! holds are confirmed and which go back to their queues.
 //!
+//! A hold ends once its client has evidently received the job: the library has recorded it, or the
+//! client's kernel has acknowledged the reply (`receipts.rs`), and the client has then popped again, closed
+//! in order, or stayed for ten seconds. Only a failure returns a job, whatever the job looks like.
+//!
 //! The state machine sees the record of a job, and the next pop of a connection. For all else, the node
 //! compares the holds in its state with its connections ten times a second (`settling.rs`). So a lost
 //! request, a pop that commits late and a restart need no cases of their own: a hold without a
 //! connection returns.
 
+mod failures;
 mod receipts;
 mod settling;
 
@@ -15,18 +20,18 @@ use super::RedisHandler;
 use crate::host;
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Answer, Cause, Command, FailureCode, Holder, Protected, Request, is_pop, may_be_known_schedule,
+    Answer, Cause, Command, Holder, Protected, Request, is_pop, may_be_known_schedule,
     may_pop_known_job,
 };
-use crate::net::{ConnId, Net};
+use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::redis::{Action, Call, ScriptCall};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use crate::util::vec_map::VecMap;
 use receipts::{Receipts, Taker};
+use settling::Wait;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -42,13 +47,15 @@ pub struct HeldPops {
     is_protecting: bool,
     /// The node closes its connections.
     is_closing: bool,
+    /// The other members have not been told yet (`failures.rs`).
+    has_failed_client: bool,
     /// The newest entry whose outcome a client of this node has got.
     answered: Index,
     next_look: Instant,
     /// At the leader: the nodes that cannot settle their holds, where their logs end, and since when.
     silent_since: VecMap<NodeId, (Index, Instant)>,
-    /// The pops that are in their grace period: how many of their jobs lack a record, and since when.
-    unrecorded: BTreeMap<Holder, (usize, Instant)>,
+    /// The pops whose holds end after some time, unless more is learned.
+    waits: BTreeMap<Holder, Wait>,
 }
 
 /// The part of a connection.
@@ -57,33 +64,21 @@ pub struct Consumer {
     /// Its [`Holder::connection`] for each [`Taker`]; 0 before the first held pop.
     ids: [u64; 2],
     /// For the script that is being dispatched.
-    pub(super) script_holder: Option<[u8; 32]>,
-    /// Its last command was the last that it had sent, so the next one was sent later.
-    had_sent_all: bool,
+    pub(super) script_holder: Option<[u8; Holder::BYTES]>,
+    /// All that it had sent has been executed, so its next command begins a pipeline.
+    pub is_between_pipelines: bool,
+    /// It must stay open, because only its socket can tell whether a held reply arrives.
+    pub awaits_acknowledgement: bool,
     /// It has popped from a queue that may be protected.
     pub(super) is_worker: bool,
-    /// The end of its input has been seen.
-    has_ended: bool,
     /// It is closed without further replies.
     pub(super) is_cut_off: bool,
 }
 
 impl Consumer {
-    /// Then each of its commands may be a receipt, and has to pass [`RedisHandler::hold_pops`].
     #[inline]
     pub fn has_held_pops(&self) -> bool {
         self.ids != [0; 2]
-    }
-
-    /// A reply is about to be written. A client that has hung up before may never read it.
-    #[inline]
-    pub fn note_reply(&mut self, conn: ConnId, net: &Net) {
-        self.has_ended |= self.has_held_pops() && net.has_hung_up(conn);
-    }
-
-    /// A command waits behind others, so it says nothing about their replies.
-    pub fn note_stall(&mut self) {
-        self.had_sent_all = false;
     }
 }
 
@@ -96,10 +91,11 @@ impl HeldPops {
             is_settling: false,
             is_protecting: false,
             is_closing: false,
+            has_failed_client: false,
             answered: 0,
             next_look: host::now(),
             silent_since: VecMap::new(),
-            unrecorded: BTreeMap::new(),
+            waits: BTreeMap::new(),
         }
     }
 
@@ -112,6 +108,7 @@ impl HeldPops {
     /// job.
     pub fn begin_to_close(&mut self) {
         self.is_closing = true;
+        self.next_look = host::now();
     }
 
     /// Whether this connection has popped since it was last known to be between two jobs.
@@ -134,33 +131,39 @@ impl HeldPops {
     }
 
     fn open_receipts(&mut self, consumer: &Consumer, taker: Taker) -> Option<&mut Receipts> {
-        self.receipts.get_mut(&consumer.ids[taker as usize]).filter(|it| it.ended_at.is_none())
+        self.receipts.get_mut(&consumer.ids[taker as usize]).filter(|it| it.ended.is_none())
     }
 
     fn for_each_open(&mut self, consumer: &Consumer, mut visit: impl FnMut(&mut Receipts)) {
-        for taker in Taker::ALL {
+        for taker in [Taker::Worker, Taker::Scheduler] {
             self.open_receipts(consumer, taker).into_iter().for_each(&mut visit);
         }
     }
 
-    /// The connection has ended. One that this node closes in order gets its replies first.
-    pub fn end(&mut self, client: &RedisHandler, now: Instant) {
-        let Consumer { has_ended, is_cut_off, .. } = client.consumer;
-        let is_in_order =
-            client.is_leaving() && client.slots.len() == 0 && !has_ended && !is_cut_off;
-        self.for_each_open(&client.consumer, |receipts| {
-            if is_in_order {
-                receipts.note_all_delivered();
-            }
-            receipts.ended_at = Some(now);
-        });
+    /// Finds out which replies the client has received by now.
+    #[inline]
+    pub fn look_at(&mut self, client: &mut RedisHandler, net: &Net) {
+        if client.consumer.has_held_pops() {
+            let mut is_awaited = false;
+            self.for_each_open(&client.consumer, |receipts| {
+                receipts.look(client.slots.first_id(), net);
+                is_awaited |= receipts.awaits_acknowledgement();
+            });
+            client.consumer.awaits_acknowledgement = is_awaited;
+        }
     }
 
-    /// The store has refused a write. A scheduler drops the job that it could not push.
-    pub fn note_refusal(&mut self, consumer: &Consumer) {
-        if let Some(receipts) = self.open_receipts(consumer, Taker::Scheduler) {
-            (receipts.ended_at, receipts.is_refused) = (Some(host::now()), true);
-        }
+    /// The connection has ended, or is about to be closed.
+    pub fn end(&mut self, client: &mut RedisHandler, net: &Net) {
+        self.look_at(client, net);
+        let is_failing = self.is_failing();
+        self.for_each_open(&client.consumer, |receipts| {
+            let is_let_go = client.is_leaving() && net.send_progress(receipts.conn).is_some();
+            receipts.end(is_let_go, host::now());
+            if is_failing {
+                receipts.doubt(host::now());
+            }
+        });
     }
 
     /// A node that is behind may not know the patterns yet. The state machine holds only what matches.
@@ -173,31 +176,30 @@ impl HeldPops {
 }
 
 impl RedisHandler {
-    /// Before a command is executed. It may show that the client has its replies, and a pop from a
-    /// protected queue gets its holder. Returns whether the connection must be closed instead.
+    /// Before a command is executed. A pop from a protected queue gets its holder. Returns whether the
+    /// connection must be closed instead.
     #[inline]
     pub(super) fn hold_pops(
         &mut self,
         context: &mut Context<'_>,
-        (call, bytes): (&Call<'_>, usize),
+        call: &Call<'_>,
         action: &mut Action,
     ) -> bool {
-        let is_known = match action {
-            Action::Store { .. } => self.may_pop_known_job(context.node, call),
-            Action::Script(ScriptCall { keys, .. }) if keys.len() == 1 => {
-                may_be_known_schedule(context.node.machine().store(), self.info.db, &keys[0])
+        let (node, db) = (&*context.node, self.info.db);
+        let (taker, is_known) = match action {
+            Action::Store { .. } if is_pop(call.row.name) => {
+                (Taker::Worker, self.may_pop_known_job(node, call))
             }
-            _ => false,
+            Action::Script(ScriptCall { keys, request: None, .. }) if keys.len() == 1 => {
+                (Taker::Scheduler, may_be_known_schedule(node.machine().store(), db, &keys[0]))
+            }
+            _ => return false,
         };
-        (is_known || self.has_commands_noted(context))
-            && self.note_command(context, (call, bytes), action, is_known)
-    }
-
-    /// Whether each command of this connection has to pass [`RedisHandler::hold_pops`].
-    #[inline]
-    pub(super) fn has_commands_noted(&self, context: &Context<'_>) -> bool {
-        self.consumer.has_held_pops()
-            || context.shared.redis.held_pops.may_have_patterns(context.node)
+        let queues = node.machine().queues();
+        let is_protected = is_known
+            || (queues.has_patterns() && call.keys().any(|key| queues.rule_of(key).is_some()))
+            || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
+        is_protected && !self.collected.is_queueing() && self.hold_pop(context, taker, action)
     }
 
     #[inline]
@@ -209,49 +211,29 @@ impl RedisHandler {
         })
     }
 
-    fn note_command(
-        &mut self,
-        context: &mut Context<'_>,
-        (call, bytes): (&Call<'_>, usize),
-        action: &mut Action,
-        is_known: bool,
-    ) -> bool {
-        let is_last = bytes == context.unread.len();
-        let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
-        let has_replies = had_sent_all && self.slots.len() == 0 && context.unsent == 0;
-        let (node, held) = (&*context.node, &mut context.shared.redis.held_pops);
-        if has_replies {
-            held.for_each_open(&self.consumer, |receipts| receipts.note_received(context.now));
-        }
-        let taker = match action {
-            Action::Store { .. } if is_pop(call.row.name) => Taker::Worker,
-            Action::Script(ScriptCall { keys, request: None, .. }) if keys.len() == 1 => {
-                Taker::Scheduler
-            }
-            _ => return false,
-        };
-        let queues = node.machine().queues();
-        let is_protected = is_known
-            || call.keys().any(|key| queues.rule_of(key).is_some())
-            || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
-        if !is_protected || self.collected.is_queueing() {
-            return false;
-        }
+    fn hold_pop(&mut self, context: &mut Context<'_>, taker: Taker, action: &mut Action) -> bool {
+        let held = &mut context.shared.redis.held_pops;
         self.consumer.is_worker |= taker == Taker::Worker;
         if held.open_receipts(&self.consumer, taker).is_none() {
             held.last_connection += 1;
             self.consumer.ids[taker as usize] = held.last_connection;
         }
-        let (node, connection) = (node.raft().id(), self.consumer.ids[taker as usize]);
-        let open = || Receipts::new(context.conn, context.now);
+        let (node, connection) = (context.node.raft().id(), self.consumer.ids[taker as usize]);
+        let open = || Receipts::new(context.conn, taker);
         let receipts = held.receipts.entry(connection).or_insert_with(open);
-        receipts.followed = receipts.received;
+        receipts.follow();
         // A client that is cut off amid a pipeline would send all of it again.
-        if held.is_closing && (has_replies || self.is_new()) {
+        let begins_pipeline = self.consumer.is_between_pipelines
+            && context.consumed == 0
+            && self.slots.len() == 0
+            && context.unsent == 0;
+        if held.is_closing && (begins_pipeline || self.is_new()) {
             return true;
         }
-        let holder =
-            Holder { node, connection, pop: receipts.note_pop() }.to_bytes(receipts.followed);
+        // A command that has to wait comes here again, and gets the slot that is next then.
+        let pop = self.slots.next_id() + 1;
+        receipts.note_pop(pop);
+        let holder = Holder { node, connection, pop }.to_bytes(receipts.followed);
         match action {
             Action::Store { request, .. } => add_holder(request, &holder),
             _ => self.consumer.script_holder = Some(holder),
@@ -267,7 +249,7 @@ impl RedisHandler {
         held: &mut HeldPops,
     ) -> bool {
         if let Answer::Failed(failure) = answer {
-            self.note_failure(failure.code, held);
+            self.note_failure(failure, held);
             // `gate.rs` says why no later command may run.
             if failure.cause() == Some(Cause::Loading) {
                 self.leave();
@@ -275,49 +257,10 @@ impl RedisHandler {
         }
         self.consumer.is_cut_off
     }
-
-    /// The workers of Celery and RQ exit at an error reply, and may reconnect if their connection ends.
-    /// While there is no majority, that is as true an answer. A connection that never pops is still
-    /// told of an unknown outcome, because redis-py would send its write again.
-    pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
-        let lacks_majority = code.outcome_is_unknown()
-            || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader);
-        if lacks_majority {
-            // The client may never have got its elements, or drops them because its job has failed.
-            held.for_each_open(&self.consumer, |receipts| receipts.ended_at = Some(host::now()));
-        } else {
-            held.note_refusal(&self.consumer);
-        }
-        let is_sent_away = code == FailureCode::NoLeader && held.is_protecting;
-        if (is_sent_away || (lacks_majority && self.consumer.is_worker))
-            && self.info.library_name.starts_with("redis-py")
-        {
-            self.consumer.is_cut_off = true;
-            self.leave();
-        } else if is_sent_away {
-            // A load balancer moves no open connection, so the client would stay at a node that is cut
-            // off. It gets its error first.
-            self.leave();
-        }
-    }
-}
-
-impl HeldPops {
-    /// The client has closed its side. It has read the replies that it had: a socket that is closed with
-    /// unread data is reset instead.
-    pub fn note_end_of_input(&mut self, clients: &mut RedisClients<'_>, conn: ConnId, net: &Net) {
-        let Some(client) = clients.get_mut(conn) else { return };
-        let is_first = !std::mem::replace(&mut client.consumer.has_ended, true);
-        self.for_each_open(&client.consumer, |receipts| {
-            if is_first && client.slots.len() == 0 && net.outbox_len(conn) == 0 {
-                receipts.note_all_delivered();
-            }
-        });
-    }
 }
 
 /// A command in a session gets no holder, because its client asks again for the same outcome.
-fn add_holder(request: &mut Request, holder: &[u8; 32]) {
+fn add_holder(request: &mut Request, holder: &[u8]) {
     let Request::Write { command } = request else { return };
     let Ok(Command::Write { request: None, op }) = Command::decode(command) else { return };
     let Some((db, pop)) = op.command() else { return };

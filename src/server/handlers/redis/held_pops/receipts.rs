@@ -1,12 +1,13 @@
 //! What is known about the pops of one connection.
+//!
+//! The number of a pop counts the connection's replies up to its own. So the replies that the client's
+//! kernel has acknowledged tell which pops have arrived, however many are in flight.
 
 use crate::net::{ConnId, Net};
 use std::time::{Duration, Instant};
 
-/// The kernel ends a consumer's connection if its replies are not acknowledged for so long.
+/// The kernel ends a consumer's connection if a held reply is not acknowledged for so long.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(8);
-/// So a reply has arrived if its connection is open this long after it was written.
-const DELIVERED_AFTER: Duration = Duration::from_secs(10);
 
 /// A pool lends one connection to both in turn, so the pops of one do not confirm those of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,78 +18,127 @@ pub(super) enum Taker {
     Scheduler,
 }
 
-impl Taker {
-    pub const ALL: [Taker; 2] = [Taker::Worker, Taker::Scheduler];
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The client has closed the connection, or has got its replies before the node did.
+    InOrder,
+    /// The connection was reset or cut, or cannot vouch for its pops.
+    Failed,
+}
+
+/// The replies up to that of this pop lie within so many bytes of the connection.
+#[derive(Debug, Clone, Copy)]
+struct Written {
+    pop: u64,
+    bytes: u64,
 }
 
 /// Each number is that of the newest pop which has come so far.
 #[derive(Debug)]
 pub(super) struct Receipts {
     pub conn: ConnId,
-    /// The connection has ended, or cannot vouch for its pops.
-    pub ended_at: Option<Instant>,
-    /// It has ended because the store has refused a write of the scheduler.
+    pub taker: Taker,
+    pub ended: Option<(Ending, Instant)>,
+    /// The client closed its side before any reset. A reply that crosses that close causes one.
+    has_closed: bool,
+    /// It has ended because the scheduler's push was refused, for which its job is not to blame.
     pub is_refused: bool,
-    sent: u64,
-    /// Its reply had been passed to the kernel at that time.
-    written: (u64, Instant),
-    /// The client has sent a command after its reply.
-    pub received: u64,
-    /// The client has popped again after its reply.
+    asked: u64,
+    /// The next acknowledgement that is looked for.
+    awaited: Option<Written>,
+    /// The client's kernel has its reply.
+    pub acknowledged: u64,
+    /// The client has popped again after that.
     pub followed: u64,
-    pub delivered: u64,
+    /// Something has failed since the pop, so the library may have been unable to record its job.
+    pub doubted: u64,
     has_user_timeout: bool,
 }
 
 impl Receipts {
-    pub fn new(conn: ConnId, now: Instant) -> Self {
+    pub fn new(conn: ConnId, taker: Taker) -> Self {
         Receipts {
             conn,
-            ended_at: None,
+            taker,
+            ended: None,
+            has_closed: false,
             is_refused: false,
-            sent: 0,
-            written: (0, now),
-            received: 0,
+            asked: 0,
+            awaited: None,
+            acknowledged: 0,
             followed: 0,
-            delivered: 0,
+            doubted: 0,
             has_user_timeout: false,
         }
     }
 
     pub fn awaits_pop(&self) -> bool {
-        self.followed < self.sent
+        self.followed < self.asked
     }
 
-    /// Returns the number of the new pop.
-    pub fn note_pop(&mut self) -> u64 {
-        self.sent += 1;
-        self.sent
+    pub fn has_open_pops(&self) -> bool {
+        self.ended.is_none() && self.acknowledged < self.asked
     }
 
-    pub fn note_received(&mut self, now: Instant) {
-        self.received = self.sent;
-        if self.written.0 < self.sent {
-            self.written = (self.sent, now);
+    /// At the last look, a reply was written, but not acknowledged.
+    pub fn awaits_acknowledgement(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    /// The client pops again, whether or not that pop is then executed.
+    pub fn follow(&mut self) {
+        self.followed = self.acknowledged;
+    }
+
+    pub fn note_pop(&mut self, number: u64) {
+        self.asked = number;
+    }
+
+    /// A scheduler drops the job that it could not push, and pops again. So its next pop must not confirm.
+    pub fn doubt(&mut self, now: Instant) {
+        self.doubted = self.asked;
+        if self.taker == Taker::Scheduler {
+            self.ended.get_or_insert((Ending::Failed, now));
         }
     }
 
-    /// The connection is open, and has no unanswered command.
-    pub fn note_idle(&mut self, net: &mut Net, now: Instant) {
-        if self.delivered == self.sent || net.outbox_len(self.conn) > 0 {
+    /// A write of this connection is refused.
+    pub fn refuse(&mut self, now: Instant) {
+        self.is_refused = self.taker == Taker::Scheduler;
+        self.doubt(now);
+    }
+
+    /// Asks the kernel what the client has received of the first `replies`, which are written.
+    pub fn look(&mut self, replies: u64, net: &Net) {
+        let answered = replies.min(self.asked);
+        let has_hung_up = !self.has_closed && net.has_hung_up(self.conn);
+        if answered <= self.acknowledged && !has_hung_up {
             return;
         }
-        if !self.has_user_timeout {
-            self.has_user_timeout = net.limit_unacknowledged(self.conn, UNACKNOWLEDGED_TIMEOUT);
+        let Some(progress) = net.send_progress(self.conn) else { return };
+        self.has_closed |= has_hung_up;
+        let newest = Written { pop: answered, bytes: progress.written };
+        let has_arrived = |it: &Written| it.bytes <= progress.acknowledged;
+        if let Some(arrived) = [Some(newest), self.awaited].into_iter().flatten().find(has_arrived)
+        {
+            self.acknowledged = arrived.pop;
+            self.awaited = None;
         }
-        if self.written.0 < self.sent {
-            self.written = (self.sent, now);
-        } else if now >= self.written.1 + DELIVERED_AFTER {
-            self.delivered = self.sent;
+        if self.acknowledged < answered {
+            self.awaited.get_or_insert(newest);
         }
     }
 
-    /// The connection ends in order, after all its replies.
-    pub fn note_all_delivered(&mut self) {
-        self.delivered = self.sent;
+    /// Otherwise the job of a client that has vanished would be held for a quarter of an hour.
+    pub fn limit_unacknowledged(&mut self, net: &mut Net) {
+        if self.awaited.is_some() && !self.has_user_timeout && net.outbox_len(self.conn) == 0 {
+            self.has_user_timeout = net.limit_unacknowledged(self.conn, UNACKNOWLEDGED_TIMEOUT);
+        }
+    }
+
+    /// `is_let_go`: the node closes the connection after its replies.
+    pub fn end(&mut self, is_let_go: bool, now: Instant) {
+        let ending = if self.has_closed || is_let_go { Ending::InOrder } else { Ending::Failed };
+        self.ended = Some((ending, now));
     }
 }

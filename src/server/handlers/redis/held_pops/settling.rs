@@ -1,19 +1,24 @@
 //! Compares the holds in the state with what this node knows, and proposes the difference.
 
 use super::HeldPops;
-use crate::kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Recorder, Request};
-use crate::net::Net;
+use super::receipts::{Ending, Receipts};
+use crate::kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Request};
+use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing, Ticket};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::table::RedisClients;
+use crate::server::peers::Peers;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// It lies between the tickets of clients and those of scripts.
 pub const SETTLE_TICKET: Ticket = 1 << 62;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long a hold waits for the record of its job, or for its silent node.
+/// A client that has acknowledged a reply has received it if nothing fails for so long.
+const RECEIPT_TIME: Duration = Duration::from_secs(10);
+/// After a failure, a hold waits so long for the record of its job, or for its silent node.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The receipts of an ended connection are kept for so long, because this node may lag behind the
 /// answers.
@@ -26,9 +31,19 @@ const RETURNED_BYTES_MAX: usize = 4 * 1024 * 1024;
 enum Verdict {
     Stays,
     Confirmed,
+    /// It is confirmed unless something fails within [`RECEIPT_TIME`].
+    Acknowledged,
     /// It returns unless its job is recorded within the grace period.
     Unrecorded,
     Returns,
+}
+
+/// A pop has had this verdict, for so many of its jobs, since this time.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wait {
+    verdict: Verdict,
+    jobs: usize,
+    since: Instant,
 }
 
 /// Only its node knows whether a claimed delivery was sent, so it stays open until that is removed.
@@ -52,35 +67,57 @@ fn settlement_of_deliveries(node: &Node, silent: &[NodeId]) -> Option<QueuesChan
 }
 
 impl HeldPops {
-    /// Once per tick.
-    pub fn settle(
+    /// Once per tick. Returns the connections that need not stay open for an acknowledgement any more.
+    pub fn tick(
         &mut self,
         clients: &mut RedisClients<'_>,
         node: &mut Node,
+        peers: &mut Peers,
         net: &mut Net,
         now: Instant,
-    ) {
+    ) -> Vec<ConnId> {
         self.is_protecting = node.machine().queues().is_protecting() || !self.receipts.is_empty();
-        if self.receipts.is_empty()
-            && node.machine().queues().is_idle()
-            && !self.may_have_patterns(node)
-        {
-            return self.silent_since.clear();
-        }
         if now < self.next_look {
-            return;
+            return Vec::new();
         }
         self.next_look = now + LOOK_EVERY;
-        self.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
-        if !node.reaches_leader() {
-            // No record can be written now, so the grace period begins anew.
-            return self.unrecorded.clear();
+        self.receipts.retain(|_, it| it.ended.is_none_or(|(_, at)| now < at + RECEIPTS_KEPT));
+        let acknowledged = self.look_at_connections(clients, net);
+        self.exchange_failures(peers, net, now);
+        if node.machine().queues().is_idle() && self.configured.is_empty() {
+            self.silent_since.clear();
+            self.waits.clear();
+        } else if node.reaches_leader() {
+            self.settle(node, now);
+        } else {
+            // No record can be written now, so all waits begin anew.
+            self.waits.clear();
         }
-        for receipts in self.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
-            if clients.get_mut(receipts.conn).is_some_and(|client| client.slots.len() == 0) {
-                receipts.note_idle(net, now);
-            }
+        acknowledged
+    }
+
+    fn look_at_connections(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        net: &mut Net,
+    ) -> Vec<ConnId> {
+        let mut awaited = Vec::new();
+        let is_open = |it: &&mut Receipts| it.has_open_pops() || it.awaits_acknowledgement();
+        for receipts in self.receipts.values_mut().filter(is_open) {
+            receipts.limit_unacknowledged(net);
+            awaited.push(receipts.conn);
         }
+        awaited.retain(|conn| {
+            clients.get_mut(*conn).is_some_and(|client| {
+                let was_awaited = client.consumer.awaits_acknowledgement;
+                self.look_at(client, net);
+                was_awaited && !client.consumer.awaits_acknowledgement
+            })
+        });
+        awaited
+    }
+
+    fn settle(&mut self, node: &mut Node, now: Instant) {
         if self.is_settling || !node.has_caught_up_once() {
             return;
         }
@@ -95,9 +132,7 @@ impl HeldPops {
             );
         }
     }
-}
 
-impl HeldPops {
     /// Whatever the answer is, the next look starts from the state again.
     pub fn note_settled(&mut self) {
         self.is_settling = false;
@@ -130,16 +165,16 @@ impl HeldPops {
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
         let all: Vec<_> = own.chain(orphans.map(|hold| (hold, Verdict::Returns))).collect();
-        let unrecorded = all.iter().filter(|(_, verdict)| *verdict == Verdict::Unrecorded);
-        self.note_unrecorded(unrecorded.map(|(hold, _)| hold.holder), now);
-        let is_overdue =
-            |hold: &HeldPop| now >= self.unrecorded[&hold.holder.whole()].1 + GRACE_PERIOD;
+        self.note_waits(&all, now);
+        let has_waited =
+            |hold: &HeldPop, time| now >= self.waits[&hold.holder.whole()].since + time;
         let (mut confirmed, mut returned, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (hold, verdict) in all {
             match verdict {
                 Verdict::Stays => {}
-                Verdict::Confirmed => confirmed.push(hold.holder),
-                Verdict::Unrecorded if !is_overdue(hold) => {}
+                Verdict::Acknowledged if !has_waited(hold, RECEIPT_TIME) => {}
+                Verdict::Acknowledged | Verdict::Confirmed => confirmed.push(hold.holder),
+                Verdict::Unrecorded if !has_waited(hold, GRACE_PERIOD) => {}
                 Verdict::Unrecorded | Verdict::Returns if bytes >= RETURNED_BYTES_MAX => {}
                 Verdict::Unrecorded | Verdict::Returns => {
                     bytes += hold.bytes();
@@ -162,36 +197,47 @@ impl HeldPops {
         is_needed.then_some(QueuesChange::Settle { confirmed, returned })
     }
 
-    /// The grace period of a pop begins anew whenever one of its jobs is recorded.
-    fn note_unrecorded(&mut self, holders: impl Iterator<Item = Holder>, now: Instant) {
-        let mut pops = BTreeMap::new();
-        holders.for_each(|holder| pops.entry(holder.whole()).or_insert((0, now)).0 += 1);
-        for (pop, (jobs, since)) in &mut pops {
-            *since = self.unrecorded.get(pop).filter(|it| it.0 == *jobs).map_or(now, |it| it.1);
+    /// The wait of a pop begins anew whenever one of its jobs is recorded, because Huey's scheduler takes
+    /// all due jobs at once, and pushes them one by one.
+    fn note_waits(&mut self, holds: &[(&Rc<HeldPop>, Verdict)], now: Instant) {
+        let mut waits = BTreeMap::new();
+        for &(hold, verdict) in holds {
+            if matches!(verdict, Verdict::Acknowledged | Verdict::Unrecorded) {
+                let first = Wait { verdict, jobs: 0, since: now };
+                waits.entry(hold.holder.whole()).or_insert(first).jobs += 1;
+            }
         }
-        self.unrecorded = pops;
+        for (pop, wait) in &mut waits {
+            let goes_on = |it: &&Wait| it.verdict == wait.verdict && it.jobs == wait.jobs;
+            wait.since = self.waits.get(pop).filter(goes_on).map_or(now, |it| it.since);
+        }
+        self.waits = waits;
     }
 
     fn judge(&self, hold: &HeldPop, node: &Node) -> Verdict {
-        let (queues, pop) = (node.machine().queues(), hold.holder.pop);
-        let recorder = queues.recorder_of(hold, node.machine().membership().level);
-        let needs_pop =
-            recorder.is_some() || queues.rule_of(&hold.key) == Some(Confirmation::NextPop);
-        match self.receipts.get(&hold.holder.connection) {
-            Some(it) if pop <= it.followed || (pop <= it.delivered && !needs_pop) => {
-                Verdict::Confirmed
-            }
-            Some(it) if it.is_refused => Verdict::Returns,
-            // Its pushes may fail on any connection of a pool.
-            _ if hold.recorder() == Some(Recorder::HueyScheduler)
-                && hold.holder != hold.holder.whole() =>
-            {
-                Verdict::Unrecorded
-            }
+        let (queues, pop) = (node.machine().queues(), hold.holder.whole().pop);
+        let awaits_record = queues.awaits_record(hold);
+        let after_failure = if awaits_record { Verdict::Unrecorded } else { Verdict::Returns };
+        let Some(receipts) = self.receipts.get(&hold.holder.connection) else {
+            return after_failure;
+        };
+        let has_arrived = pop <= receipts.acknowledged
+            && !(awaits_record && pop <= receipts.doubted)
+            && queues.rule_of(&hold.key) != Some(Confirmation::NextPop);
+        // The failure of another node may have caused the close, and takes time to become known here.
+        let may_hear_of_failure =
+            awaits_record && !self.is_closing && node.raft().membership().members.len() > 1;
+        match receipts.ended {
+            _ if pop <= receipts.followed => Verdict::Confirmed,
+            None if has_arrived => Verdict::Acknowledged,
             // A worker that runs a job in its only thread reads the next one afterwards.
-            Some(it) if it.ended_at.is_none() => Verdict::Stays,
-            _ if recorder.is_some() => Verdict::Unrecorded,
-            _ => Verdict::Returns,
+            None => Verdict::Stays,
+            Some((Ending::InOrder, _)) if has_arrived && may_hear_of_failure => {
+                Verdict::Acknowledged
+            }
+            Some((Ending::InOrder, _)) if has_arrived => Verdict::Confirmed,
+            Some(_) if receipts.is_refused => Verdict::Returns,
+            Some(_) => after_failure,
         }
     }
 
