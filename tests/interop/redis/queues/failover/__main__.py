@@ -23,7 +23,7 @@ from typing import TypeVar
 
 from balancer import URL, Balancer
 from clients import QUEUE
-from network import enter_sandbox
+from network import delay_packets, enter_sandbox
 from redis import Redis, RedisError
 from rq.registry import StartedJobRegistry
 from stores import Raftkv, RedisWithSentinel, Store, connect
@@ -215,6 +215,7 @@ def main() -> int:
     parser.add_argument("--library", choices=["bullmq", *CONSUMERS], default="bullmq", help="[bullmq]")
     parser.add_argument("--faults", type=int, default=20, help="of all kinds together [20]")
     parser.add_argument("--kinds", nargs="+", choices=FAULTS, default=FAULTS[:2], help="[kill partition]")
+    parser.add_argument("--delay-ms", type=float, default=0, help="of each packet between two servers [0]")
     parser.add_argument("--mixed", action="store_true", help="for Sidekiq: also scheduled jobs and retries")
     parser.add_argument("--min-replicas-to-write", type=int, default=0, help="for Redis [0]")
     parser.add_argument("--keep", action="store_true", help="keep data and logs, as after an error")
@@ -232,6 +233,8 @@ def main() -> int:
         store: Store = Raftkv(options.program, directory)
     else:
         store = RedisWithSentinel(options.program, directory, options.min_replicas_to_write)
+    if options.delay_ms:
+        delay_packets(store.hosts, options.delay_ms / 1000)
     report = Trial(store, directory, options.library).run(options.faults, options.kinds)
     print(json.dumps(report))
     for host in store.hosts:

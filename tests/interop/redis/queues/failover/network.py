@@ -1,10 +1,17 @@
 """Hosts in network namespaces, joined by a router on which the clients run."""
 
+import fcntl
 import os
+import queue
 import signal
+import struct
 import subprocess
 import sys
+import threading
+import time
 from pathlib import Path
+
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 
 
 def enter_sandbox() -> None:
@@ -51,3 +58,27 @@ class Host:
         ip(f"rule {verb} priority 1 iif lo lookup main")
         ip(f"rule {verb} priority 2 from {self.address} blackhole")
         ip(f"rule {verb} priority 3 to {self.address} blackhole")
+
+
+def delay_packets(hosts: list[Host], seconds: float) -> None:
+    """The router passes each packet between two hosts through this process, because not every kernel has netem."""
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN | IFF_NO_PI))
+    ip("link set delay up")
+    ip("route add default dev delay table 100")
+    for host in hosts:
+        ip(f"rule add priority 4 iif {host.name} lookup 100")
+    packets: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+
+    def take() -> None:
+        while packet := os.read(device, 65536):
+            packets.put((time.monotonic() + seconds, packet))
+
+    def deliver() -> None:
+        while True:
+            due, packet = packets.get()
+            time.sleep(max(0, due - time.monotonic()))
+            os.write(device, packet)
+
+    for work in (take, deliver):
+        threading.Thread(target=work, daemon=True).start()
