@@ -41,7 +41,7 @@ impl Protected {
                 vec![b"queue:*".into(), b"schedule".into(), b"retry".into()],
                 Confirmation::Delivered,
             ),
-            (b"rq", None) => (vec![b"rq:queue:*".into()], Confirmation::Delivered),
+            (b"rq", None) => (vec![b"rq:queue:*".into()], Confirmation::NextPop),
             (b"resque", None) => (vec![b"resque:queue:*".into()], Confirmation::Delivered),
             (b"huey", None) => {
                 (vec![b"huey.redis.*".into(), b"huey.schedule.*".into()], Confirmation::Delivered)

@@ -153,7 +153,10 @@ def main() -> None:
             server.ask(*(["ZADD", key, *members] if is_sorted else ["RPUSH", key, *jobs]))
         words = [key + word.removeprefix("KEY") if word.startswith("KEY") else word for word in pop]
         pops = [command(*(str(at) if word == "%" else word for word in words)) for at in range(JOBS // 2)]
-        ours, theirs = client(addresses[number % len(addresses)], pops), client(redis_address, pops)
+        at = number % len(addresses)
+        # A blocking pop does not wait for a client that has closed its side, so its node must have the jobs.
+        nodes[at].ask("EXISTS", key)
+        ours, theirs = client(addresses[at], pops), client(redis_address, pops)
         assert ours == theirs, f"{client.__name__} {pops[0]}: {ours} instead of {theirs}"
     assert any(figure(node, b"held_elements") for node in nodes), "nothing was held"
     deadline = time.monotonic() + HOLD_SECONDS_MAX
