@@ -98,7 +98,13 @@ impl TcpStream {
     /// connection has failed.
     #[cfg(feature = "server")]
     pub fn unacknowledged_bytes(&self) -> Option<usize> {
-        either!(self, |it| send_queue_bytes(it), |it| it.unacknowledged_bytes())
+        either!(self, |it| queues::send_queue_bytes(it), |it| it.unacknowledged_bytes())
+    }
+
+    /// Whether a segment has gone unanswered. Probes of a full receive window do not count.
+    #[cfg(feature = "server")]
+    pub fn is_retransmitting(&self) -> bool {
+        either!(self, |it| queues::is_retransmitting(it), |it| it.unacknowledged_bytes() > Some(0))
     }
 
     pub fn shut_sending(&self) -> io::Result<()> {
@@ -123,16 +129,31 @@ impl TcpStream {
     }
 }
 
-/// The memory of the segments that the kernel keeps until they are acknowledged. A Unix socket has none.
+/// What the kernel tells about the bytes that a socket has taken.
 #[cfg(feature = "server")]
-fn send_queue_bytes(socket: &mio::net::TcpStream) -> Option<usize> {
+mod queues {
+    use mio::net::TcpStream;
+    use nix::sys::socket::getsockopt;
     use nix::{getsockopt_impl, libc, sockopt_impl};
+    use socket2::SockRef;
+
+    /// The places of two fields. The kernel fills as much of each structure as it is asked for.
     const QUEUED: usize = libc::SK_MEMINFO_WMEM_QUEUED as usize;
+    const RETRANSMITS: usize = 2;
     sockopt_impl!(MemInfo, GetOnly, libc::SOL_SOCKET, libc::SO_MEMINFO, [u32; QUEUED + 1]);
-    // A sandbox may lack the option. What its socket has taken then counts as received.
-    let queued = nix::sys::socket::getsockopt(socket, MemInfo).map_or(0, |it| it[QUEUED]);
-    // A reset empties the queue, too, and leaves the socket without a peer.
-    SockRef::from(socket).peer_addr().ok().map(|_| queued as usize)
+    sockopt_impl!(TcpInfo, GetOnly, libc::IPPROTO_TCP, libc::TCP_INFO, [u8; RETRANSMITS + 1]);
+
+    /// The memory of the segments that are kept until they are acknowledged. A Unix socket has none.
+    pub fn send_queue_bytes(socket: &TcpStream) -> Option<usize> {
+        // A sandbox may lack the option. What its socket has taken then counts as received.
+        let queued = getsockopt(socket, MemInfo).map_or(0, |it| it[QUEUED]);
+        // A reset empties the queue, too, and leaves the socket without a peer.
+        SockRef::from(socket).peer_addr().ok().map(|_| queued as usize)
+    }
+
+    pub fn is_retransmitting(socket: &TcpStream) -> bool {
+        getsockopt(socket, TcpInfo).is_ok_and(|it| it[RETRANSMITS] > 0)
+    }
 }
 
 impl Read for TcpStream {

@@ -530,6 +530,11 @@ impl Net {
         Some(SendProgress { written, acknowledged: written.saturating_sub(lacking as u64) })
     }
 
+    #[cfg(feature = "server")]
+    pub(crate) fn is_retransmitting(&self, conn: ConnId) -> bool {
+        self.known(conn).and_then(Connection::socket).is_some_and(|it| it.is_retransmitting())
+    }
+
     /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether
     /// it does.
     pub(crate) fn limit_unacknowledged(&mut self, conn: ConnId, timeout: Duration) -> bool {

@@ -26,8 +26,8 @@ impl<'a> ScriptHold<'a> {
 }
 
 impl Scratch<'_> {
-    /// The script has ended with this reply. What it has taken is held only if the client gets it, and the
-    /// script has not stored it elsewhere. Otherwise a failure would undo the cancellation of a job.
+    /// The script has ended with this reply. What it has taken is held only if the client gets it, and
+    /// the script has not stored it elsewhere. Otherwise a failure would undo the cancellation of a job.
     pub fn hold_returned_members(&mut self, reply: &[u8]) {
         let Some(ScriptHold { holder, first: Some(first), .. }) = self.hold.take() else { return };
         if self.steps.steps().count() != 1 || memchr::memmem::find(reply, &first).is_none() {

@@ -113,6 +113,9 @@ impl<D: Disk> Server<D> {
                 | Handler::AwaitingProof { .. } => self.hear_node(conn, &mut handler, now),
                 _ if self.has_left_unread(conn, &handler) => Err(Pause::CloseAfterFlush),
                 _ => {
+                    if let Handler::Redis(client) = &mut handler {
+                        self.handlers.redis.held_pops.look_at(client, &self.net);
+                    }
                     let now = self.handlers.script_runner.time_in_turn(now);
                     self.hear_client(conn, &mut handler, arrived, now)
                 }
@@ -153,6 +156,9 @@ impl<D: Disk> Server<D> {
             Pause::StalledUntilInput => self.admission.stall_until_input(conn, &self.net),
             Pause::Refused(refused) => {
                 self.handlers.counts.rejected += 1;
+                if refused.code == RefusedCode::Busy {
+                    self.handlers.redis.held_pops.note_failed_client();
+                }
                 self.peers.note_refused(&self.net, conn, None, &refused, now);
                 if let Some(outbox) = self.net.outbox(conn) {
                     resp::put_error(outbox, &format!("ERR {}", refused.reason));
@@ -193,9 +199,6 @@ impl<D: Disk> Server<D> {
             return Err(Pause::TurnIsOver);
         }
         let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
-        if let Handler::Redis(client) = handler {
-            handlers.redis.held_pops.look_at(client, net);
-        }
         let (is_stopping, has_backlog) = (self.stopping.is_some(), self.waiting.has_backlog());
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = greeting(handler, conn, replica.node(), peers, net);

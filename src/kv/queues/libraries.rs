@@ -2,8 +2,8 @@
 //!
 //! The leader recognises the pop of a library's worker by its command and its keys. It cannot know the
 //! element yet, and a name such as `queue:mail` or `retry` may be anybody's. So it writes [`Marks`] into
-//! the entry, and apply holds the elements that have them. No entry depends on this file, which may follow
-//! the libraries without a new feature level.
+//! the entry, and apply holds the elements that have them. No entry depends on this file, which may
+//! follow the libraries without a new feature level.
 
 use super::hold::moved_to;
 use super::jobs::{RQ_QUEUE, contains, position_of};
@@ -29,7 +29,8 @@ pub(crate) const KNOWN_QUEUE_PREFIXES: [&[u8]; 7] =
 const RESQUE: Marks<'static> = Marks(b"\"class\" \"args\"\n");
 const SIDEKIQ: Marks<'static> = Marks(b"\"jid\" \"class\"\n");
 /// The body of Celery's task may have any serializer and compression, so only the envelope tells. In
-/// protocol 1, that does not name the task. But unlike a result or an event, it says where the reply goes.
+/// protocol 1, that does not name the task. But unlike a result or an event, it says where the reply
+/// goes.
 const SIDEKIQ_OR_CELERY: Marks<'static> = Marks(
     b"\"jid\" \"class\"\n\
       \"delivery_tag\" \"task\":\n\
@@ -50,8 +51,8 @@ fn marks_by_name(key: &[u8]) -> Option<Marks<'static>> {
     contains(key, RESQUE_QUEUE).then_some(RESQUE)
 }
 
-/// A setting replaces the prefix `rq` or `resque` of `PREFIX:queue:NAME`. Both libraries list a queue in a
-/// set with its first job, RQ by key and Resque by name. Their workers register before they wait.
+/// A setting replaces the prefix `rq` or `resque` of `PREFIX:queue:NAME`. Both libraries list a queue in
+/// a set with its first job, RQ by key and Resque by name. Their workers register before they wait.
 fn marks_in_namespace(store: &Store, key: &[u8]) -> Option<Marks<'static>> {
     let at = position_of(key, QUEUE_IN_NAMESPACE)?;
     let (namespace, name) = (&key[..=at], &key[at + QUEUE_IN_NAMESPACE.len()..]);
@@ -82,11 +83,8 @@ pub(crate) fn marks_of_pop(store: &Store, db: Db, pop: &Invocation<'_>) -> Optio
         keys.truncate(1);
         destination.strip_suffix(RQ_INTERMEDIATE).filter(|queue| keys == [*queue])?;
     }
-    let marks = || keys.iter().map(|key| marks_of_key(store, db, command, key));
-    if marks().all(|it| it == Some(Marks::ANY)) {
-        return Some(Marks::ANY);
-    }
-    marks().flatten().find(|it| *it != Marks::ANY)
+    let marks = keys.iter().filter_map(|key| marks_of_key(store, db, command, key));
+    marks.min_by_key(|it| *it != Marks::ANY)
 }
 
 /// Likewise for the only key of a script, with which a scheduler may take due jobs.

@@ -107,8 +107,8 @@ impl Store {
             || self.others.0.iter().any(|other| other.key_count() > 0)
     }
 
-    /// Memory of all keys, values, held jobs and search indexes, in bytes. It does not include sessions, the
-    /// history of changes, and old records that a snapshot still needs.
+    /// Memory of all keys, values, held jobs and search indexes, in bytes. It does not include sessions,
+    /// the history of changes, and old records that a snapshot still needs.
     #[inline]
     pub fn stored_bytes(&self) -> usize {
         let own =

@@ -87,19 +87,15 @@ impl Peers {
         self.peers.iter().filter(answers).map(|(number, _)| *number)
     }
 
-    /// Whether a member does not answer, and has been silent or without a connection for less than this.
-    pub(crate) fn has_lost_member(&self, within: Duration, now: Instant) -> bool {
-        self.peers.iter().any(|(number, link)| {
-            let since = if link.conn.is_some() { link.silent_since() } else { link.lost_at };
-            self.membership.numbered(*number).is_some()
-                && (link.conn.is_none() || self.is_silent(*number, link, now))
-                && now < since + within
-        })
-    }
-
     /// The same nodes by their ids, which also name their data directories.
     pub(crate) fn answering_ids(&self, now: Instant) -> impl Iterator<Item = NodeId> {
         self.answering(now).filter_map(|number| self.peers.get(&number)?.id)
+    }
+
+    /// The members that are connected, and have sent something within this time.
+    pub(crate) fn members_heard_within(&self, time: Duration, now: Instant) -> Vec<NodeId> {
+        let heard = self.peers.values().filter(|it| it.conn.is_some() && now < it.heard_at + time);
+        heard.filter_map(|link| link.id).filter(|id| self.is_member(*id)).collect()
     }
 
     /// Every other node, and whether it is connected.

@@ -122,3 +122,28 @@ fn a_stop_does_not_repeat_a_job_that_is_running() {
     await_held(&cluster, leader, 0);
     Resp::connect(&cluster, leader).expect(&[("LLEN queue:a", ":0")]);
 }
+
+/// The simulator has no kernel whose acknowledgements could be misread.
+#[test]
+fn the_kernel_tells_a_reply_that_has_arrived_from_one_that_meets_a_closed_socket() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("RPUSH huey.redis.a unread piped", ":2")]);
+    let mut piping = Resp::connect(&cluster, 0);
+    cluster.pause(0);
+    piping.send_line("RPOP huey.redis.a");
+    piping.shut_sending();
+    cluster.resume(0);
+    assert!(piping.hear_all_text().contains("piped"));
+    await_held(&cluster, 0, 0);
+    let mut leaving = Resp::connect(&cluster, 0);
+    leaving.expect(&[("PING", "+PONG")]);
+    cluster.pause(0);
+    leaving.send_line("RPOP huey.redis.a");
+    drop(leaving);
+    cluster.resume(0);
+    let has_returned = || cluster.info(0).is_some_and(|info| info["returned_elements"] == "1");
+    await_condition("the return", has_returned);
+    client.expect(&[("LRANGE huey.redis.a 0 -1", "[unread]")]);
+}

@@ -132,6 +132,7 @@ impl RedisHandler {
         {
             return Some(Err(pause));
         }
+        context.shared.redis.held_pops.note_failed_client();
         if context.node.awaits_disk_space() {
             return Some(context.last_words(self, DISK_IS_FULL));
         }

@@ -445,7 +445,7 @@ fn a_job_returns_if_the_node_that_was_to_record_it_fails_and_its_worker_closes_i
     // A worker notices at once, or after its timeout.
     for (fail, seconds) in failures.into_iter().flat_map(|it| [(it, 0), (it, 20)]) {
         for [push, pop, record] in RECORDED {
-            let mut cluster = Cluster::start(3, &["--election", "1s"]);
+            let mut cluster = Cluster::start(3, &["--election", "5s"]);
             let leader = cluster.await_voters(&[0, 1, 2]);
             let mut worker = Resp::connect(&cluster, (leader + 1) % 3);
             worker.expect(&[(push, ":1")]);
@@ -456,6 +456,28 @@ fn a_job_returns_if_the_node_that_was_to_record_it_fails_and_its_worker_closes_i
             sleep(Duration::from_secs(15));
             Resp::connect(&cluster, leader).expect(&[("DBSIZE", ":1")]);
         }
+    }
+}
+
+#[test]
+fn a_job_returns_if_its_worker_meets_a_stale_connection_to_a_node_that_has_restarted_or_left() {
+    for has_left in [false, true] {
+        let mut cluster = Cluster::start(3, &STEADY);
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let (other, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+        sleep(Duration::from_secs(1));
+        if has_left {
+            client.expect(&[(&format!("RAFT REMOVE raft-{other}"), "+OK")]);
+        } else {
+            cluster.cut_power(other);
+            sleep(Duration::from_secs(1));
+            cluster.start_node(other);
+        }
+        sleep(Duration::from_secs(10));
+        client.expect(&[("RPUSH rq:queue:a 7", ":1")]);
+        Resp::connect(&cluster, leader).expect(&[("LPOP rq:queue:a", "7")]);
+        sleep(Duration::from_secs(10));
+        client.expect(&[("LRANGE rq:queue:a 0 -1", "[7]")]);
     }
 }
 

@@ -1,22 +1,29 @@
 //! Failures that may keep a library from recording the job that it has received.
 //!
 //! Celery, RQ and the schedulers write that record over another connection, perhaps to another node. If
-//! the write fails, they drop the job, and may close the connection of the pop in order. So the nodes tell
-//! each other when they fail a client, and each notices the members that stop answering.
+//! the write fails, they drop the job, and may close the connection of the pop in order. So the nodes
+//! tell each other when they fail a client, and each notices the members that stop answering.
 
 use super::HeldPops;
 use super::receipts::Ending;
 use crate::host;
 use crate::kv::{Cause, Failure, FailureCode};
-use crate::net::Net;
-use crate::protocol::binary::message::Message;
+use crate::raft::NodeId;
 use crate::server::handlers::redis::RedisHandler;
-use crate::server::peers::Peers;
 use std::time::{Duration, Instant};
 
-/// For so long after a member has stopped answering, workers still run into their idle connections to it.
-/// Celery uses its own every ten seconds, and then waits for its timeout.
+/// For so long after the loss of a member, workers still run into their idle connections to it. Celery
+/// uses its own every ten seconds, and then waits for its timeout.
 const STALE_CONNECTIONS_TIME: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    /// Since the last look.
+    has_failed_client: bool,
+    /// The members that were heard at that look, and when one was last found missing.
+    heard: Vec<NodeId>,
+    lost_at: Option<Instant>,
+}
 
 fn lacks_majority(code: FailureCode) -> bool {
     code.outcome_is_unknown() || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader)
@@ -28,25 +35,34 @@ impl HeldPops {
         self.receipts.values_mut().for_each(|receipts| receipts.doubt(now));
     }
 
-    /// Whether this node has failed a client since the last look.
-    pub(super) fn is_failing(&self) -> bool {
-        self.has_failed_client || self.is_closing
+    /// This node turns a client away, or refuses its command for a reason that is not the client's.
+    pub fn note_failed_client(&mut self) {
+        self.failures.has_failed_client = true;
     }
 
-    /// Once per look.
-    pub(super) fn exchange_failures(&mut self, peers: &mut Peers, net: &mut Net, now: Instant) {
-        if self.is_failing() {
-            self.has_failed_client = false;
+    /// Whether this node has failed a client since the last look.
+    pub(super) fn is_failing(&self) -> bool {
+        self.failures.has_failed_client || self.is_closing
+    }
+
+    /// Before each look. `heard`: the members that seem to run. Returns whether they have to be told
+    /// that this node has failed a client.
+    pub fn note_members(&mut self, heard: &[NodeId], now: Instant) -> bool {
+        let is_failing = self.is_failing();
+        if is_failing {
+            self.failures.has_failed_client = false;
             // A connection that ended before the failure had another reason.
             let open = self.receipts.values_mut().filter(|it| it.ended.is_none());
             open.for_each(|receipts| receipts.doubt(now));
-            for member in peers.surveyable(now) {
-                peers.send_ahead(net, member, &Message::FailedClient, now);
-            }
         }
-        if !self.receipts.is_empty() && peers.has_lost_member(STALE_CONNECTIONS_TIME, now) {
+        if self.failures.heard.iter().any(|member| !heard.contains(member)) {
+            self.failures.lost_at = Some(now);
+        }
+        heard.clone_into(&mut self.failures.heard);
+        if self.failures.lost_at.is_some_and(|lost_at| now < lost_at + STALE_CONNECTIONS_TIME) {
             self.note_failure_elsewhere(now);
         }
+        is_failing
     }
 }
 
@@ -62,7 +78,7 @@ impl RedisHandler {
             self.note_no_majority(failure.code, held);
         } else if is_busy || failure.cause() == Some(Cause::StoreFull) {
             held.for_each_open(&self.consumer, |receipts| receipts.refuse(host::now()));
-            held.has_failed_client = true;
+            held.note_failed_client();
         }
     }
 
@@ -76,7 +92,7 @@ impl RedisHandler {
     ) {
         // The client may never have got its elements, or drops them because its job has failed.
         held.for_each_open(&self.consumer, |it| it.ended = Some((Ending::Failed, host::now())));
-        held.has_failed_client = true;
+        held.note_failed_client();
         let is_sent_away = code == FailureCode::NoLeader && held.is_protecting;
         if (is_sent_away || self.consumer.is_worker)
             && self.info.library_name.starts_with("redis-py")

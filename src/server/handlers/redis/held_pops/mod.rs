@@ -2,8 +2,9 @@
 //! holds are confirmed and which go back to their queues.
 //!
 //! A hold ends once its client has evidently received the job: the library has recorded it, or the
-//! client's kernel has acknowledged the reply (`receipts.rs`), and the client has then popped again, closed
-//! in order, or stayed for ten seconds. Only a failure returns a job, whatever the job looks like.
+//! client's kernel has acknowledged the reply (`receipts.rs`), and the client has then popped again,
+//! closed in order, or stayed for ten seconds. Only a failure returns a job, whatever the job looks
+//! like.
 //!
 //! The state machine sees the record of a job, and the next pop of a connection. For all else, the node
 //! compares the holds in its state with its connections ten times a second (`settling.rs`). So a lost
@@ -30,6 +31,7 @@ use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::util::stamp::unix_time;
 use crate::util::vec_map::VecMap;
+use failures::Failures;
 use receipts::{Receipts, Taker};
 use settling::Wait;
 use std::collections::BTreeMap;
@@ -47,8 +49,7 @@ pub struct HeldPops {
     is_protecting: bool,
     /// The node closes its connections.
     is_closing: bool,
-    /// The other members have not been told yet (`failures.rs`).
-    has_failed_client: bool,
+    failures: Failures,
     /// The newest entry whose outcome a client of this node has got.
     answered: Index,
     next_look: Instant,
@@ -91,7 +92,7 @@ impl HeldPops {
             is_settling: false,
             is_protecting: false,
             is_closing: false,
-            has_failed_client: false,
+            failures: Failures::default(),
             answered: 0,
             next_look: host::now(),
             silent_since: VecMap::new(),

@@ -94,7 +94,8 @@ impl Receipts {
         self.asked = number;
     }
 
-    /// A scheduler drops the job that it could not push, and pops again. So its next pop must not confirm.
+    /// A scheduler drops the job that it could not push, and pops again. So its next pop must not
+    /// confirm.
     pub fn doubt(&mut self, now: Instant) {
         self.doubted = self.asked;
         if self.taker == Taker::Scheduler {
@@ -129,9 +130,10 @@ impl Receipts {
         }
     }
 
-    /// Otherwise the job of a client that has vanished would be held for a quarter of an hour.
+    /// Otherwise the job of a client that has vanished would be held for a quarter of an hour. The
+    /// timeout would also end a client that only does not read, so it waits for a retransmission.
     pub fn limit_unacknowledged(&mut self, net: &mut Net) {
-        if self.awaited.is_some() && !self.has_user_timeout && net.outbox_len(self.conn) == 0 {
+        if self.awaited.is_some() && !self.has_user_timeout && net.is_retransmitting(self.conn) {
             self.has_user_timeout = net.limit_unacknowledged(self.conn, UNACKNOWLEDGED_TIMEOUT);
         }
     }

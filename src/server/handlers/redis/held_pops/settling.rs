@@ -7,7 +7,6 @@ use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing, Ticket};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::table::RedisClients;
-use crate::server::peers::Peers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -67,23 +66,23 @@ fn settlement_of_deliveries(node: &Node, silent: &[NodeId]) -> Option<QueuesChan
 }
 
 impl HeldPops {
-    /// Once per tick. Returns the connections that need not stay open for an acknowledgement any more.
-    pub fn tick(
+    #[inline]
+    pub fn is_look_due(&self, now: Instant) -> bool {
+        now >= self.next_look
+    }
+
+    /// Returns the connections that need not stay open for an acknowledgement any more.
+    pub fn look(
         &mut self,
         clients: &mut RedisClients<'_>,
         node: &mut Node,
-        peers: &mut Peers,
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
         self.is_protecting = node.machine().queues().is_protecting() || !self.receipts.is_empty();
-        if now < self.next_look {
-            return Vec::new();
-        }
         self.next_look = now + LOOK_EVERY;
         self.receipts.retain(|_, it| it.ended.is_none_or(|(_, at)| now < at + RECEIPTS_KEPT));
         let acknowledged = self.look_at_connections(clients, net);
-        self.exchange_failures(peers, net, now);
         if node.machine().queues().is_idle() && self.configured.is_empty() {
             self.silent_since.clear();
             self.waits.clear();
@@ -197,8 +196,8 @@ impl HeldPops {
         is_needed.then_some(QueuesChange::Settle { confirmed, returned })
     }
 
-    /// The wait of a pop begins anew whenever one of its jobs is recorded, because Huey's scheduler takes
-    /// all due jobs at once, and pushes them one by one.
+    /// The wait of a pop begins anew whenever one of its jobs is recorded, because Huey's scheduler
+    /// takes all due jobs at once, and pushes them one by one.
     fn note_waits(&mut self, holds: &[(&Rc<HeldPop>, Verdict)], now: Instant) {
         let mut waits = BTreeMap::new();
         for &(hold, verdict) in holds {
