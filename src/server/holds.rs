@@ -1,7 +1,6 @@
 //! Brings what the peers tell about failures to the holds of jobs (`handlers/redis/held_pops/`).
 
 use super::Server;
-use crate::protocol::binary::message::Message;
 use crate::wal::Disk;
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,7 @@ impl<D: Disk> Server<D> {
         }
         let heard = peers.members_heard_within(SILENCE_MAX, now);
         if held_pops.note_members(&heard, now) {
-            heard.iter().for_each(|id| peers.send_ahead(net, *id, &Message::FailedClient, now));
+            peers.report_failed_client(net);
         }
         for conn in held_pops.look(&mut handlers.all.redis(), replica.inputs(), net, now) {
             self.close_if_done(conn);

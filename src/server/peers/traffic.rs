@@ -120,6 +120,15 @@ impl Peers {
         }
     }
 
+    /// Tells the members that this node has failed a client. Those of release 0.9.0 lack the message.
+    pub(crate) fn report_failed_client(&mut self, net: &mut Net) {
+        for link in self.peers.values_mut().filter(|link| link.traffic.protocol >= Some(14)) {
+            if link.is_member(&self.membership) {
+                link.send(net, &Message::FailedClient);
+            }
+        }
+    }
+
     /// Sends each report to the members that lack it.
     pub(crate) fn share_memory(&mut self, net: &mut Net, reports: [MemoryReport; 3]) {
         let has_news = |link: &&mut Link| link.traffic.sent_memory != reports.map(Some);
