@@ -23,7 +23,7 @@ jobs:
       fail-fast: false
       matrix:
         # Stages share a job if they need the same build.
-        stage: [lint, test, e2e, interop tcl, upgrade, install instructions memory]
+        stage: [lint, test simulators, e2e, interop tcl, upgrade, install instructions memory]
     container:
       image: rust:1.100-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.

@@ -106,7 +106,7 @@ fn followers_commit() {
 }
 
 #[test]
-#[ignore = "takes about 2 GiB: .ci/test.sh runs it"]
+#[ignore = "takes about 2 GiB: .ci/simulators.sh runs it"]
 fn a_follower_holds_a_lease() {
     let notices = Notices::CommitsAndLease;
     let small = Bounds { voters: 3, terms: 2, writes: 1, notices, ..Bounds::default() };
@@ -114,7 +114,7 @@ fn a_follower_holds_a_lease() {
 }
 
 #[test]
-#[ignore = "takes about 2 GiB: .ci/test.sh runs it"]
+#[ignore = "takes about 2 GiB: .ci/simulators.sh runs it"]
 fn three_voters_in_two_terms() {
     let small = Bounds { voters: 3, terms: 3, ..Bounds::default() };
     explore("two terms", &wished(small));
