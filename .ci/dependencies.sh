@@ -2,10 +2,8 @@
 # Keeps the compiled dependencies of target/ in the cache, and nothing of this repository's own packages.
 # Cargo checks what is restored as it checks any earlier build. Sourced after .ci/tools.sh.
 
-# Cargo does not know that Lua depends on the last two files.
 dependencies_archive() {
-    local inputs=(Cargo.lock .cargo/config.toml src/script/raftkv_lua.h)
-    printf '%s.tar\n' "$(cache_path dependencies "$(compilers && cat "${inputs[@]}")")"
+    printf '%s.tar\n' "$(cache_path dependencies "$(compilers && cat Cargo.lock)")"
 }
 
 # Creates target/, whole or not at all.

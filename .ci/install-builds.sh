@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds what the stage `install` tries: cargo-deb, and the programs as `cargo install` makes them from the
-# repository and from the crate. Those go to target/installed/{git,crate}/bin. What is up to date stays.
+# crate. Those go to target/installed/bin. What is up to date stays.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -16,21 +16,17 @@ trap 'rm -rf "$work"' EXIT
 # of scripts/releases.sh.
 export CARGO_PROFILE_DEV_OPT_LEVEL=0
 
-# cargo_install NAME IDENTITY ARGUMENT...: runs outside of the repository, whose configuration a user lacks.
-cargo_install() {
-    [[ -f $built/$1/identity && $(<"$built/$1/identity") == "$2" ]] && return
-    rm -rf "${built:?}/$1"
-    (cd "$work" && cargo install --debug --locked --root "$built/$1" --target-dir "$ROOT/target/unoptimised" "${@:3}")
-    printf '%s\n' "$2" >"$built/$1/identity"
-}
-
-cargo_install git "$(git rev-parse HEAD)" --git "file://$ROOT"
-
 cargo package --locked --no-verify --allow-dirty --target-dir "$work"
 crate=$(echo "$work"/package/raftkv-*.crate)
-if tar --list --file "$crate" | grep -E '^[^/]*/(tests|scripts|fuzz|bench)/'; then
+if tar --list --file "$crate" | grep -E '^[^/]*/(tests|scripts|fuzz|bench|\.cargo)/'; then
     fail "The crate has files that a user does not need."
 fi
 # The files of a crate have a fixed time, with which cargo would take an earlier build for this one.
 tar --extract --touch --file "$crate" --directory "$work/package"
-cargo_install crate "$(sha256sum <"$crate")" --path "${crate%.crate}"
+identity=$(sha256sum <"$crate")
+[[ -f $built/identity && $(<"$built/identity") == "$identity" ]] && exit
+rm -rf "$built"
+# A user lacks the configuration of the repository.
+cd "$work"
+cargo install --debug --locked --root "$built" --target-dir "$ROOT/target/unoptimised" --path "${crate%.crate}"
+printf '%s\n' "$identity" >"$built/identity"

@@ -36,8 +36,13 @@ step "the Debian package"
 lintian --allow-root --fail-on error,warning --suppress-tags bogus-mail-host "$dist"/*.deb
 isolated tests/interop/install/deb.sh "$dist"/*.deb "$work/overlay"
 
-step "cargo install --git"
-isolated "$TRY" programs "$ROOT/target/installed/git/bin"
-
 step "cargo install of the crate"
-isolated "$TRY" programs "$ROOT/target/installed/crate/bin"
+isolated "$TRY" programs "$ROOT/target/installed/bin"
+
+# The repository has all files of the crate, so a build from it compiles the same. But Cargo has to choose
+# among its packages. It names the programs of its choice when it is asked for one that does not exist.
+step "cargo install --git"
+chosen=$(cd "$work" && ! cargo install --locked --root . --git "file://$ROOT" --bin none 2>&1)
+printf '%s\n' "$chosen"
+[[ $chosen == *"Installing raftkv v"*"available bin targets:"*cltraft*srvraft* ]] ||
+    fail "cargo install --git does not choose the two programs."
