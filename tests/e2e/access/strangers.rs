@@ -6,13 +6,15 @@
 use super::nodes::await_serving;
 use crate::support::processes::http::etcd_request;
 use crate::support::processes::{
-    Cluster, PATIENCE, await_condition, cltraft_at, cltraft_exits, run, skip_outside_ci,
+    Cluster, PATIENCE, await_condition, cltraft_at, run, skip_outside_ci,
 };
 use crate::support::resp::Resp;
+use crate::upgrades::packed::unpack;
 use socket2::{Domain, Socket, Type};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::Command;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -184,32 +186,25 @@ fn an_open_cluster_of_an_older_level_waits_for_a_choice() {
     if !is_in_namespace("an_open_cluster_of_an_older_level_waits_for_a_choice") {
         return;
     }
-    let mut cluster = machines(3, 3, &FLAGS);
-    ALL.iter().for_each(|node| start(&mut cluster, *node, &["--protected-mode", "no"]));
-    await_serving(&cluster, &ALL, LOGIN);
-    cltraft_exits(&cluster, &["member", "level", "12"], 0);
-    await_serving(&cluster, &ALL, LOGIN);
-    let assert_refused = |cluster: &mut Cluster| {
-        start(cluster, 0, &[]);
-        assert_eq!(cluster.await_exit(0).code(), Some(1));
-        assert!(cluster.log(0).contains("choose one of these"));
+    let started_on = |fixture: &str, flags: &[&str]| {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures");
+        let mut cluster = machines(1, 1, &FLAGS);
+        unpack(&fixtures.join(fixture), &cluster.data_dir(0));
+        start(&mut cluster, 0, flags);
+        cluster
     };
-    cluster.kill(0);
-    assert_refused(&mut cluster);
-    // A pod without a volume learns of the cluster only from the others.
-    cluster.wipe(0);
-    assert_refused(&mut cluster);
-    for (choice, reply) in [
-        (["--protected-mode", "no"], "1"),
-        (["--protected-mode", "yes"], "-DENIED "),
-        (["--requirepass", "secret"], "-NOAUTH "),
+    let (open, with_password) = ("level-12/documents", "bf263c0a/held-at-12");
+    let mut refused = started_on(open, &[]);
+    assert_eq!(refused.await_exit(0).code(), Some(1));
+    assert!(refused.log(0).contains("choose one of these"));
+    for (fixture, choice, reply) in [
+        (open, &["--protected-mode", "no"][..], "1"),
+        (open, &["--protected-mode", "yes"], "-DENIED "),
+        (open, &["--requirepass", "secret"], "-NOAUTH "),
+        (with_password, &[], "-NOAUTH "),
     ] {
-        start(&mut cluster, 0, &choice);
+        let cluster = started_on(fixture, choice);
         await_serving(&cluster, &[0], LOGIN);
-        assert!(get(STRANGER, &cluster).starts_with(reply), "{choice:?}");
-        cluster.kill(0);
+        assert!(get(STRANGER, &cluster).starts_with(reply), "{fixture} {choice:?}");
     }
-    // The password is in the data now.
-    start(&mut cluster, 0, &[]);
-    await_serving(&cluster, &[0], LOGIN);
 }

@@ -28,7 +28,7 @@ mod run_sh;
 mod secrets;
 mod single_node;
 mod small_disks;
-mod takeover;
+pub(crate) mod takeover;
 mod undo;
 mod users;
 mod verify;

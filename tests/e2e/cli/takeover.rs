@@ -34,7 +34,7 @@ pub(super) fn aof(lines: &[&str]) -> String {
     lines.iter().map(command).collect()
 }
 
-pub(super) struct RedisDir {
+pub(crate) struct RedisDir {
     pub cluster: Cluster,
     pub path: PathBuf,
     program: PathBuf,

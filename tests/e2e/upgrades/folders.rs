@@ -3,8 +3,8 @@
 
 use super::packed::{pack, unpack};
 use super::{
-    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, RELEASES, Release,
-    Version, await_field, etcd_call,
+    ALL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, RELEASES,
+    Release, Version, await_field, etcd_call,
 };
 use crate::support::processes::{Cluster, Info, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
@@ -17,6 +17,9 @@ use std::path::{Path, PathBuf};
 const FAR: &str = "4102444800000";
 /// Increments that were answered before the nodes were killed.
 const ANSWERED: usize = 200;
+
+/// For level 13. A node that finds keys in a high database needs no flag.
+const DATABASES: [&str; 2] = ["--databases", "512"];
 
 const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
 
@@ -33,7 +36,7 @@ pub(super) fn kept(release: Release, name: &str) -> PathBuf {
     fixtures.join(release.commit).join(name)
 }
 
-fn unpacked(release: Release, state: &str) -> Cluster {
+pub(super) fn unpacked(release: Release, state: &str) -> Cluster {
     let cluster = Cluster::stopped(3, &STEADY);
     for node in ALL {
         unpack(&kept(release, &format!("{state}/raft-{node}")), &cluster.data_dir(node));
@@ -342,16 +345,62 @@ fn check_level_12(release: Release, cluster: &Cluster, numbers: &[u8]) {
     if release.level < LEVEL_12 {
         return;
     }
+    // At level 12, several matches of a filter count as no value.
+    let numbers_left = if release.level == LEVEL_12 { "[0,0]" } else { "[2,0]" };
     for n in numbers {
         let mut client = Resp::connect(cluster, 0);
         client.expect(&[
             (&format!("FT.SEARCH books{n} river NOCONTENT"), &format!("[:1 book{n}:1]")),
             (&format!("FT.SEARCH carts{n} @user:{{ann}} NOCONTENT"), &format!("[:1 cart{n}:1]")),
             (&format!("EXISTS dropped{n}:1"), ":0"),
-            // At level 12, several matches of a filter count as no value.
-            (&format!("JSON.GET cart{n}:1 $..n"), "[0,0]"),
+            (&format!("JSON.GET cart{n}:1 $..n"), numbers_left),
         ]);
         assert!(!client.ask("FT._LIST").contains("dropped"));
+    }
+}
+
+/// Writes keys in both encodings of a high database, an altered index with a language and an alias, and a
+/// task of Celery that is held without a pattern until its record.
+fn write_level_13(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_13 {
+        return;
+    }
+    let follower = (cluster.await_leader() + 1) % 3;
+    let mut client = Resp::connect(cluster, follower);
+    let lines = r#"FT.CREATE german# LANGUAGE german PREFIX 1 de#: SCHEMA title TEXT
+        FT.ALTER german# SCHEMA ADD year NUMERIC
+        FT.ALIASADD alias# german#
+        HSET de#:1 title Kinder year 1999
+        SELECT 16
+        SET high# a PXAT 4102444800000
+        COPY high# high# DB 511
+        SELECT 511
+        SADD _kombu.binding.tasks# any
+        LPUSH tasks# {"body":"","headers":{"task":"add"},"properties":{"delivery_tag":"t#"}} next
+        BRPOP tasks# 0"#;
+    for line in lines.lines() {
+        cluster.await_same_applied();
+        succeed(&mut client, &line.trim().replace('#', &n.to_string()));
+    }
+    await_field(cluster, follower, "held_elements", "1");
+    succeed(&mut client, &format!("HSET unacked t{n} task"));
+    await_field(cluster, follower, "held_elements", "0");
+}
+
+fn check_level_13(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_13 {
+        return;
+    }
+    for n in numbers {
+        let search = format!("FT.SEARCH alias{n} Kindern NOCONTENT SORTBY year");
+        Resp::connect(cluster, 0).expect(&[
+            (&search, &format!("[:1 de{n}:1]")),
+            ("SELECT 16", "+OK"),
+            (&format!("PEXPIRETIME high{n}"), &format!(":{FAR}")),
+            ("SELECT 511", "+OK"),
+            (&format!("GET high{n}"), "a"),
+            (&format!("LRANGE tasks{n} 0 -1"), "[next]"),
+        ]);
     }
 }
 
@@ -370,6 +419,7 @@ fn check_levels(release: Release, cluster: &Cluster) {
     check_level_10(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_11(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_level_12(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
+    check_level_13(release, cluster, &[IN_SNAPSHOT, IN_LOG]);
     check_settings(release, cluster);
 }
 
@@ -453,7 +503,7 @@ fn check_killed(release: Release, cluster: &Cluster) {
 }
 
 fn a_backup_of_the_previous_release_is_restored(release: Release) {
-    let cluster = Cluster::start(1, &STEADY);
+    let cluster = Cluster::start(1, &[&STEADY[..], &DATABASES].concat());
     cluster.await_leader();
     let file = kept(release, "all.backup");
     let file = file.to_str().expect("text");
@@ -468,6 +518,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     check_level_10(release, &cluster, &[IN_SNAPSHOT]);
     check_level_11(release, &cluster, &[IN_SNAPSHOT]);
     check_level_12(release, &cluster, &[IN_SNAPSHOT]);
+    check_level_13(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -484,7 +535,7 @@ fn written_anew() {
 }
 
 fn write_fixtures(release: Release) {
-    let mut cluster = Cluster::stopped(3, &STEADY);
+    let mut cluster = Cluster::stopped(3, &[&STEADY[..], &DATABASES].concat());
     ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
     cluster.await_voters(&ALL);
     let mut client = Resp::connect(&cluster, 0);
@@ -503,11 +554,7 @@ fn write_fixtures(release: Release) {
     if release.level >= COLLECTIONS_LEVEL {
         write_level_7(&cluster, SAVED);
     }
-    write_level_8(release, &cluster, IN_SNAPSHOT);
-    write_level_9(release, &cluster, IN_SNAPSHOT);
-    write_level_10(release, &cluster, IN_SNAPSHOT);
-    write_level_11(release, &cluster, IN_SNAPSHOT);
-    write_level_12(release, &cluster, IN_SNAPSHOT);
+    write_from_level_8(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -525,11 +572,7 @@ fn write_fixtures(release: Release) {
         merge_level_7(release, &cluster);
         write_level_7(&cluster, LOGGED);
     }
-    write_level_8(release, &cluster, IN_LOG);
-    write_level_9(release, &cluster, IN_LOG);
-    write_level_10(release, &cluster, IN_LOG);
-    write_level_11(release, &cluster, IN_LOG);
-    write_level_12(release, &cluster, IN_LOG);
+    write_from_level_8(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");
@@ -549,6 +592,15 @@ fn write_fixtures(release: Release) {
     (1..=ANSWERED).for_each(|hits| assert_eq!(client.hear(), format!(":{hits}")));
     ALL.iter().for_each(|node| cluster.kill(*node));
     keep(release, &cluster, "killed");
+}
+
+fn write_from_level_8(release: Release, cluster: &Cluster, n: u8) {
+    write_level_8(release, cluster, n);
+    write_level_9(release, cluster, n);
+    write_level_10(release, cluster, n);
+    write_level_11(release, cluster, n);
+    write_level_12(release, cluster, n);
+    write_level_13(release, cluster, n);
 }
 
 fn start_with_everysec(release: Release, cluster: &mut Cluster) {
@@ -580,7 +632,7 @@ fn merge_level_7(release: Release, cluster: &Cluster) {
     }
 }
 
-fn keep(release: Release, cluster: &Cluster, state: &str) {
+pub(super) fn keep(release: Release, cluster: &Cluster, state: &str) {
     fs::create_dir_all(kept(release, state)).expect("a folder in the repository");
     for node in ALL {
         pack(&cluster.data_dir(node), &kept(release, &format!("{state}/raft-{node}")));

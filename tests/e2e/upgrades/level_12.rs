@@ -2,7 +2,6 @@
 //! before the write of its first batch had reached the log.
 
 use super::packed::{pack, unpack};
-use super::{RELEASE_9B733330, Version};
 use crate::cluster::everysec::is_tail_idle;
 use crate::cluster::slow_disk::one_node;
 use crate::cluster::slow_disk::shim::Fault;
@@ -18,8 +17,8 @@ const FIXTURE: &str =
 const IDLE_FIXTURE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/upgrades/fixtures/level-12/idle");
 
-fn started(cluster: &mut Cluster, version: Version) -> Resp {
-    version.start(cluster, 0);
+fn started(cluster: &mut Cluster) -> Resp {
+    cluster.start_node(0);
     Resp::connect(cluster, cluster.await_leader())
 }
 
@@ -35,7 +34,7 @@ fn has_tail(cluster: &Cluster) -> bool {
 fn a_node_takes_over_both_files_of_the_tail_of_a_killed_one() {
     let mut cluster = Cluster::stopped(1, &STEADY);
     unpack(FIXTURE.as_ref(), &cluster.data_dir(0));
-    let mut client = started(&mut cluster, Version::Current);
+    let mut client = started(&mut cluster);
     check_keys(&mut client);
     client.expect(&[("SET third 3", "+OK")]);
     await_condition("the tail is removed", || !has_tail(&cluster));
@@ -46,7 +45,7 @@ fn a_restore_from_the_directory_of_a_killed_node_has_both_files_of_its_tail() {
     let mut cluster = Cluster::stopped(1, &STEADY);
     let directory = cluster.data_dir(0).with_extension("killed");
     unpack(FIXTURE.as_ref(), &directory);
-    let mut client = started(&mut cluster, Version::Current);
+    let mut client = started(&mut cluster);
     cltraft_exits(&cluster, &["restore", directory.to_str().expect("text")], 0);
     check_keys(&mut client);
 }
@@ -56,27 +55,9 @@ fn a_node_that_was_killed_with_an_idle_tail_knows_that_nothing_is_lost() {
     for (fixture, is_unclean) in [(IDLE_FIXTURE, 0.0), (FIXTURE, 1.0)] {
         let mut cluster = Cluster::stopped(1, &STEADY);
         unpack(fixture.as_ref(), &cluster.data_dir(0));
-        check_keys(&mut started(&mut cluster, Version::Current));
+        check_keys(&mut started(&mut cluster));
         assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], is_unclean);
     }
-}
-
-#[test]
-#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
-fn release_9b733330_takes_an_idle_tail_for_one_in_use_and_leaves_no_stale_mark() {
-    let mut cluster = Cluster::stopped(1, &["--appendfsync", "everysec"]);
-    unpack(IDLE_FIXTURE.as_ref(), &cluster.data_dir(0));
-    let mut client = started(&mut cluster, Version::Released(RELEASE_9B733330));
-    check_keys(&mut client);
-    assert_eq!(metrics(&cluster, 0)["raftkv_unclean_start"], 1.0);
-    await_condition("the node skips syncs", || {
-        client.expect(&[("SET third 3", "+OK")]);
-        let info = cluster.info(0).expect("it runs");
-        info["raft_log_synced_index"] != info["raft_last_log_index"]
-    });
-    cluster.kill(0);
-    assert_ne!(is_tail_idle(&cluster, 0), Some(true));
-    started(&mut cluster, Version::Current).expect(&[("GET third", "3")]);
 }
 
 #[test]
@@ -85,7 +66,7 @@ fn idle_tail_written_anew() {
     assert!(!Path::new(IDLE_FIXTURE).exists(), "what was stored never changes");
     let mut cluster = Cluster::stopped(1, &["--appendfsync", "everysec"]);
     unpack(FIXTURE.as_ref(), &cluster.data_dir(0));
-    check_keys(&mut started(&mut cluster, Version::Current));
+    check_keys(&mut started(&mut cluster));
     await_condition("the tail is idle", || is_tail_idle(&cluster, 0) == Some(true));
     cluster.kill(0);
     pack(&cluster.data_dir(0), IDLE_FIXTURE.as_ref());

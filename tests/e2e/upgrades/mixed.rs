@@ -178,20 +178,20 @@ fn nodes_go_back_one_by_one_under_load() {
     });
 }
 
-/// Its first new node waits for the operator at level 6, and at level 11 until it leads.
+/// Its first new node waits for the operator, or until it leads. Only the operator ends the hold.
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn a_cluster_below_the_floor_is_upgraded_and_goes_back_under_load() {
-    for (level, request) in [
-        (6, MemberRequest::Level { level: FLOOR_LEVEL }),
-        (11, MemberRequest::Transfer { to: Some("raft-0".to_owned()) }),
+    for (request, last_level) in [
+        (MemberRequest::Level { level: FLOOR_LEVEL }, NEWEST_LEVEL),
+        (MemberRequest::Transfer { to: Some("raft-0".to_owned()) }, FLOOR_LEVEL),
     ] {
-        under_load(level, |mixed| {
+        under_load(FLOOR_LEVEL - 1, |mixed| {
             assert!(mixed.cluster.terminate(0).success());
             let leader = mixed.cluster.await_leader();
             mixed.versions[0] = Version::Current;
             mixed.start_node(0);
-            let step = "run `cltraft member level 12`";
+            let step = "run `cltraft member level 13`";
             mixed.cluster.await_log(0, step);
             let refusal = Resp::connect(mixed.cluster, 0).ask("SET a 1");
             assert!(refusal.starts_with("-LOADING") && refusal.contains(step), "{refusal}");
@@ -200,7 +200,7 @@ fn a_cluster_below_the_floor_is_upgraded_and_goes_back_under_load() {
             mixed.await_level(FLOOR_LEVEL);
             Resp::connect(mixed.cluster, 0).expect(&[("SET a 1 NX", "+OK")]);
             [1, 2].into_iter().for_each(|node| mixed.change(node, Version::Current));
-            mixed.await_level(NEWEST_LEVEL);
+            mixed.await_level(last_level);
             agree(mixed.cluster, FLOOR_LEVEL);
             ALL.iter().for_each(|node| mixed.change(*node, RELEASED));
         });

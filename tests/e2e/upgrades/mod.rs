@@ -16,6 +16,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_c4fad7ad, RELEASE_C4FAD7AD, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_6cdf30f8, RELEASE_6CDF30F8, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_9b733330, RELEASE_9B733330, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_bf263c0a, RELEASE_BF263C0A, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -36,13 +37,15 @@ mod folders;
 mod level_11;
 mod level_12;
 mod level_12_indexes;
+mod level_13;
 mod level_13_aliases;
+mod level_13_holds;
 mod level_6;
 mod level_7;
 mod level_8;
 mod level_9;
 mod mixed;
-mod packed;
+pub(crate) mod packed;
 mod previous_cltraft;
 mod program;
 
@@ -60,6 +63,7 @@ const LEVEL_9: FeatureLevel = 9;
 const LEVEL_10: FeatureLevel = 10;
 const LEVEL_11: FeatureLevel = 11;
 const LEVEL_12: FeatureLevel = 12;
+const LEVEL_13: FeatureLevel = 13;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -77,7 +81,8 @@ const RELEASE_54A2F5E4: Release = Release { commit: "54a2f5e4", level: LEVEL_9 }
 const RELEASE_C4FAD7AD: Release = Release { commit: "c4fad7ad", level: LEVEL_10 };
 const RELEASE_6CDF30F8: Release = Release { commit: "6cdf30f8", level: LEVEL_11 };
 const RELEASE_9B733330: Release = Release { commit: "9b733330", level: LEVEL_12 };
-const RELEASES: [Release; 9] = [
+const RELEASE_BF263C0A: Release = Release { commit: "bf263c0a", level: LEVEL_13 };
+const RELEASES: [Release; 10] = [
     RELEASE_CC96E85,
     RELEASE_3D80ABB,
     RELEASE_5B691A0,
@@ -87,6 +92,7 @@ const RELEASES: [Release; 9] = [
     RELEASE_C4FAD7AD,
     RELEASE_6CDF30F8,
     RELEASE_9B733330,
+    RELEASE_BF263C0A,
 ];
 /// The only release whose programs work with those of this version.
 const PREVIOUS: Release = RELEASES[RELEASES.len() - 1];
