@@ -161,7 +161,8 @@ pub use store::Store;
 pub(crate) use store::evacuation::STRIPES;
 pub(crate) use store::ordered::merged;
 pub(crate) use store::{
-    CreationWatch, EventClass, Held, KeyEvent, LoggedMessage, Stored, WrittenKey,
+    EventClass, Held, KeyEvent, LoggedMessage, Stored, WrittenKey, absent_since,
+    version_of_absent_key,
 };
 pub use strings::glob;
 pub use strings::integer::parse_integer;

@@ -524,16 +524,25 @@ impl<'a> Keys<'a> {
         self.put(place, held);
     }
 
-    /// Prepares a read of keys that it does not name. No entry could watch those, so the log has to be
-    /// applied.
-    pub fn begin_search(&mut self, db: Db, may_search: bool) -> Result<Search<'_>, String> {
-        let (KnownKeys::All { store, unapplied }, true) = (self.known, may_search) else {
+    /// The state of this node, if it has applied the whole log. Otherwise this run does not count.
+    pub fn applied_store(&mut self) -> Result<&'a Store, String> {
+        let KnownKeys::All { store, unapplied } = self.known else {
             return Err(NO_SEARCH.to_owned());
         };
         if unapplied.is_some_and(|unapplied| !unapplied.is_empty()) {
             self.needs_applied_log = true;
             return Err(NOT_READ.to_owned());
         }
+        Ok(store)
+    }
+
+    /// Prepares a read of keys that it does not name. No entry could watch those, so the log has to be
+    /// applied.
+    pub fn begin_search(&mut self, db: Db, may_search: bool) -> Result<Search<'_>, String> {
+        if !may_search {
+            return Err(NO_SEARCH.to_owned());
+        }
+        let store = self.applied_store()?;
         self.has_searched = true;
         let applied = (!self.is_flushed(db)).then_some(store);
         Ok(Search { keys: self, applied, db })

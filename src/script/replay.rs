@@ -50,7 +50,7 @@ impl Scratch<'_> {
         at: EntryMoment,
     ) -> Result<(), String> {
         for (key, version) in transaction.watched.iter() {
-            if self.version(0, key)? != version {
+            if !self.is_unchanged(0, key, version)? {
                 return Ok(());
             }
         }
@@ -58,7 +58,7 @@ impl Scratch<'_> {
         for (number, step) in (0..).zip(transaction.steps.iter()) {
             let Ops::One(step) = step.ops() else { return Err(String::new()) };
             if let (Op::Watch { key, version }, false) = (step.op, has_begun) {
-                if self.version(step.db, key)? != version {
+                if !self.is_unchanged(step.db, key, version)? {
                     return Ok(());
                 }
                 continue;

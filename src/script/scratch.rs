@@ -300,10 +300,17 @@ impl<'a> Scratch<'a> {
         has_effects
     }
 
-    /// As [`Store::watched_version`].
-    pub fn version(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
+    /// As [`Store::is_unchanged`].
+    pub fn is_unchanged(&mut self, db: Db, key: &[u8], version: Index) -> Result<bool, String> {
         let modified = self.keys.modified(db, key)?;
-        Ok(if modified == 0 { 0 } else { modified.max(self.keys.exchanged_at()) })
+        if modified > 0 {
+            return Ok(modified.max(self.keys.exchanged_at()) == version);
+        }
+        if crate::kv::absent_since(version).is_none() {
+            return Ok(version == 0);
+        }
+        // The overlay does not show a key that one entry has both created and removed.
+        Ok(self.keys.applied_store()?.is_unchanged(db, key, version))
     }
 
     /// Nobody is told before the entry has taken effect.

@@ -561,7 +561,7 @@ impl Loads {
                 if !keys.iter().all(|key| key.is_before(index + self.revision_offset)) {
                     return Outcome::Swapped(false);
                 }
-                keys.iter().for_each(|key| store.load_key(key, index + self.revision_offset));
+                keys.iter().for_each(|key| store.load_key(key));
                 self.has_other_writes = has_other_writes;
             }
             LoadStep::Finish { above } => {
@@ -635,16 +635,11 @@ impl Store {
         true
     }
 
-    fn load_key(&mut self, loaded: &LoadedKey<'_>, at: Index) {
+    fn load_key(&mut self, loaded: &LoadedKey<'_>) {
         let LoadedKey { key, value, created, modified, version, stay } = *loaded;
         let is_revoked = stay.lease().is_some_and(|id| self.leases.get(id).is_none());
         if !is_revoked && self.stay_of(key).is_none() {
-            self.add_backdated(
-                key,
-                value,
-                super::table::Meta { modified, created, version, stay },
-                at,
-            );
+            self.add_backdated(key, value, super::table::Meta { modified, created, version, stay });
         }
     }
 }

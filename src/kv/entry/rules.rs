@@ -118,3 +118,5 @@ pub const CLAIMED_DELIVERIES: FeatureLevel = LEVEL_13;
 
 /// The entry of a pop says which elements are jobs, and apply recognises none.
 pub const MARKED_JOBS: FeatureLevel = LEVEL_14;
+/// The state remembers the newest creations of keys, and a transaction may watch a missing key for one.
+pub const SAVED_CREATIONS: FeatureLevel = LEVEL_14;

@@ -41,7 +41,8 @@ pub struct Transaction<'a> {
     pub reply: Option<&'a [u8]>,
 }
 
-/// Keys, each with the index of the last entry that changed it; 0 if the key does not exist.
+/// Keys, each with the index of the last entry that changed it. A key that does not exist has 0, or a
+/// version that says since when it is missing (`store/creations.rs`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Watched<'a> {
     count: u32,

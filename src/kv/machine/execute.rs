@@ -98,9 +98,9 @@ impl Store {
                 store.note_message(channel, message);
                 Outcome::Put
             }
-            Op::Watch { key, version } => Outcome::Swapped(
-                store.database(step.db).map_or(0, |it| it.watched_version(key)) == version,
-            ),
+            Op::Watch { key, version } => {
+                Outcome::Swapped(store.is_unchanged(step.db, key, version))
+            }
             Op::Command(_) | Op::ReadCommand(_) | Op::Read(..) => {
                 unreachable!("it is no typed write")
             }

@@ -24,7 +24,7 @@ use super::machine::resumed::{AwaitedReply, Resumable, Resumer};
 use super::machine::session::{Executed, Seen, Sessions};
 use super::machine::steps::Execution;
 use super::redis::Run;
-use super::store::{KeyEvent, Store};
+use super::store::{Creations, KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
     FreeBudget, Functions, FunctionsChange, HeldPop, History, LARGE_LEVEL, LEVEL_8, LeaseChange,
@@ -35,7 +35,7 @@ use super::{EntryKind, Envelope};
 use crate::kv::rules::{
     CLAIMED_DELIVERIES, COMPACTED_SESSIONS, COUNTED_TRANSACTIONS, DELIVERIES,
     ETCD_PUT_SPARES_COLLECTIONS, FOLLOWED_IMPORTS, FOLLOWING_SUSPENDS_EXPIRY, LOGGED_SETTINGS,
-    NOTED_COPIES, ORDERED_DIGEST, SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
+    NOTED_COPIES, ORDERED_DIGEST, SAVED_CREATIONS, SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
 };
 use crate::raft::{Entry, Index, Membership, Payload, Position};
 use crate::util::codec::Malformed;
@@ -186,6 +186,7 @@ impl Machine {
             self.store.is_flushed = false;
             self.indexes.flush();
         }
+        self.store.settle_creations(index);
         self.applied = index;
     }
 
@@ -329,6 +330,7 @@ impl Machine {
         self.settings = self.settings.without_archive();
         self.set_membership(index, membership);
         self.store.begin_revisions(index);
+        self.store.creations.replace(Creations::unknown_upto(index));
         self.applied = index;
         // A watch can begin at the first revision, which has no events.
         let has_revisions = self.counts_versions();
@@ -359,6 +361,10 @@ impl Machine {
         }
         if membership.level < LOGGED_SETTINGS {
             self.settings = Settings::default();
+        }
+        // Up to here, each node has known only the creations since its own snapshot.
+        if self.membership.level < SAVED_CREATIONS && membership.level >= SAVED_CREATIONS {
+            self.store.creations.replace(Creations::unknown_upto(self.applied));
         }
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
@@ -650,6 +656,7 @@ impl Machine {
         let is_first = store.revisions().oldest == last && !loads.is_incomplete();
         store.history_mut().start_after(newest.saturating_sub(is_first.into()));
         store.set_agreed_level(membership.level);
+        store.creations.replace(Creations::unknown_upto(applied));
         let machine = Machine {
             store,
             sessions,

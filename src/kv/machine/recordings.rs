@@ -39,18 +39,15 @@ impl RecordedEntry {
         (ops, at): (&Ops<'_>, EntryMoment),
         bounds: Bounds,
     ) -> bool {
-        let is_unchanged = |db, key: &[u8], version| {
-            store.database(db).map_or(0, |it| it.watched_version(key)) == version
-        };
         let has_no_conflict = match ops {
             Ops::One(_) => true,
             Ops::Transaction(it) => {
                 let watches = it.steps.count().saturating_sub(self.steps);
-                it.watched.iter().all(|(key, version)| is_unchanged(0, key, version))
+                it.watched.iter().all(|(key, version)| store.is_unchanged(0, key, version))
                     && it.steps.iter().take(watches).all(|it| {
                         let step = it.step();
                         matches!(step.op, Op::Watch { key, version }
-                            if is_unchanged(step.db, key, version))
+                            if store.is_unchanged(step.db, key, version))
                     })
             }
         };

@@ -28,6 +28,7 @@
 //!   two: the definitions of indexes (length 4, then as in `indexes/definitions.rs`).
 //!   More than 16 databases need level 13. Their number is 31, with the flags, and then the real one 2
 //! from level 10 of the members on, before the holds: the settings of the cluster (`settings.rs`)
+//! from level 14 of the members on, after them: the newest creations (length 4, `store/creations.rs`)
 //! from version 6 on: the unfinished collection, and
 //!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
 //! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
@@ -64,13 +65,13 @@ use super::indexes::Indexes;
 use super::lifetime::shift::Setback;
 use super::machine::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::redis::{DATABASES, Db, USUAL_DATABASES};
-use super::store::Revisions;
+use super::store::{Creations, Revisions};
 use super::table::{Meta, TableLoader};
 use super::{
     Definitions, FIRST_LEVEL, Functions, LARGE_LEVEL, Leases, Machine, Queues, Settings, Stay,
     Store, Users,
 };
-use crate::kv::rules::{LOGGED_SETTINGS, SAVED_HISTORY};
+use crate::kv::rules::{LOGGED_SETTINGS, SAVED_CREATIONS, SAVED_HISTORY};
 use crate::raft::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u16, put_u64};
@@ -90,9 +91,9 @@ const HAS_QUEUES: u8 = 0x20;
 const HAS_INDEXES: u8 = 0x80;
 /// In place of a number of databases above 16, which then follows.
 const MANY_DATABASES: u8 = 0x1f;
-/// The most bytes before the keys, with as many sessions, users, leases, functions and indexes as there
-/// may be.
-const HEAD_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// The most bytes before the keys, with as many sessions, users, leases, functions, indexes and
+/// creations as there may be.
+const HEAD_BYTES_MAX: usize = 25 * 1024 * 1024;
 
 /// Whether the state needs the part of the head that begins with the databases.
 fn has_databases(machine: &Machine) -> bool {
@@ -140,6 +141,9 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     }
     if machine.membership().level >= LOGGED_SETTINGS {
         machine.settings().encode(out);
+    }
+    if machine.membership().level >= SAVED_CREATIONS {
+        store.creations.borrow().encode(out);
     }
 }
 
@@ -255,6 +259,8 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.functions().bytes()
         + machine.definitions().bytes()
         + machine.settings().encoded_bytes()
+        + usize::from(membership.level >= SAVED_CREATIONS)
+            * store.creations.borrow().encoded_bytes()
         + store.leases().encoded_bytes()
         + machine.queues().bytes()
         + usize::from(has_databases(machine)) * (databases * DATABASE_BYTES + INTAKE_BYTES)
@@ -296,6 +302,7 @@ struct Head {
     /// The holds that are still to be read.
     missing_holds: u64,
     settings: Settings,
+    creations: Option<Creations>,
 }
 
 impl Loader {
@@ -415,6 +422,9 @@ impl Loader {
         let mut machine =
             Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads);
         machine.settings = head.settings;
+        if let Some(creations) = head.creations {
+            machine.store().creations.replace(creations);
+        }
         machine.indexes = Indexes::of(definitions);
         (machine.functions, machine.queues) = (functions, queues);
         machine.count_holds();
@@ -476,6 +486,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         queues: Queues::default(),
         missing_holds: 0,
         settings: Settings::default(),
+        creations: None,
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -495,6 +506,10 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
     if head.membership.level >= LOGGED_SETTINGS {
         let changes = reader.blob("settings").map_err(missing)?;
         head.settings = Settings::decode(changes).map_err(Incomplete::Malformed)?;
+    }
+    if head.membership.level >= SAVED_CREATIONS {
+        let creations = reader.blob("created keys").map_err(missing)?;
+        head.creations = Some(Creations::decode(creations).map_err(Incomplete::Malformed)?);
     }
     Ok(head)
 }

@@ -29,6 +29,7 @@ impl Store {
         while self.others.0.len() <= at {
             let mut other = Store::scratch();
             other.events = self.events.of_database(self.others.0.len() as Db + 1);
+            other.creations = self.creations.clone();
             other.exchanged_at = self.exchanged_at;
             self.others.0.push(other);
         }

@@ -2,7 +2,6 @@
 //! The server takes both in every turn. They are no part of the state, and are only kept while somebody
 //! listens.
 
-use super::creations::Creations;
 use super::recording::SharedRecorder;
 use super::{Key, Note, Store};
 use crate::kv::collections::Type;
@@ -79,7 +78,6 @@ pub(super) struct EventsMark {
 #[derive(Default)]
 pub(super) struct Events {
     pub db: Db,
-    pub creations: Creations,
     /// Only of a scratch.
     pub recorder: SharedRecorder,
     /// All databases share it, which keeps their events in order. `None`: nobody listens.
@@ -139,7 +137,6 @@ impl Events {
     pub fn of_database(&self, db: Db) -> Events {
         Events {
             db,
-            creations: self.creations.clone(),
             recorder: self.recorder.clone(),
             kept: self.kept.clone(),
             published: Published::default(),

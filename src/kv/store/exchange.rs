@@ -47,7 +47,7 @@ impl Store {
         for db in dbs {
             self.database_mut(db).note_event(EventClass::Flushed, "swapdb", b"");
         }
-        self.note_creation_of_all(at);
+        self.note_creation_of_all();
         self.set_exchanged_at(at);
         true
     }

@@ -24,7 +24,8 @@ mod undo;
 mod views;
 
 pub(super) use super::table::Data;
-pub(crate) use creations::CreationWatch;
+pub(super) use creations::Creations;
+pub(crate) use creations::{absent_since, version_of_absent_key};
 #[cfg(feature = "server")]
 pub(crate) use events::Flush;
 pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
@@ -50,7 +51,9 @@ use events::Events;
 use memory::Reclaimed;
 use recording::Note;
 use saving::Saving;
+use std::cell::RefCell;
 use std::fmt;
+use std::rc::Rc;
 use undo::Undo;
 use views::ViewLimits;
 use xxhash_rust::xxh3::xxh3_64;
@@ -65,6 +68,7 @@ pub struct Store {
     others: Others,
     pub(super) intake: Intake,
     events: Events,
+    pub(super) creations: Rc<RefCell<Creations>>,
     saving: Option<Saving>,
     views: ViewLimits,
     garbage: Garbage,
@@ -331,8 +335,8 @@ impl Store {
     }
 
     /// Adds a key that does not exist, with the revisions that it had in another cluster.
-    pub(super) fn add_backdated(&mut self, key: &[u8], value: &[u8], meta: Meta, at: Index) {
-        self.note_creation(key, at);
+    pub(super) fn add_backdated(&mut self, key: &[u8], value: &[u8], meta: Meta) {
+        self.note_creation(key);
         self.count_work(key.len() + value.len());
         self.count_changes(1);
         self.strings.put_string(key, value, meta);
@@ -396,9 +400,10 @@ impl Store {
             before.value = KeptValue::Beginning;
         }
         self.history.record(KeptChange { key, before, effect: Effect::Set { stay, value } });
-        let is_new = before.is_none() && !self.drop_collection(key);
-        if is_new {
-            self.note_creation(key, at);
+        let mut is_new = false;
+        if before.is_none() {
+            self.note_creation(key);
+            is_new = !self.drop_collection(key);
         }
         let put = |record: KeyRecord<'_>| self.strings.put_at(lookup, &record);
         let (replaced, hashed_bytes) = match value {

@@ -301,7 +301,7 @@ impl Store {
     fn repeat(&mut self, key: &[u8], value: &[u8], note: &Note, at: Index) {
         match *note {
             Note::Found(_) => {}
-            Note::Created => self.note_creation(key, at),
+            Note::Created => self.note_creation(key),
             Note::Put(stay) => drop(self.put_bytes(key, value, stay, at)),
             Note::PutShared(ref value, stay) => {
                 self.put_value(key, value, stay, at, Written::Replaced);

@@ -230,10 +230,11 @@ impl Store {
             Data::Collection(collection) => collection,
         };
         let lookup = self.collections.look_up(key);
-        match self.collections.found(lookup) {
-            Some(_) => {}
-            None if self.string(key).is_some() => drop(self.delete(key, at)),
-            None => self.note_creation(key, at),
+        if self.collections.found(lookup).is_none() {
+            self.note_creation(key);
+            if self.string(key).is_some() {
+                self.delete(key, at);
+            }
         }
         let meta = Meta::new(at, Stay::from_number(stay.expires_at()));
         let is_document = collection.key_type() == Type::Json;

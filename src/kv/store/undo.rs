@@ -13,6 +13,7 @@ pub(super) struct Undo {
     is_flushed: bool,
     changes: super::ChangeCount,
     events: super::events::EventsMark,
+    creations: usize,
     pub rewritable: BTreeMap<Key, Rewritable>,
     /// The keys whose documents JSON commands of this transaction have made, so the undo shares none.
     pub documents: BTreeSet<Key>,
@@ -21,10 +22,15 @@ pub(super) struct Undo {
 impl Store {
     /// Begins a transaction, which [`Store::roll_back`] can undo.
     pub(in crate::kv) fn begin(&mut self) {
-        let (revisions, events) = (self.revisions, self.events.mark());
-        let (changes, is_flushed) = (self.changes, self.is_flushed);
-        let (rewritable, documents) = Default::default();
-        self.undo = Some(Undo { revisions, is_flushed, changes, events, rewritable, documents });
+        self.undo = Some(Undo {
+            revisions: self.revisions,
+            is_flushed: self.is_flushed,
+            changes: self.changes,
+            events: self.events.mark(),
+            creations: self.mark_creations(),
+            rewritable: BTreeMap::new(),
+            documents: BTreeSet::new(),
+        });
         self.strings.begin();
         self.collections.begin();
     }
@@ -88,12 +94,12 @@ impl Store {
             let work_before = self.meter.0;
             if !self.undo_next() {
                 self.history.take_back();
-                if let Some(Undo { revisions, is_flushed, changes, events, .. }) = self.undo.take()
-                {
-                    self.is_flushed = is_flushed;
-                    self.events.take_back(events);
-                    self.revisions = revisions;
-                    self.changes = changes;
+                if let Some(undo) = self.undo.take() {
+                    self.is_flushed = undo.is_flushed;
+                    self.events.take_back(undo.events);
+                    self.take_back_creations(undo.creations);
+                    self.revisions = undo.revisions;
+                    self.changes = undo.changes;
                 }
                 return true;
             }

@@ -23,6 +23,7 @@ mod times;
 mod transactions;
 mod users;
 mod versions;
+mod watches;
 mod work;
 
 use model::{Model, answer_bytes, assert_same};

@@ -7,7 +7,7 @@ use raftkv::raft::{INDEX_MAX, Membership};
 use std::rc::Rc;
 
 /// Takes the whole snapshot in pieces of this size.
-fn take(machine: &mut Machine, piece_bytes: usize) -> Vec<u8> {
+pub(super) fn take(machine: &mut Machine, piece_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     loop {
         let (piece, is_last) = machine.snapshot_piece(piece_bytes);
@@ -18,7 +18,10 @@ fn take(machine: &mut Machine, piece_bytes: usize) -> Vec<u8> {
     }
 }
 
-fn load(bytes: &[u8], piece_bytes: usize) -> Result<Machine, raftkv::util::codec::Malformed> {
+pub(super) fn load(
+    bytes: &[u8],
+    piece_bytes: usize,
+) -> Result<Machine, raftkv::util::codec::Malformed> {
     let mut loader = Loader::default();
     for piece in bytes.chunks(piece_bytes) {
         loader.feed(piece)?;
@@ -282,13 +285,13 @@ fn a_key_beyond_all_limits_is_refused_at_once() {
 }
 
 #[test]
-fn a_head_that_does_not_end_is_refused_at_24_mib() {
+fn a_head_that_does_not_end_is_refused_at_25_mib() {
     let mut machine = Machine::default();
     machine.begin_snapshot();
     // The version and four numbers, then the length of the members.
     let mut head = take(&mut machine, 50)[..33].to_vec();
     head.extend(u32::MAX.to_be_bytes());
-    head.resize(24 * 1024 * 1024 - 1, 0);
+    head.resize(25 * 1024 * 1024 - 1, 0);
     let mut loader = Loader::default();
     assert_eq!((loader.feed(&head).is_ok(), loader.feed(&[0]).is_ok()), (true, false));
 }

@@ -5,7 +5,7 @@ use raftkv::kv::{KeyStat, Loader, USERS_LEVEL};
 use raftkv::raft::Membership;
 
 /// The next entry says on what level the members agree.
-fn agree(machine: &mut Machine, level: u16) {
+pub(super) fn agree(machine: &mut Machine, level: u16) {
     let membership = Membership { cluster_id: 7, level, ..Membership::of_voters([1]) };
     let (index, payload) = (machine.applied() + 1, Payload::Members(membership.into()));
     machine.apply(&Entry { term: 1, index, payload }).expect("members");
@@ -17,7 +17,7 @@ fn founded() -> Machine {
     machine
 }
 
-fn write(machine: &mut Machine, op: WriteOp<'_>) {
+pub(super) fn write(machine: &mut Machine, op: WriteOp<'_>) {
     apply(machine, Command::Write { request: None, op });
 }
 

@@ -27,6 +27,7 @@ impl Execution {
         recorded.recording.install(store, entry.1.index);
         if let Some(Aside { copy, keys, outcome: expected }) = expected {
             assert_eq!((&outcome, store.changes() - changes_before), (&expected, copy.changes()));
+            assert_eq!(store.present_creations(), copy.present_creations());
             for (db, key) in keys {
                 let [installed, executed] = [&*store, &copy].map(|store| {
                     let record = store.database(db)?.record(&key)?;

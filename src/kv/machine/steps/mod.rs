@@ -246,8 +246,8 @@ impl Execution {
         until: u64,
     ) -> Option<Outcome> {
         if self.steps.is_none() {
-            let differs = |(key, modified): (&[u8], Index)| store.watched_version(key) != modified;
-            if transaction.watched.iter().any(differs) {
+            if !transaction.watched.iter().all(|(key, version)| store.is_unchanged(0, key, version))
+            {
                 return Some(Outcome::Transaction(None));
             }
             self.steps = Some(Box::new(StepsDone::begin(store, &transaction, self)));

@@ -141,15 +141,9 @@ fn a_leader_stays_like_its_follower_even_if_its_scripts_see_other_keys() {
         for index in 2..80 {
             let lines = any_script(&mut rng);
             let entry = script_entry(&lines, index);
-            let watches = [&*leader, follower]
-                .map(|it| KEYS.map(|key| it.store().watch_creation(0, key.as_bytes())));
             let (outcome, is_installed) = apply(leader, &entry, record(seen.store(), &entry));
             counts[usize::from(is_installed)] += 1;
             assert_eq!(outcome, apply(follower, &entry, None).0, "seed {seed}: {lines:?}");
-            let created = |at: usize, machine: &Machine| {
-                watches[at].each_ref().map(|it| it.was_created_after(0, machine.store()))
-            };
-            assert_eq!(created(0, leader), created(1, follower), "seed {seed}: {lines:?}");
             let [installed, executed] =
                 [&mut *leader, &mut *follower].map(|it| traces(it, keeps_events));
             assert_eq!(installed, executed, "seed {seed}: {lines:?}");

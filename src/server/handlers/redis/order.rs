@@ -34,9 +34,9 @@ impl RedisHandler {
     fn kind_of(&self, action: &Action, context: &Context<'_>) -> Option<RequestKind> {
         use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
         match action {
-            Action::Transaction(Exec(id)) => {
-                Some(self.collected.kind_of_exec(self.scripts.kind_of_next(*id)))
-            }
+            Action::Transaction(Exec(id)) => Some(
+                self.collected.kind_of_exec(self.scripts.kind_of_next(*id), context.node.machine()),
+            ),
             Action::Local(Local::Quit | Local::Reset) => Some(RequestKind::Alone),
             _ if self.collected.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),
@@ -133,7 +133,7 @@ impl RedisHandler {
         let lacks_own_write = self.written > context.node.machine().applied();
         match action {
             Action::Transaction(TransactionCommand::Exec(_)) => {
-                (self.collected.watches_absent_keys()
+                (self.collected.must_check_absent_keys(context.node.machine())
                     && !context.node.has_applied_all_for(&self.collected.read_of_watched()))
                     || (self.collected.has_dependent_commands() && lacks_own_write)
             }

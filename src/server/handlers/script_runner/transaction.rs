@@ -52,7 +52,7 @@ impl Run<'_> {
         host: &mut dyn CallHost,
     ) -> Result<Outcome, String> {
         for (db, key, version) in watched {
-            if scratch.version(*db, key)? != *version {
+            if !scratch.is_unchanged(*db, key, *version)? {
                 return Ok(Outcome::Transaction(None));
             }
         }

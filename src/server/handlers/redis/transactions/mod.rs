@@ -1,10 +1,10 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
 //!
 //! The node that a client is connected to only collects. `EXEC` makes one entry of the log out of
-//! the commands and the watched keys, each with the index at which it last changed. So every node
-//! that applies the entry decides alike. Only whether an absent key has existed meanwhile is decided
-//! here, before the entry is made. A transaction with scripts goes to the leader's runner instead
-//! ([`scripted`]). What a transaction changes at this node waits for its outcome ([`effects`]).
+//! the commands and the watched keys, each with the index at which it last changed, or at which it was
+//! absent. So every node that applies the entry decides alike. A transaction with scripts goes to the
+//! leader's runner instead ([`scripted`]). What a transaction changes at this node waits for its outcome
+//! ([`effects`]).
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -96,9 +96,8 @@ impl RedisHandler {
             self.collected.watch_has_failed = true;
             return context.say_failed(self, failure);
         }
-        let (db, store) = (self.info.db, context.node.machine().store());
-        let watch = |key: &Rc<[u8]>| (with_db(db, key).into(), store.watch_creation(db, key));
-        let pending = PendingWatch::begin(keys.iter().map(watch).collect(), &mut self.collected);
+        let named = keys.iter().map(|key| with_db(self.info.db, key).into()).collect();
+        let pending = PendingWatch::begin(named, &mut self.collected);
         // Also of a connection that takes old values: what it would watch is the newest.
         let request = Request::Read(self.scope().read_here(ReadOp::Versions(keys)));
         self.submit(context, Pending::Watch(Box::new(pending)), RequestKind::Read, request);
@@ -178,9 +177,9 @@ impl RedisHandler {
     }
 
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
-        let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
+        let Collected { queue, watched, watched_keys, has_absent_keys, watch_has_failed, .. } =
             &mut *self.collected;
-        (*watched_keys, *absent) = Default::default();
+        (*watched_keys, *has_absent_keys) = Default::default();
         let mut queue = queue.take().expect("it is being queued");
         let watched = std::mem::take(watched);
         if std::mem::take(watch_has_failed) || queue.has_failed {

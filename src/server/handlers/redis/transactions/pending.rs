@@ -3,7 +3,7 @@
 use super::effects::Effects;
 use super::long_reply::LongReply;
 use super::queue::{Collected, HELD_TIMES, WATCH_BYTES};
-use crate::kv::{Answer, CreationWatch, Found, Outcome};
+use crate::kv::{Answer, Found, Outcome, version_of_absent_key};
 use crate::node::Node;
 use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
@@ -18,20 +18,20 @@ const DEFERRED_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub struct PendingWatch {
     /// Each begins with the number of its database.
-    keys: Vec<(Rc<[u8]>, CreationWatch)>,
+    keys: Vec<Rc<[u8]>>,
     /// [`Collected::generation`] when the command came.
     generation: u64,
 }
 
 impl PendingWatch {
-    pub(super) fn begin(keys: Vec<(Rc<[u8]>, CreationWatch)>, collected: &mut Collected) -> Self {
+    pub(super) fn begin(keys: Vec<Rc<[u8]>>, collected: &mut Collected) -> Self {
         collected.keys_asked += keys.len();
         PendingWatch { keys, generation: collected.generation }
     }
 
     /// What its keys will take once they are watched, when it is too late to let it wait.
     pub fn bytes(&self) -> usize {
-        self.keys.iter().map(|(key, _)| HELD_TIMES * (WATCH_BYTES + key.len())).sum()
+        self.keys.iter().map(|key| HELD_TIMES * (WATCH_BYTES + key.len())).sum()
     }
 
     /// Watches the keys from here on, unless all were forgotten meanwhile. Returns the reply.
@@ -44,11 +44,12 @@ impl PendingWatch {
             answer_to_resp(answer, form, &mut reply);
             return reply;
         };
-        for ((key, watch), version) in keys.into_iter().zip(versions) {
+        for (key, &version) in keys.into_iter().zip(versions) {
             // The first look counts.
             if collected.watched_keys.insert(key.clone()) {
-                collected.watched.push(&key, *version);
-                collected.absent.extend((*version == 0).then_some((watch, *index)));
+                collected.has_absent_keys |= version == 0;
+                let version = if version == 0 { version_of_absent_key(*index) } else { version };
+                collected.watched.push(&key, version);
             }
         }
         put_simple(&mut reply, "OK");

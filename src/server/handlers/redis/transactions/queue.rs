@@ -4,8 +4,9 @@
 use super::apart::QueuedWords;
 use crate::kv::redis::Db;
 use crate::kv::redis::split_db;
+use crate::kv::rules::SAVED_CREATIONS;
 use crate::kv::{
-    CreationWatch, Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer,
+    Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer, absent_since,
 };
 use crate::node::{Node, RequestKind};
 use crate::protocol::acl::{readmit_declared, readmit_ops, readmit_row};
@@ -22,7 +23,7 @@ const COMMAND_BYTES: usize = size_of::<Queued>();
 const WORD_BYTES: usize = 56;
 /// What a key that a queued read names takes besides its bytes.
 pub(super) const KEY_BYTES: usize = 32;
-/// What a key that is watched for its creation takes besides its bytes.
+/// What a watched key takes besides its bytes.
 pub(super) const WATCH_BYTES: usize = 96;
 /// Lists that grow have capacity for twice what is in them.
 pub(super) const HELD_TIMES: usize = 2;
@@ -35,9 +36,8 @@ pub struct Collected {
     pub(super) watched: WatchedBuffer,
     /// The same keys, to find one among many.
     pub(super) watched_keys: BTreeSet<Rc<[u8]>>,
-    /// The watched keys that did not exist, each with the log index at which that was seen. The entry
-    /// only compares versions, and a key that is created and removed again has version 0 as before.
-    pub(super) absent: Vec<(CreationWatch, Index)>,
+    /// One of them did not exist.
+    pub(super) has_absent_keys: bool,
     /// Somebody wanted to watch keys, and could not: what comes is not protected.
     pub(super) watch_has_failed: bool,
     /// How many keys are watched as soon as their versions are known.
@@ -176,16 +176,17 @@ impl Collected {
     /// As at the start of the connection. Keys that are still being looked up are not watched either.
     pub fn forget(&mut self) {
         self.queue = None;
-        (self.watched, self.watched_keys, self.absent) = Default::default();
+        (self.watched, self.watched_keys, self.has_absent_keys) = Default::default();
         self.watch_has_failed = false;
         self.keys_asked = 0;
         self.generation += 1;
     }
 
     /// `EXEC` is an ordinary write, unless this node has a part in its result.
-    pub fn kind_of_exec(&self, kind_of_script: RequestKind) -> RequestKind {
-        let is_alone =
-            self.keys_asked > 0 || self.watches_absent_keys() || self.has_dependent_commands();
+    pub fn kind_of_exec(&self, kind_of_script: RequestKind, machine: &Machine) -> RequestKind {
+        let is_alone = self.keys_asked > 0
+            || self.must_check_absent_keys(machine)
+            || self.has_dependent_commands();
         let has_scripts = self.queue.as_ref().is_some_and(|queue| queue.has_scripts);
         if is_alone || self.has_effects() {
             RequestKind::Alone
@@ -239,8 +240,9 @@ impl Collected {
         })
     }
 
-    pub fn watches_absent_keys(&self) -> bool {
-        !self.absent.is_empty()
+    /// Whether this node has to look for creations of the watched keys, because no entry can.
+    pub fn must_check_absent_keys(&self, machine: &Machine) -> bool {
+        self.has_absent_keys && machine.membership().level < SAVED_CREATIONS
     }
 
     /// A read of the names of the watched keys, whatever their databases are.
@@ -250,17 +252,17 @@ impl Collected {
         ))
     }
 
-    /// Makes the transaction conflict if a watched key that did not exist has been created since, or if
-    /// this node cannot tell, because it has not applied the entry at the index `needed`.
+    /// Gives version 0 to the absent keys that no applied entry has created, if this node has applied
+    /// the entry at the index `needed`. Below [`SAVED_CREATIONS`], the version of any other conflicts.
     pub fn check_absent_keys(&mut self, machine: &Machine, needed: Index) {
-        let is_behind = machine.applied() < needed;
-        let was_created = |(watch, seen_at): &(CreationWatch, Index)| {
-            is_behind || watch.was_created_after(machine.revision_of(*seen_at), machine.store())
-        };
-        if self.absent.iter().any(was_created) {
-            // The empty key of database 0, with a version that no key has.
-            self.watched = WatchedBuffer::default();
-            self.watched.push(&[0], Index::MAX);
+        if !self.must_check_absent_keys(machine) || machine.applied() < needed {
+            return;
+        }
+        for (key, version) in std::mem::take(&mut self.watched).watched().iter() {
+            let (db, name) = split_db(key);
+            let is_absent = absent_since(version)
+                .is_some_and(|index| !machine.store().may_have_created(db, name, index));
+            self.watched.push(key, if is_absent { 0 } else { version });
         }
     }
 
@@ -270,8 +272,7 @@ impl Collected {
             .queue
             .as_ref()
             .map_or(0, |it| size_of::<Queue>() + it.read_keys_bytes + it.allocated_bytes);
-        let watches_bytes = (self.absent.len() + self.watched_keys.len()) * WATCH_BYTES;
-        HELD_TIMES * self.bytes() + other_bytes + watches_bytes
+        HELD_TIMES * self.bytes() + other_bytes + self.watched_keys.len() * WATCH_BYTES
     }
 
     #[inline]
