@@ -8,6 +8,8 @@ use std::ops::Deref;
 
 /// The most parts of one write.
 const PARTS_MAX: usize = 16;
+/// See [`SharingOutbox::seal_if_long`].
+const SEALED_BYTES_MIN: usize = 256 * 1024;
 
 pub(crate) type SharedBytes = Box<dyn Deref<Target = [u8]>>;
 
@@ -47,6 +49,15 @@ impl SharingOutbox {
         later.left += later.tail.len() + bytes.len();
         later.pieces.push_back(Box::new(std::mem::take(&mut later.tail)));
         later.pieces.push_back(bytes);
+    }
+
+    /// Begins a new vector if the socket has left much of the present one. A vector is copied when it
+    /// grows, which would need as much memory again as a stalled reader holds.
+    #[inline]
+    pub fn seal_if_long(&mut self) {
+        if self.filling().len() >= SEALED_BYTES_MIN {
+            self.share(Box::new(Vec::new()));
+        }
     }
 
     #[inline]
@@ -153,6 +164,21 @@ mod tests {
             assert!(outbox.held() < 4096);
         }
         assert!(taker.taken == written);
+    }
+
+    #[test]
+    fn the_replies_of_a_stalled_reader_are_counted_and_never_copied_together() {
+        let mut outbox = SharingOutbox::default();
+        let replies = [1, 2, 3, 4].map(|byte| vec![byte; PART_BYTES]);
+        for reply in &replies {
+            assert!(outbox.filling().is_empty());
+            outbox.filling().extend_from_slice(reply);
+            outbox.seal_if_long();
+        }
+        assert_eq!(outbox.held() + outbox.shared(), 4 * PART_BYTES);
+        let mut taker = Taker { appetite: usize::MAX, taken: Vec::new() };
+        assert_eq!(outbox.flush(&mut taker).unwrap(), Flushed::Everything);
+        assert!(taker.taken == replies.concat());
     }
 
     #[test]

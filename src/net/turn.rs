@@ -501,6 +501,9 @@ impl Net {
             && connection.is_open()
             && connection.inbox.bytes().is_empty();
         let flushed = if is_delayed { Ok(Flushed::Part) } else { connection.flush() };
+        if connection.peer.is_none() {
+            connection.outbox.seal_if_long();
+        }
         let (len, max) = (connection.outbox.len(), connection.outbox_max);
         let is_flushing = connection.phase == Phase::Flushing;
         let (counted, unsent) = (connection.counted_unsent, connection.client_unsent());

@@ -2,11 +2,12 @@
 //! remembers what it saw.
 
 use super::Server;
-use super::admission::greediest::Holder;
+use super::admission::greediest::{Holder, MODEST_BYTES};
 use super::admission::memory::{CONNECTION_BYTES, OnlyStrangers};
 use super::handlers::Handler;
 use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use super::handlers::redis::Snapshots;
+use super::handlers::redis::streamed_replies::AWAITED_SILENT_TIMEOUT;
 use super::handlers::sentinel::publish_event;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
@@ -27,11 +28,9 @@ const PAUSE_TOLD: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// The longest silence of a client in the middle of a request.
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// A client that reads nothing for so long may be closed to free memory, even if it has popped elements.
+/// A client that reads nothing for so long may be closed for `--unread-bytes-max`, even if it has popped
+/// elements.
 const UNREAD_POP_TIMEOUT: Duration = Duration::from_secs(60);
-/// A client that holds no more is not closed for memory while it has a request in flight. That would
-/// free little, and the client would never learn what it has removed.
-const MODEST_CLIENT_BYTES: usize = 64 * 1024;
 const IDLE: &str = "it has asked nothing for --client-idle-timeout";
 /// After so many of the longest elections without a leader, there is no majority.
 const STUCK_ELECTIONS: u32 = 10;
@@ -285,24 +284,26 @@ impl<D: Disk> Server<D> {
         self.measure_memory(self.view(now).buffers(), now);
         let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
-            let closable =
-                net.unsent_by_client().filter(|(conn, _)| !awaits_pop(*conn, net, handlers));
-            let unread = closable.map(|(conn, unsent)| {
+            let unread = net.unsent_by_client().map(|(conn, unsent)| {
                 let held = handlers.all.get(&conn).map_or(0, |one| one.held_and_kept_bytes().0);
-                Holder { conn, bytes: unsent + held }
+                let is_spared = awaits_pop(conn, net, handlers, UNREAD_POP_TIMEOUT);
+                Holder { conn, bytes: unsent + held, is_spared }
             });
             unread.filter(|one| one.bytes > 0).collect()
         };
-        for Holder { conn, bytes } in admission.worst_readers(unread_of_each, now) {
+        for Holder { conn, bytes, .. } in admission.worst_readers(unread_of_each, now) {
             self.close(conn, &format!("{bytes} bytes of answers are unread"), now);
         }
         let buffers = self.view(now).buffers();
         let Server { net, peers, handlers, admission, .. } = self;
         let holders = |only_strangers| holders(only_strangers, net, peers, handlers);
-        for Holder { conn, bytes } in admission.look_at_memory(&buffers, holders, now) {
+        for Holder { conn, bytes, .. } in admission.look_at_memory(&buffers, holders, now) {
             self.close(conn, &format!("it makes this node hold {bytes} bytes"), now);
         }
-        self.admission.note_exhaustion(self.view(now).buffers().total());
+        let held_bytes = self.view(now).buffers().total();
+        let Server { net, handlers, admission, .. } = self;
+        let is_awaited = |(conn, _)| awaits_pop(conn, net, handlers, AWAITED_SILENT_TIMEOUT);
+        admission.note_exhaustion(held_bytes, || net.unsent_by_client().any(is_awaited));
         self.net.be_short_of_memory(self.admission.memory.is_short());
     }
 }
@@ -320,11 +321,19 @@ fn silent_for_too_long(
     is_over.then_some(IDLE)
 }
 
-/// Whether closing the connection could lose elements that its client has removed from the store.
-fn awaits_pop(conn: ConnId, net: &crate::net::Net, handlers: &super::handlers::Handlers) -> bool {
+/// Whether closing the connection could lose elements that its client has removed from the store. A
+/// client that has had something to read for `timeout`, and has read nothing, has no such protection.
+fn awaits_pop(
+    conn: ConnId,
+    net: &crate::net::Net,
+    handlers: &super::handlers::Handlers,
+    timeout: Duration,
+) -> bool {
     let Some(Handler::Redis(client)) = handlers.all.get(&conn) else { return false };
-    let has_unsent = net.outbox_len(conn) > 0 || client.held_bytes() > 0;
-    client.has_popped && has_unsent && net.idle_time(conn) < UNREAD_POP_TIMEOUT
+    if net.outbox_len(conn) == 0 {
+        return client.has_popped && client.held_bytes() > 0;
+    }
+    client.has_popped && net.idle_time(conn) < timeout
 }
 
 /// The connections that may be closed, and what each makes this node hold. Members are never among them.
@@ -344,11 +353,17 @@ fn holders(
         let (held, kept) = handler.map_or((0, 0), |one| one.held_and_kept_bytes());
         let forwarded = stranger.map_or(0, |(_, bytes)| *bytes);
         let bytes = CONNECTION_BYTES + buffers + held + kept + forwarded;
-        let is_spared = |it: &Handler| {
-            it.is_with_node() || (bytes <= MODEST_CLIENT_BYTES && it.has_request_in_flight())
-        };
-        let is_client = !handler.is_some_and(is_spared) && !awaits_pop(conn, net, handlers);
-        (stranger.is_some() || (is_client && !only_strangers)).then_some(Holder { conn, bytes })
+        if stranger.is_some() {
+            return Some(Holder { conn, bytes, is_spared: false });
+        }
+        if only_strangers || handler.is_some_and(Handler::is_with_node) {
+            return None;
+        }
+        // A request in flight may be a pop too. All other clients wait for those that are spared.
+        let is_spared = (bytes <= MODEST_BYTES
+            && handler.is_some_and(Handler::has_request_in_flight))
+            || awaits_pop(conn, net, handlers, AWAITED_SILENT_TIMEOUT);
+        Some(Holder { conn, bytes, is_spared })
     };
     net.held_by_connection().filter_map(holder).collect()
 }

@@ -405,7 +405,8 @@ impl<D: Disk> Server<D> {
 
     /// How long the next wait may last.
     fn deadline(&self, now: Instant) -> Instant {
-        let is_backlogged = |peer| self.peers.is_backlogged(peer);
+        let is_backlogged =
+            |peer| self.peers.is_backlogged(peer, self.replica.node().free_memory_bytes());
         let has_work = self.replica.has_work()
             || self.handlers.streams.has_work()
             || self.handlers.etcd.has_work(self.replica.node())
@@ -507,7 +508,8 @@ impl<D: Disk> Server<D> {
         }
         let (node, until) = (replica.inputs(), host::now() + config.tick() / 2);
         let (links, leads) = (silence::Links::new(peers, net), node.raft().is_leader());
-        let is_backlogged = |peer| links.peers().is_backlogged(peer);
+        let free_bytes = node.free_memory_bytes();
+        let is_backlogged = |peer| links.peers().is_backlogged(peer, free_bytes);
         let pulse = |duration| links.pulse(duration, leads);
         if has_scripts {
             handlers.run_scripts(node, &is_backlogged, &pulse, until, admission);

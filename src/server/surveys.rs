@@ -135,7 +135,7 @@ impl<D: Disk> Server<D> {
             self.peers.is_member(from) || self.replica.node().raft().membership().is_empty();
         if is_trusted && let Query::Pause(order) = query {
             self.obey_pause(from, id, order, now);
-        } else if self.peers.is_member(from) && !self.peers.is_backlogged(from) {
+        } else if self.peers.is_member(from) && !self.peers.is_backlogged(from, usize::MAX) {
             let finding = self.execute_query(from, query, now);
             self.send_to_each(&[from], &Message::Finding { id, finding }, now);
         } else {

@@ -7,13 +7,15 @@
 //! - Near the limit (`NEAR_PART`) long requests take turns, and each client may have only little
 //!   unread. Subscriptions and watches are refused as not done.
 //! - At the limit, new clients are refused, and the connections that hold most are closed. Members
-//!   never are, nor are clients that have popped elements on their way. If that frees too little, no
-//!   command is served until they have read.
+//!   never are, and clients that have popped elements on their way are spared. If that frees too little,
+//!   no command is served until they have read, or have lost that exemption (`housekeeping.rs`).
+//! - Replies to requests in flight arrive all the same, and nobody knows their lengths in advance. So at
+//!   a hard limit, halfway from there to the limit of the process, the spared clients are closed too.
 //!
 //! Allocated memory counts, not what is in it.
 
 use super::allocator::PurgePolicy;
-use super::greediest::{ClosedCount, Holder, greediest, sum};
+use super::greediest::{ClosedCount, FREED_PART, Holder, greediest, sum};
 use super::resident::{ResidentMeter, available_memory_bytes, warn_of_small_container};
 use super::{Admission, SHORT_PIPELINES_BYTES};
 use crate::config::Config;
@@ -45,12 +47,12 @@ const CALLS_PART: usize = 2;
 const PEERS_PART: usize = 4;
 /// A leader has a write in its inbox, in its log, and on the way to its disk and its followers.
 const REQUEST_COPIES: usize = 4;
+/// A reply is copied several times before it counts, so this part of the unread bytes stays free.
+const REPLY_COPIES_PART: usize = 16;
 /// A node that is no member is not closed for holding less than this when peers hold too much.
 const STRANGER_BYTES: usize = 256 * 1024;
 /// Memory is short from this part below the limit on.
 const NEAR_PART: usize = 8;
-/// When connections are closed, this part of the limit becomes free.
-const FREED_PART: usize = 16;
 
 /// What all connections have of one kind, in bytes.
 pub type Total = Rc<Cell<usize>>;
@@ -107,9 +109,11 @@ pub struct Memory {
     max: usize,
     kept_max: usize,
     pub unserved_bytes_max: usize,
+    /// The hard limit, unless `max` is higher. Where memory is not measured, it is twice `max`.
+    hard_max: usize,
     /// `--buffers-bytes-max`, which sizes the parts for etcd's calls and for other nodes.
     configured_max: usize,
-    /// Connections hold more than they may, and none of them can be closed.
+    /// Connections hold more than they may, until the spared ones have read their replies.
     pub(super) is_exhausted: bool,
     pub meter: ResidentMeter,
     pub purging: PurgePolicy,
@@ -132,6 +136,7 @@ impl Memory {
             max: config.buffers_bytes_max,
             kept_max: config.buffers_bytes_max / KEPT_PART,
             unserved_bytes_max: config.unserved_bytes_max,
+            hard_max: config.buffers_bytes_max.saturating_mul(2),
             configured_max: config.buffers_bytes_max,
             is_exhausted: false,
             meter: ResidentMeter::open(),
@@ -214,7 +219,11 @@ impl Admission {
     ) {
         let usual = BUFFERS_BYTES_MIN - kernel_bytes.min(BUFFERS_BYTES_MIN / 2);
         let least = fatal_bytes.clamp(BUFFERS_BYTES_MIN / 4, usual);
-        let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(least));
+        let copies_bytes = self.backlog.bytes() / REPLY_COPIES_PART;
+        let max = (held_bytes + free_bytes).saturating_sub(copies_bytes).max(least);
+        let memory = &mut self.memory;
+        memory.hard_max =
+            fatal_bytes.midpoint(held_bytes + free_bytes).saturating_sub(copies_bytes);
         if config.buffers_borrow_memory() {
             (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);
             self.backlog.limit(max, (max / 8).min(config.unread_bytes_max / 2));
@@ -243,9 +252,10 @@ impl Admission {
         self.memory.max.saturating_sub(self.memory.seen.0)
     }
 
-    /// Connections still hold so much after those were closed that may be.
-    pub fn note_exhaustion(&mut self, held_bytes: usize) {
-        self.memory.is_exhausted = held_bytes > self.memory.max && self.backlog.bytes() > 0;
+    /// Connections still hold so much after those were closed that may be. `awaits_readers`: whether a
+    /// client is spared until it has read its replies.
+    pub fn note_exhaustion(&mut self, held_bytes: usize, awaits_readers: impl FnOnce() -> bool) {
+        self.memory.is_exhausted = held_bytes > self.memory.max && awaits_readers();
     }
 
     /// Like [`Admission::may_keep`], for a request that may drain the store. It may use the memory near
@@ -299,31 +309,28 @@ impl Admission {
         self.memory.seen = (total, buffers.kept);
         let peers_max = self.memory.configured_max / PEERS_PART;
         if total > max {
-            let to_free = total - (max - max / FREED_PART);
-            return self.choose(holders(OnlyStrangers(false)), to_free, (total, max), now);
+            let (spared, others) =
+                holders(OnlyStrangers(false)).into_iter().partition(|one| one.is_spared);
+            let mut chosen = greediest(others, total - (max - max / FREED_PART), max);
+            let excess = total.saturating_sub(sum(&chosen) + self.memory.hard_max.max(max));
+            chosen.extend(greediest(spared, excess, max));
+            return self.count_closed(chosen, (total, max), now);
         }
         if buffers.peers > peers_max {
             let mut strangers = holders(OnlyStrangers(true));
             strangers.retain(|one| one.bytes > STRANGER_BYTES);
-            return self.choose(
-                strangers,
-                buffers.peers - peers_max,
-                (buffers.peers, peers_max),
-                now,
-            );
+            let chosen = greediest(strangers, buffers.peers - peers_max, peers_max);
+            return self.count_closed(chosen, (buffers.peers, peers_max), now);
         }
         Vec::new()
     }
 
-    /// Those that hold most, as many as it takes.
-    fn choose(
+    fn count_closed(
         &mut self,
-        holders: Vec<Holder>,
-        to_free: usize,
+        chosen: Vec<Holder>,
         (total, max): (usize, usize),
         now: Instant,
     ) -> Vec<Holder> {
-        let chosen = greediest(holders, to_free);
         if let Some(closed) = self.memory.closed.add(&chosen, now) {
             warn!(
                 "{closed} connections are closed, the last {} of them made this node hold {} \
@@ -461,6 +468,27 @@ mod tests {
         assert!(default_config().buffers_borrow_memory());
         assert!(config_with("--memory-limit 256MiB").buffers_borrow_memory());
         assert!(!config_with("--unread-bytes-max 8MiB").buffers_borrow_memory());
+    }
+
+    #[test]
+    fn spared_clients_are_closed_halfway_to_the_limit_of_the_process_and_idle_ones_are_not() {
+        const MIB: usize = 1024 * 1024;
+        let config = config_with("--memory-limit 256MiB");
+        let mut admission = Admission::new(&config);
+        admission.share_memory(&config, 30 * MIB, 10 * MIB, 0, 56 * MIB);
+        let mut closed_with = |spared_mib: usize| {
+            let mut sizes = vec![(CONNECTION_BYTES, false), (MIB / 2, false)];
+            sizes.resize(2 + spared_mib, (MIB, true));
+            let conn = crate::net::ConnId::for_test(0);
+            let holder = |(bytes, is_spared)| Holder { conn, bytes, is_spared };
+            let holders = Vec::from_iter(sizes.into_iter().map(holder));
+            let buffers = Buffers { clients: sum(&holders), ..Buffers::default() };
+            let closed = admission.look_at_memory(&buffers, |_| holders, Instant::now());
+            Vec::from_iter(closed.iter().map(|one| one.bytes))
+        };
+        assert_eq!(closed_with(39), [0; 0]);
+        assert_eq!(closed_with(47), [MIB / 2]);
+        assert_eq!(closed_with(49), [MIB / 2, MIB, MIB]);
     }
 
     #[test]

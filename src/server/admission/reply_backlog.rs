@@ -7,7 +7,7 @@
 //! are closed.
 
 use super::Admission;
-use super::greediest::{ClosedCount, Holder, greediest, sum};
+use super::greediest::{ClosedCount, FREED_PART, Holder, greediest, sum};
 use super::memory::Total;
 use crate::config::Config;
 use log::warn;
@@ -15,9 +15,6 @@ use std::time::Instant;
 
 /// Unread bytes up to which a client is served when all together have half of their limit.
 const FEW_UNREAD_BYTES: usize = 64 * 1024;
-/// When clients are closed, this part of the limit becomes free, so that it does not happen for
-/// each answer.
-const FREED_PART: usize = 16;
 
 #[derive(Debug)]
 pub struct ReplyBacklog {
@@ -91,7 +88,10 @@ impl Admission {
         if unread <= max {
             return Vec::new();
         }
-        let worst = greediest(by_client(), unread - (max - max / FREED_PART));
+        let mut closable = by_client();
+        // The limit of all connections bounds the others.
+        closable.retain(|one| !one.is_spared);
+        let worst = greediest(closable, unread - (max - max / FREED_PART), max);
         if let Some(closed) = self.backlog.closed.add(&worst, now) {
             warn!(
                 "{closed} clients are closed, the last {} of them with {} bytes of unread answers: \

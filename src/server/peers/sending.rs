@@ -295,9 +295,11 @@ impl Peers {
         self.peers.values().map(|link| link.forward_queue.bytes()).sum()
     }
 
-    /// Whether so much waits for this peer that more long answers might find no room.
-    pub fn is_backlogged(&self, peer: NodeId) -> bool {
-        self.forwarding_bytes(peer) >= PEER_ANSWERS_BYTES_MAX / 2
+    /// Whether so much waits for this peer that more long answers might find no space in its queue,
+    /// or in the `free_bytes` of this node's memory.
+    pub fn is_backlogged(&self, peer: NodeId, free_bytes: usize) -> bool {
+        let bytes_max = (free_bytes / 4).clamp(IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX / 2);
+        self.forwarding_bytes(peer) >= bytes_max
     }
 
     /// Requests that will not be forwarded, since the last call.

@@ -198,8 +198,11 @@ impl RedisHandler {
                 self.finish_exec(context, &mut exec, answer, form);
             }
             Pending::Script(mut script) => {
+                // The node takes every script for a write, but one that only reads removes nothing.
+                let may_have_popped = self.has_popped || script.may_have_effect;
                 let progress = self.resume_script(context, &mut script, &answer, form);
                 self.proceed(context, Pending::Script(script), progress);
+                self.has_popped &= may_have_popped;
             }
             Pending::IndexRead => self.finish_index_read(context, answer, form),
             Pending::DropIndex(dropping) => self.continue_dropping(context, dropping, answer, form),

@@ -28,9 +28,9 @@ const SHARED_BYTES_MIN: usize = 16 * 1024;
 const PIECES_PER_TURN: usize = 64;
 /// A reply keeps an old version of its keys, so its client has to take a piece within this time.
 const STREAMED_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same while the log waits for that client, because no memory is free
-/// (`node/memory/throttling.rs`).
-const AWAITED_SILENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same while the log or the other clients wait for that client, because no memory is free
+/// (`node/memory/throttling.rs`, `admission/memory.rs`).
+pub const AWAITED_SILENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct StreamedReplies {

@@ -54,7 +54,7 @@ impl ScriptRunner {
         matches!(self.site, ScriptSite::Leader(_))
             && self.queue.is_empty()
             && self.paused_until.max(self.queues_until).is_none_or(|until| until <= now)
-            && self.has_capacity()
+            && self.has_capacity(node)
             && !self.is_behind_barrier()
             && self.follow_log(node)
     }

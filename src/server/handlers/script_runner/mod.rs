@@ -55,6 +55,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Replies, messages and values of the scripts that wait for their entries. Beyond it, no script begins.
+/// One turn may make them all, so within these bounds they get only a quarter of the free memory.
+const SCRIPTS_IN_FLIGHT_BYTES_MIN: usize = 1024 * 1024;
 const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After a script that has written more keys, the next one waits until its entry is applied. Forgetting
 /// them would take a long turn.
@@ -222,7 +224,7 @@ impl ScriptRunner {
         match node.script_site() {
             ScriptSite::Leader(_) if may_run && !self.knows_log(node) => false,
             ScriptSite::Leader(_) => {
-                let has_capacity = self.has_capacity() && !node.is_gate_closed();
+                let has_capacity = self.has_capacity(node) && !node.is_gate_closed();
                 // Only a run resumes deferred writes, even if no script can run.
                 let has_writes = node.queue().waiting() > 0 && !node.is_gate_closed();
                 (may_run && has_capacity && self.next(is_backlogged).is_some())
@@ -377,8 +379,9 @@ impl ScriptRunner {
         }
     }
 
-    fn has_capacity(&self) -> bool {
-        self.in_flight_bytes < SCRIPTS_IN_FLIGHT_BYTES_MAX
+    fn has_capacity(&self, node: &Node) -> bool {
+        self.in_flight_bytes < SCRIPTS_IN_FLIGHT_BYTES_MIN
+            || self.in_flight_bytes < SCRIPTS_IN_FLIGHT_BYTES_MAX.min(node.free_memory_bytes() / 4)
     }
 
     /// The place in the queue of the script to run next.
@@ -400,7 +403,7 @@ impl ScriptRunner {
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
     ) -> bool {
-        while self.has_capacity()
+        while self.has_capacity(context.node)
             && self.question.is_none()
             && !self.queue.is_empty()
             && context.node.admit_script()

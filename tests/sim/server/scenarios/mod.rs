@@ -27,6 +27,7 @@ mod script_runs;
 mod service;
 mod settings;
 mod slow_disks;
+mod stalled_readers;
 mod starting_users;
 mod stopping;
 mod timing;

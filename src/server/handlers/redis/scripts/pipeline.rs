@@ -86,7 +86,7 @@ pub struct PendingScript {
     /// Its client caches what it reads.
     pub(super) is_tracked: bool,
     /// It may write, or belongs to a session.
-    pub(super) may_have_effect: bool,
+    pub may_have_effect: bool,
     /// The rest of the reply, if it is a transaction.
     pub(super) exec: Option<PendingExec>,
 }
