@@ -286,7 +286,7 @@ impl Recorder {
                 let adds = ["rpush l a b", "zadd z 1 a 2 b", "xadd x * f v"];
                 self.propose(transaction(&lines(0, &adds), ANSWER_BYTES));
                 self.propose(with_words(line, |plain| {
-                    let holder = Some(&node);
+                    let holder = Some(&node[..]);
                     let pop = Invocation { level: LEVEL_10, holder, is_delivery: true, ..plain };
                     encode(RedisOp::to_write(0, Writing::Command(pop)))
                 }));
@@ -350,7 +350,7 @@ impl Recorder {
         for is_sent in [true, false] {
             self.propose(single(0, "rpush l a b"));
             self.propose(with_words("blmove l l2 left right 0", |plain| {
-                let holder = Some(&node);
+                let holder = Some(&node[..]);
                 let pop = Invocation { level: LEVEL_10, holder, is_delivery: true, ..plain };
                 encode(RedisOp::to_write(0, Writing::Command(pop)))
             }));
