@@ -55,14 +55,6 @@ static int compare_whole(const char **left, size_t *ll, const char *right, size_
 #define strcoll(left, right) compare_whole(&left, &ll, right, &lr)
 #endif
 
-/* `tostring` shows no address, which would tell a script the layout of the process. */
-#ifdef lbaselib_c
-#include <string.h>
-
-#define lua_pushfstring(L, format, ...) \
-    lua_pushfstring(L, strcmp(format, "%s: %p") == 0 ? "%s: <opaque>" : format, __VA_ARGS__)
-#endif
-
 /* A static glibc has these functions once for each generation of CPUs, each time with its tables, which
  * takes over 200 KB. Their extended forms are a few instructions. As between C libraries, the last bit of
  * about one result in a thousand differs. */

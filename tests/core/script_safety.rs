@@ -1,5 +1,6 @@
 //! Redis has changed its copy of Lua 5.1.5, mostly for safety. This table has each change up to December
-//! 2026, and what takes its place here. Its tests are in this file, or in `script.rs`.
+//! 2026, and what takes its place here. Its tests are in this file, or in `script.rs`. `tostring` shows
+//! addresses as in Redis 8.8, because scripts tell tables apart by them.
 //!
 //! | what Redis prevents | here |
 //! |---|---|
@@ -8,7 +9,6 @@
 //! | long brackets overflow an `int` (CVE-2025-46819) | `CODE_BYTES_MAX` in `loading.rs` |
 //! | missing arguments overflow the stack (CVE-2014-5461) | `lua-src` has the same change |
 //! | compiled code is loaded | `prelude.lua` and `interpreter.rs` refuse it |
-//! | `tostring` shows addresses | `raftkv_lua.h` |
 //! | long strings have one hash | `raftkv_lua.h` |
 //! | a pattern runs for ever, or overflows the C stack | `pattern.rs` |
 //! | scripts change shared tables (CVE-2025-46818) | the read-only tables of `prelude.lua` |
@@ -80,10 +80,8 @@ fn a_function_with_many_parameters_may_get_no_arguments() {
 }
 
 #[test]
-fn tostring_shows_no_address() {
-    let text = "return table.concat({tostring({}), tostring(type), tostring(cjson.null), \
-        tostring(setmetatable({}, {__tostring = function() return 'own' end}))}, ', ')";
-    assert_eq!(reply(text), "$60 table: <opaque>, function: <opaque>, userdata: <opaque>, own");
+fn tostring_tells_tables_apart_and_format_takes_no_pointer() {
+    assert_eq!(reply("local a, b = {}, {} return tostring(a) ~= tostring(b)"), ":1");
     check_errors("string expected", &["string.format('%s', {})"]);
     check_errors("invalid option", &["string.format('%p', 1)"]);
 }

@@ -55,7 +55,6 @@ def check_lua() -> None:
     """Every way to install must compile Lua with src/script/raftkv_lua.h."""
     neighbours = evaluate(NEIGHBOURS)
     assert int(neighbours.removeprefix(":")) < 100, f"Lua does not hash every byte: {neighbours}"
-    assert evaluate("return {ok = tostring({})}") == "+table: <opaque>"
 
 
 def programs(directory: str) -> None:
