@@ -217,6 +217,15 @@ impl Scripts {
         self.libraries.retain(|_, compiled| !compiled.callbacks.contains_key(name));
     }
 
+    /// Frees the compiled libraries that the state no longer has.
+    pub(crate) fn drop_removed_libraries(&mut self, functions: &Functions) {
+        let count = self.libraries.len();
+        self.libraries.retain(|_, compiled| functions.has(&compiled.library));
+        if self.libraries.len() < count {
+            self.tidy();
+        }
+    }
+
     /// The callback of the function with this name in lower case.
     pub(super) fn callback(
         &mut self,
@@ -227,7 +236,7 @@ impl Scripts {
         let functions = functions.ok_or(NO_FUNCTION)?;
         let (library, function) = functions.find(name).ok_or(NO_FUNCTION)?;
         if !self.libraries.get(&library.name).is_some_and(|it| Rc::ptr_eq(&it.library, library)) {
-            self.libraries.retain(|_, compiled| functions.has(&compiled.library));
+            self.drop_removed_libraries(functions);
             let loading = Loading::of_committed_library(scratch);
             let (_, Registered { callbacks, .. }) = self.run_library(&library.code, &loading)?;
             let compiled = CompiledLibrary { library: Rc::clone(library), callbacks };

@@ -50,10 +50,11 @@ impl<'a> Loading<'a> {
 
     pub(super) fn of_committed_library(scratch: &Scratch<'a>) -> Self {
         let time = scratch.setting.time.max(REGISTERING_TIME_MAX);
+        let free_bytes = Some(scratch.setting.memory_bytes);
         Loading {
             registering_time: REGISTERING_TIME_MAX * COMMITTED_TIME_FACTOR,
             extra_bytes: COMMITTED_EXTRA_BYTES,
-            ..Loading::new(time.saturating_mul(COMMITTED_TIME_FACTOR), None, scratch.pulse)
+            ..Loading::new(time.saturating_mul(COMMITTED_TIME_FACTOR), free_bytes, scratch.pulse)
         }
     }
 

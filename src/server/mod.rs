@@ -478,6 +478,7 @@ impl<D: Disk> Server<D> {
         self.read_ahead();
         let Server { handlers, replica, net, admission, .. } = self;
         let ended = handlers.etcd_calls().tick(replica.inputs(), net, admission, now);
+        handlers.redis.scripts.drop_removed_libraries(replica.node().machine().functions());
         handlers.redis.blocking.tick(replica.node(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.look_at_holds(now);
