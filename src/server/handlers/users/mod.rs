@@ -14,6 +14,7 @@ mod tried_password;
 
 use super::context::Context;
 use super::redis::RedisHandler;
+use super::redis::clients::CommandName;
 use crate::kv::{DEFAULT_USER, Grant, User, Users};
 use crate::node::{Node, Service};
 use crate::protocol::acl::{self, Credentials, Denial};
@@ -376,6 +377,7 @@ impl RedisHandler {
                     return Err(error);
                 }
                 let place = if self.collected.is_queueing() { "multi" } else { "toplevel" };
+                self.info.command = CommandName::new(Some(call.command), call.words);
                 let line =
                     self.line(context.conn, &context.shared.redis, context.socket(), context.now);
                 context.note_denial(self.info.login.name(), Some(&line), &denial, place);
