@@ -14,7 +14,7 @@ use super::observe::page::{Sample, Totals};
 use super::observe::{Audience, View};
 use crate::kv::SettingChange;
 use crate::net::{ConnId, Port, ask_this_process_to_stop};
-use crate::node::DiskSpace;
+use crate::node::{DiskSpace, NoGrowth};
 use crate::protocol::binary::message::Message;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
@@ -294,6 +294,9 @@ impl<D: Disk> Server<D> {
         for Holder { conn, bytes, .. } in admission.worst_readers(unread_of_each, now) {
             self.close(conn, &format!("{bytes} bytes of answers are unread"), now);
         }
+        if self.replica.node().no_growth() == Some(NoGrowth::Store) {
+            self.close_stalled_reader(now);
+        }
         let buffers = self.view(now).buffers();
         let Server { net, peers, handlers, admission, .. } = self;
         let holders = |only_strangers| holders(only_strangers, net, peers, handlers);
@@ -305,6 +308,22 @@ impl<D: Disk> Server<D> {
         let is_awaited = |(conn, _)| awaits_pop(conn, net, handlers, AWAITED_SILENT_TIMEOUT);
         admission.note_exhaustion(held_bytes, || net.unsent_by_client().any(is_awaited));
         self.net.be_short_of_memory(self.admission.memory.is_short());
+    }
+
+    /// The store stops growing before the free memory is used up. So clients that have borrowed that
+    /// memory, and do not read, could have writes refused for good.
+    fn close_stalled_reader(&mut self, now: Instant) {
+        if self.view(now).buffers().clients <= self.config.buffers_bytes_max {
+            return;
+        }
+        let is_stalled = |(conn, bytes): &(ConnId, usize)| {
+            *bytes > MODEST_BYTES && self.net.idle_time(*conn) >= AWAITED_SILENT_TIMEOUT
+        };
+        let worst = self.net.unsent_by_client().filter(is_stalled).max_by_key(|it| it.1);
+        if let Some((conn, bytes)) = worst {
+            self.admission.memory.closed.count += 1;
+            self.close(conn, &format!("{bytes} bytes of answers are unread"), now);
+        }
     }
 }
 
