@@ -13,7 +13,7 @@ mod recorder;
 use super::{load, snapshot};
 use crate::kv::{
     Budget, ChangeRef, CollectionEffect, EventClass, FeatureLevel, History, LEVEL_8, LEVEL_9,
-    LEVEL_10, LEVEL_11, LEVEL_12, Machine, ReadOp,
+    LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, Machine, ReadOp,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32, put_u64};
@@ -23,12 +23,13 @@ use xxhash_rust::xxh3::xxh3_64;
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/kv/pinned");
 
 /// The commit of each release that has recordings, and its feature level.
-const RELEASES: [(&str, FeatureLevel); 5] = [
+const RELEASES: [(&str, FeatureLevel); 6] = [
     ("2287239b", LEVEL_8),
     ("54a2f5e4", LEVEL_9),
     ("c4fad7ad", LEVEL_10),
     ("6cdf30f8", LEVEL_11),
     ("9b733330", LEVEL_12),
+    ("bf263c0a", LEVEL_13),
 ];
 /// New recordings are those of the newest release.
 const RECORDED_LEVEL: FeatureLevel = RELEASES[RELEASES.len() - 1].1;
@@ -38,6 +39,8 @@ const RESET: u8 = 0;
 const ENTRY: u8 = 1;
 const READ: u8 = 2;
 const SNAPSHOT: u8 = 3;
+/// The members agree on another level.
+const LEVEL: u8 = 4;
 
 /// Each node keeps its own history, whose bytes depend on the snapshots that the node has loaded.
 const WITH_HISTORY: &str = "snapshot with history";
@@ -50,10 +53,15 @@ fn hash(bytes: &[u8]) -> u32 {
 }
 
 pub(super) fn machine_at(level: FeatureLevel) -> Machine {
-    let payload = Payload::Members(Rc::new(Membership { level, ..Membership::default() }));
     let mut machine = Machine::default();
-    machine.apply(&Entry { term: 1, index: 1, payload }).expect("the level is known");
+    agree(&mut machine, level);
     machine
+}
+
+fn agree(machine: &mut Machine, level: FeatureLevel) {
+    let payload = Payload::Members(Rc::new(Membership { level, ..Membership::default() }));
+    let index = machine.applied() + 1;
+    machine.apply(&Entry { term: 1, index, payload }).expect("the level is known");
 }
 
 fn observe(machine: &mut Machine, kind: u8, input: &[u8]) -> Vec<Observation> {
@@ -61,6 +69,10 @@ fn observe(machine: &mut Machine, kind: u8, input: &[u8]) -> Vec<Observation> {
         RESET => {
             *machine = machine_at(machine.membership().level);
             Vec::new()
+        }
+        LEVEL => {
+            agree(machine, FeatureLevel::from_be_bytes(input.try_into().expect("a level")));
+            vec![("digest", machine.digest().to_be_bytes().into())]
         }
         ENTRY => observe_entry(machine, input),
         READ => {

@@ -1,13 +1,18 @@
 //! Generates the steps of a recording.
 
+mod known_jobs;
+mod level_13;
+
 use super::super::*;
-use super::{DIRECTORY, ENTRY, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe};
+use super::{
+    DIRECTORY, ENTRY, LEVEL, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe,
+};
 use crate::kv::collections::Type;
 use crate::kv::search::Definition;
 use crate::kv::{
     AddPolicy, Candidate, ClusterSetting, Envelope, Eviction, Function, FunctionsChange, HeldPop,
-    Holder, IndexChange, LEVEL_8, LEVEL_10, Library, Load, LoadStep, Override, Protected,
-    QueuesChange, Range, ReadOp, RemoveDue, SavedIndex, SettingChange, Stamp, TimeShift,
+    Holder, IndexChange, LEVEL_8, LEVEL_10, LEVEL_12, LEVEL_13, Library, Load, LoadStep, Override,
+    Protected, QueuesChange, Range, ReadOp, RemoveDue, SavedIndex, SettingChange, Stamp, TimeShift,
     UsersChange,
 };
 use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
@@ -58,6 +63,15 @@ pub fn record() -> Vec<u8> {
         Recorder::rules_for_databases,
         Recorder::filters,
         Recorder::indexes,
+        Recorder::known_jobs,
+        Recorder::known_jobs_in_any_order,
+        Recorder::claims,
+        Recorder::lowered_level,
+        Recorder::further_databases,
+        Recorder::aliases,
+        Recorder::puts_over_collections,
+        Recorder::restored_cbor,
+        Recorder::bounded_json_writes,
     ] {
         recorder.step(RESET, &[]);
         part(&mut recorder);
@@ -70,6 +84,28 @@ fn cursor_in(result: &[u8]) -> u64 {
     let text = String::from_utf8_lossy(result);
     let (_, reply) = text.split_once("*2\r\n").expect("a cursor and a page");
     reply.lines().nth(1).and_then(|it| it.parse().ok()).expect("a cursor")
+}
+
+fn saved_index(line: &str) -> SavedIndex {
+    let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+    SavedIndex::of(&Definition::parse(&words).expect("it is a definition"))
+}
+
+fn with_arguments<T>(name: &str, arguments: &[&[u8]], then: impl FnOnce(Invocation<'_>) -> T) -> T {
+    let words = &Invocation::encode_words(name, arguments);
+    let plain = Invocation::new(row_named(name), words, 1 << 20);
+    then(Invocation { level: plain.row.level_with(arguments), ..plain })
+}
+
+/// Like `with_words`, but each character stands for one byte.
+fn with_bytes<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
+    let (name, arguments) = line.split_once(' ').expect("a command with arguments");
+    let bytes: Vec<u8> = arguments.chars().map(|it| it as u8).collect();
+    with_arguments(name, &Vec::from_iter(bytes.split(|byte| *byte == b' ')), then)
+}
+
+fn entry(db: Db, command: Invocation<'_>) -> Vec<u8> {
+    encode(RedisOp::to_write(db, Writing::Command(command)))
 }
 
 impl Recorder {
@@ -389,17 +425,13 @@ impl Recorder {
     }
 
     fn indexes(&mut self) {
-        let saved = |line: &str| {
-            let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
-            SavedIndex::of(&Definition::parse(&words).expect("it is a definition"))
-        };
         let first_deletion = self.machine.applied();
         for change in [
-            IndexChange::Create(saved("a PREFIX 1 h SCHEMA t TEXT SORTABLE n NUMERIC")),
-            IndexChange::Create(saved("a SCHEMA g TAG")),
-            IndexChange::Replace(saved("a SCHEMA g TAG")),
-            IndexChange::Create(saved("b ON JSON SCHEMA $.t AS t TEXT SORTABLE")),
-            IndexChange::Create(saved("c SCHEMA g GEO")),
+            IndexChange::Create(saved_index("a PREFIX 1 h SCHEMA t TEXT SORTABLE n NUMERIC")),
+            IndexChange::Create(saved_index("a SCHEMA g TAG")),
+            IndexChange::Replace(saved_index("a SCHEMA g TAG")),
+            IndexChange::Create(saved_index("b ON JSON SCHEMA $.t AS t TEXT SORTABLE")),
+            IndexChange::Create(saved_index("c SCHEMA g GEO")),
             IndexChange::Drop(b"a".to_vec()),
             IndexChange::Drop(b"a".to_vec()),
             IndexChange::DropEmptied { name: b"b".to_vec(), first_deletion },
