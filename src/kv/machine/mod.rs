@@ -692,13 +692,6 @@ impl Machine {
         self.store.free_some(budget);
     }
 
-    /// Whether the state has keys or holds in a database that needs feature level 13.
-    #[cfg_attr(not(test), expect(dead_code))]
-    pub(crate) fn has_further_databases(&self) -> bool {
-        self.store.has_further_databases()
-            || self.queues.databases().any(|db| super::redis::level_of_db(db) > 0)
-    }
-
     /// Begins a snapshot of the state as it is now; one that is being taken is abandoned.
     pub fn begin_snapshot(&mut self) {
         self.begin_snapshot_within(usize::MAX);

@@ -67,11 +67,6 @@ impl WaitingCopy {
 }
 
 impl Queues {
-    /// Those of all holds and deliveries.
-    pub(in crate::kv) fn databases(&self) -> impl Iterator<Item = Db> {
-        self.holds.values().map(|hold| hold.db).chain(self.deliveries().databases())
-    }
-
     /// This command has been executed.
     #[inline]
     pub(super) fn note_records(

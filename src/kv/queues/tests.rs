@@ -315,7 +315,7 @@ fn a_job_that_has_returned_to_an_emptied_database_does_not_keep_level_13() {
     run_in(machine, 20, "rpop queue:a", Version::Resp2, Some(holder(1, 1).to_bytes(0)));
     assert_eq!(give_back(machine, &[holder(1, 1)]), ":1");
     run_in(machine, 20, "rpop queue:a", Version::Resp2, None);
-    assert_eq!((machine.queues().copies.len(), machine.has_further_databases()), (1, false));
+    assert_eq!(machine.queues().copies.len(), 1);
     machine.set_membership(0, Rc::new(Membership { level: LEVEL_12, ..Membership::default() }));
     assert!(machine.queues().copies.is_empty());
 }

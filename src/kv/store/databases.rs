@@ -52,11 +52,6 @@ impl Store {
         std::iter::once(self).chain(&self.others.0[..highest.map_or(0, |at| at + 1)])
     }
 
-    /// Whether there are keys in a database that needs feature level 13.
-    pub(in crate::kv) fn has_further_databases(&self) -> bool {
-        self.saved_databases().count() > USUAL_DATABASES
-    }
-
     /// The keys of all types in this database.
     pub(crate) fn key_count(&self) -> usize {
         self.len() + self.collections.len()

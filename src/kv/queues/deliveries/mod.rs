@@ -120,10 +120,6 @@ impl Deliveries {
         self.all.iter().filter(|(_, it)| it.is_open()).map(|(id, it)| (id.index, it.node))
     }
 
-    pub(super) fn databases(&self) -> impl Iterator<Item = Db> {
-        self.all.values().map(|delivery| delivery.key().0)
-    }
-
     /// The keys that a return may change.
     #[cfg(feature = "server")]
     pub(in crate::kv) fn keys(&self) -> impl Iterator<Item = (Db, &[u8])> {

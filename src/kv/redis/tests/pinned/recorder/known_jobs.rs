@@ -132,7 +132,7 @@ impl Recorder {
                     script_of(db, &[pop, store].map(|it| Invocation { moment, ..it }))
                 }),
                 Taker::Waiter { awaits_claim, names_connection } => {
-                    let holder = Some(if names_connection { &holder } else { &node });
+                    let holder = Some(if names_connection { &holder[..] } else { &node });
                     let level = LEVEL_13;
                     entry(db, Invocation { level, holder, is_delivery: true, awaits_claim, ..pop })
                 }
