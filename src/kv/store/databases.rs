@@ -3,7 +3,7 @@
 
 use super::{Store, Table};
 use crate::kv::collections::{Digests, SLOT_BYTES, Slot};
-use crate::kv::redis::{Db, USUAL_DATABASES};
+use crate::kv::redis::Db;
 use crate::raft::Index;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
