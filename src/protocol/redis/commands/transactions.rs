@@ -25,8 +25,8 @@ const ROWS: &[Row] = &[
         .doc("DISCARD", "forget queued commands and watched keys"),
     command("watch", at_least(1), TopLevel, "@fast @transaction", &[keys_from(0, Metadata)], watch)
         .doc("WATCH key [key ...]", "let EXEC do nothing if one of the keys changes")
-        .differs("A missing key that others both create and remove while `EXEC` is \
-            already in flight counts as unchanged. If `WATCH` fails, so does the next `EXEC`."),
+        .differs("A missing key also counts as changed after 65,536 creations of any keys since \
+            `WATCH`, or a `SWAPDB` of over 1,024 keys. If `WATCH` fails, so does the next `EXEC`."),
     command("unwatch", exactly(0), NoScript, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Unwatch)))
         .doc("UNWATCH", "forget the watched keys"),
