@@ -2,7 +2,7 @@
 
 use super::Peers;
 use super::link::Link;
-use crate::net::{Net, seconds};
+use crate::net::{ConnId, Net, seconds};
 use crate::raft::NodeId;
 use std::time::{Duration, Instant};
 
@@ -92,10 +92,10 @@ impl Peers {
         self.answering(now).filter_map(|number| self.peers.get(&number)?.id)
     }
 
-    /// The members that are connected, and have sent something within this time.
-    pub(crate) fn members_heard_within(&self, time: Duration, now: Instant) -> Vec<NodeId> {
-        let heard = self.peers.values().filter(|it| it.conn.is_some() && now < it.heard_at + time);
-        heard.filter_map(|link| link.id).filter(|id| self.is_member(*id)).collect()
+    /// The connections of the members that have sent something within this time.
+    pub(crate) fn members_heard_within(&self, time: Duration, now: Instant) -> Vec<ConnId> {
+        let members = self.peers.values().filter(|link| link.is_member(&self.membership));
+        members.filter(|link| now < link.heard_at + time).filter_map(|link| link.conn).collect()
     }
 
     /// Every other node, and whether it is connected.

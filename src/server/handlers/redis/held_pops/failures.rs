@@ -8,7 +8,7 @@ use super::HeldPops;
 use super::receipts::Ending;
 use crate::host;
 use crate::kv::{Cause, Failure, FailureCode};
-use crate::raft::NodeId;
+use crate::net::ConnId;
 use crate::server::handlers::redis::RedisHandler;
 use std::time::{Duration, Instant};
 
@@ -20,8 +20,9 @@ const STALE_CONNECTIONS_TIME: Duration = Duration::from_secs(30);
 pub(super) struct Failures {
     /// Since the last look.
     has_failed_client: bool,
-    /// The members that were heard at that look, and when one was last found missing.
-    heard: Vec<NodeId>,
+    /// The connections of the members that were heard at that look, and when one was last found missing.
+    /// A member that has restarted has another one.
+    heard: Vec<ConnId>,
     lost_at: Option<Instant>,
 }
 
@@ -45,9 +46,9 @@ impl HeldPops {
         self.failures.has_failed_client || self.is_closing
     }
 
-    /// Before each look. `heard`: the members that seem to run. Returns whether they have to be told
+    /// Before each look. `heard` has the members that seem to run. Returns whether they have to be told
     /// that this node has failed a client.
-    pub fn note_members(&mut self, heard: &[NodeId], now: Instant) -> bool {
+    pub fn note_members(&mut self, heard: &[ConnId], now: Instant) -> bool {
         let is_failing = self.is_failing();
         if is_failing {
             self.failures.has_failed_client = false;
@@ -55,7 +56,7 @@ impl HeldPops {
             let open = self.receipts.values_mut().filter(|it| it.ended.is_none());
             open.for_each(|receipts| receipts.doubt(now));
         }
-        if self.failures.heard.iter().any(|member| !heard.contains(member)) {
+        if self.failures.heard.iter().any(|conn| !heard.contains(conn)) {
             self.failures.lost_at = Some(now);
         }
         heard.clone_into(&mut self.failures.heard);
