@@ -311,11 +311,12 @@ impl Connection {
             let Some(transport) = &mut self.transport else { break };
             // A peer's messages are large, so the rest of one is read directly into the inbox.
             let in_place = keep && self.peer.is_some() && !self.inbox.bytes().is_empty();
+            // Most clients close without TLS's alert. But then a last line may have been cut short.
+            let may_end_here = transport.tls().is_some_and(|it| !it.is_handshaking())
+                && self.inbox.bytes().last().is_none_or(|byte| *byte == b'\n');
             let place = if in_place { self.inbox.spare(most) } else { &mut scratch[..most] };
-            // Most clients close without TLS's alert. Their requests say themselves where they end.
-            let is_secured = transport.tls().is_some_and(|it| !it.is_handshaking());
             let read = transport.read(place).or_else(|error| match error.kind() {
-                ErrorKind::UnexpectedEof if is_secured => Ok(0),
+                ErrorKind::UnexpectedEof if may_end_here => Ok(0),
                 _ => Err(error),
             });
             match read {
