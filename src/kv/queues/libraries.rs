@@ -8,6 +8,7 @@
 use super::hold::moved_to;
 use super::jobs::{RQ_QUEUE, contains, position_of};
 use super::marks::Marks;
+use super::parking::PARKED_PREFIX;
 use crate::kv::Store;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Invocation};
@@ -45,6 +46,9 @@ fn has_prefix(key: &[u8], prefix: &[u8]) -> bool {
 
 /// The marks of the jobs in a key whose name belongs to one library.
 fn marks_by_name(key: &[u8]) -> Option<Marks<'static>> {
+    if key.starts_with(PARKED_PREFIX) {
+        return None;
+    }
     if has_prefix(key, RQ_QUEUE) || has_prefix(key, HUEY_QUEUE) {
         return Some(Marks::ANY);
     }
