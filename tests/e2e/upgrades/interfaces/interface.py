@@ -135,7 +135,8 @@ def redis_facts(kind: str, reply: Any) -> Iterable[Fact]:
         return json_facts({"reply": reply})
     if kind == "redis-set":
         return [("has", name) for name in sorted(each[0] if isinstance(each, list) else each for each in reply)]
-    return [("names", name) for name in field_names(reply)]
+    # The file separates names by spaces, so a name with a space counts as its words.
+    return [("names", word) for name in field_names(reply) for word in name.split()]
 
 
 def signal_group(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
