@@ -42,7 +42,8 @@ UNITS = UNIT_NAMES.split()
 PASSED_MIN = 1790
 REPLY_TIMEOUT_MS = 8000
 START_TIMEOUT_SECONDS = 60
-FILE_TIMEOUT_SECONDS = 400
+# The file `sort` makes 66,000 writes one after another, which takes minutes on a slow disk.
+FILE_TIMEOUT_SECONDS = 800
 # A test with more round trips is left out.
 COMMANDS_MAX = 3000
 PORTS = itertools.count(12000)
